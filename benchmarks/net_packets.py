@@ -169,15 +169,17 @@ def _crowded_row(host: Host, alone_ms: float) -> Row:
     """Make the same change while the agent knows of many more ports, which it has not made."""
     network = replace(host.networks()[_id(1)], ports=GUESTS[:100])
     for number in range(1000, 2000):
-        host.take(Document(cloud=host.cloud, epoch=1, revision=1, id=_id(number), thing=network))
+        host.set_desired(
+            Document(cloud=host.cloud, epoch=1, revision=1, id=_id(number), thing=network)
+        )
     crowded_ms = statistics.median(_replace_rules_ms(host, port) for port in range(80, 87))
     name, ratio = "the same beside 100,000 simulated ports / alone, ms", crowded_ms / alone_ms
     return row(name, crowded_ms, alone_ms, ratio=ratio, target="ratio <= 1.5", ok=ratio <= 1.5)
 
 
 def _settle(name: str, host: Host, id_: str, network: Network) -> None:
-    host.take(Document(cloud=host.cloud, epoch=1, revision=1, id=id_, thing=network))
-    if problems := inside(name, partial(host.settle, [id_])).problems:
+    host.set_desired(Document(cloud=host.cloud, epoch=1, revision=1, id=id_, thing=network))
+    if problems := inside(name, partial(host.reconcile, [id_])).problems:
         raise OSError(str(problems))
 
 

@@ -1,4 +1,4 @@
-"""Plans the agent of networks where this machine can have them."""
+"""Decides whether `atoll up` starts the network agent on this machine."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ SERVICE = "network"
 
 
 def prepare(config: Config, data: Path, world: World) -> Bootstrap:
-    """Return the agent, or what is missing for one; root may run it as a unit of its own."""
+    """Return the agent's role, or what the machine lacks; neither if root runs it separately."""
     if not runs_agent(config, SERVICE):
         return Bootstrap()
     if lack := lack_of_networks(data, world):

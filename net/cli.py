@@ -1,4 +1,4 @@
-"""``atoll net``: shows a host's networks, and runs their agent apart from a user's cloud."""
+"""``atoll net``: shows a host's networks, and runs the network agent as a separate service."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ WantedBy=multi-user.target
 
 @click.group("net")
 def net_group() -> None:
-    """Show this host's networks, or run their agent as root."""
+    """Show this host's networks, or run the network agent as root."""
 
 
 @net_group.command()
@@ -45,9 +45,9 @@ def net_group() -> None:
     help="The agent's settings, in a file that only root can change.",
 )
 def run(data: Path, config: Path) -> None:
-    """Make the networks of the cloud in DIR, in the foreground, until a signal comes.
+    """Run the network agent for the cloud in DIR, in the foreground, until it is signalled.
 
-    The networks stay then. `atoll down` removes them.
+    The networks keep working after it stops. `atoll down` removes them.
     """
     from atoll.world import real_world
     from net.agent.unit import root_config, run_unit
@@ -65,9 +65,9 @@ def run(data: Path, config: Path) -> None:
     help="Where systemd looks for units.",
 )
 def install(data: Path, folder: Path) -> None:
-    """Write a systemd unit that makes the networks of the cloud in DIR whenever its machine runs.
+    """Write a systemd unit that runs the network agent for the cloud in DIR at boot.
 
-    Restarting the unit interrupts no traffic.
+    Restarting the unit does not interrupt traffic.
     """
     from atoll.units import command, quoted, write_unit
     from net.protocol.host_names import short
@@ -84,9 +84,9 @@ def install(data: Path, folder: Path) -> None:
 
 
 def _listing(subject: str, help_: str) -> None:
-    """Add the command that shows a subject."""
+    """Add the subcommand that lists one subject."""
 
-    @net_group.command(subject, help=f"{help_}\n\nWith ID, only of what has an id that begins so.")
+    @net_group.command(subject, help=f"{help_}\n\nID filters by id prefix.")
     @click.argument("id_", metavar="[ID]", default="")
     @data_option
     @click.option("--json", "is_json", is_flag=True, help="Print JSON instead of a table.")
@@ -106,9 +106,9 @@ def _listing(subject: str, help_: str) -> None:
 _listing("networks", "Show the networks on this host.")
 _listing("routers", "Show the routers on this host.")
 _listing("ports", "Show the guests' ports on this host.")
-_listing("leases", "Show the addresses that guests have taken by DHCP.")
-_listing("rules", "Show the rules in the kernel, with counters of what they dropped.")
-_listing("drift", "Show where the kernel differs from what is wanted; exit with 1 if it does.")
+_listing("leases", "Show the guests' DHCP leases.")
+_listing("rules", "Show the nftables rules, with their drop counters.")
+_listing("drift", "Show where the kernel differs from the desired state; exit with 1 if it does.")
 
 
 def _rows(data: Path, subject: str) -> list[dict[str, Any]]:

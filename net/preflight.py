@@ -1,4 +1,4 @@
-"""Why there can be no networks on a machine, as far as one sees without being root."""
+"""Checks, without needing root, whether this machine can support networks."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from atoll.world import World
 from net.protocol.host_names import unit_lock
 
 PROGRAMS = {"dnsmasq": "dnsmasq-base", "ip": "iproute2"}
-"""Program → the Debian package that has it."""
+"""The Debian package of each required program."""
 
 
 def lack_of_networks(data: Path, world: World) -> str:
-    """Return what a cloud's networks lack here and how to get it, or nothing."""
+    """Return what this machine lacks for a cloud's networks, with the remedy; "" if nothing."""
     if not os.geteuid():
         return lack_of_programs()
     if has_agent(data, world):
@@ -29,7 +29,7 @@ def lack_of_networks(data: Path, world: World) -> str:
 
 
 def lack_of_programs(programs: Mapping[str, str] = PROGRAMS) -> str:
-    """Return what root's agent lacks and how to get it, or nothing."""
+    """Return the first missing program or kernel feature, with the remedy; "" if none."""
     for program, package in programs.items():
         if which(program) is None:
             return f"networks need {program}: apt-get install {package}"
@@ -39,6 +39,6 @@ def lack_of_programs(programs: Mapping[str, str] = PROGRAMS) -> str:
 
 
 def has_agent(data: Path, world: World) -> bool:
-    """Return whether root runs the agent of a cloud apart from its other processes."""
+    """Return whether the cloud's network agent is running as a separate root service."""
     cluster = read_cluster(world.disk, data)
     return cluster is not None and holder(unit_lock(cluster.cluster_id)) is not None

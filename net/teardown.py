@@ -1,4 +1,4 @@
-"""What `atoll down` takes back: networks outlive the cloud's processes, as guests do."""
+"""Removes a cloud's networks for `atoll down`. Like guests, they outlive the cloud's processes."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _NAMESPACES = Path("/run/netns")
 
 
 def remove(data: Path, world: World) -> None:
-    """Remove all networks that a cloud made on this machine."""
+    """Remove all networks that a cloud created on this machine."""
     cluster = read_cluster(world.disk, data)
     if cluster is None:
         return
@@ -28,7 +28,7 @@ def remove(data: Path, world: World) -> None:
         return
     cloud = cluster.cluster_id
     if any(parse_namespace(cloud, path.name) for path in _NAMESPACES.iterdir()):
-        from net.agent.removal import remove_networks  # costs a second, which few have to pay
+        from net.agent.removal import remove_networks  # takes a second to import
 
         remove_networks(cloud)
     elif run_folder(cloud).is_dir():

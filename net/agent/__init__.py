@@ -1,6 +1,6 @@
-"""The agent of a host, its only process that is root: makes the kernel agree with control.
+"""The network agent: a host's only root process. It reconciles the kernel with the desired state.
 
-`shape` is what a namespace consists of. `shapes` and `rules` tell which shape a document asks for,
-and `plan` compares it with the one that there is; these are pure. `kernel` and `servers` read what
-there is, and carry the plan out.
+`shape` describes the contents of a network namespace. `shapes` and `rules` compute the desired
+shape from a document, and `plan` compares it with the observed one; these do no I/O. `kernel` and
+`servers` read the observed shape and execute the plan.
 """

@@ -1,7 +1,7 @@
-"""Follows control: asks what is wanted, has it carried out, and tells what came of it.
+"""The network agent's loop: fetches the desired state, applies it, and reports the result.
 
-Most clouds on a laptop never have a guest. So what reaches for the kernel is imported, and the host
-is prepared, when the first document comes.
+Most clouds on a laptop never have a guest. So the modules that touch the kernel are imported, and
+the host is prepared, only when the first document arrives.
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ from atoll.errors import RefusedError
 from atoll.failures import Failure
 from atoll.log import get_logger
 from atoll.world import World
-from net.agent.heartbeat import Watch
+from net.agent.heartbeat import Heartbeat
 from net.agent.kernel.notifications import watch_table
-from net.agent.metadata_proxy import Answering
+from net.agent.metadata_proxy import MetadataProxy
 from net.agent.report import Plugged, Report
 from net.protocol.host_names import host_table
 
@@ -32,16 +32,16 @@ if TYPE_CHECKING:
     from net.agent.monitor import Observer
 
 CONTROL = "net"
-"""Where control answers agents: what is "wanted", what they "report", and their "beat"."""
+"""The bus address to which agents send "wanted", "report" and "beat" requests."""
 
 CHANGED = "net.changed"
-"""The topic that wakes the agents of some hosts."""
+"""The topic on which control wakes agents."""
 
 GATHER_S = 0.1
-"""Changes that come within this time are carried out together."""
+"""Changes that arrive within this time are applied together."""
 
 RETRY_S = 2.0
-"""After which what went wrong is tried again, what is new is said again, and servers are asked."""
+"""The interval for retrying failures, repeating announcements and polling the daemons."""
 
 _START = Version(epoch=-1, revision=0)
 
@@ -49,7 +49,7 @@ log = get_logger()
 
 
 class Agent:
-    """Keeps one host as control wants it."""
+    """Keeps one host's networks in their desired state."""
 
     def __init__(
         self,
@@ -60,42 +60,40 @@ class Agent:
         interval_s: float,
         about: Body | None = None,
     ) -> None:
-        """Know nothing yet.
+        """Create the agent of the host `name`.
 
         Args:
-            prepare: makes the host ready, and returns what looks after it; raises `RefusedError`
-                where it cannot have networks.
-            bus: leads to control.
-            world: its threads.
-            interval_s: how often everything is looked at, though nothing was changed.
-            about: what control is told of the host: its address, zone, physical networks, plug-in.
+            prepare: prepares the kernel and returns the `Host`; raises `RefusedError` if the host
+                cannot support networks.
+            interval_s: how often to check everything, even without changes.
+            about: sent to control: the host's address, zone, physical networks and plug-in.
         """
         self._prepare = prepare
         self._host: Host | None = None
         self._observer: Observer | None = None
         self._observed: Body = {}
         self._about = {"about": about} if about else {}
-        self._watch = Watch(self._call)
+        self._heartbeat = Heartbeat(self._call)
         self._name = name
         self._bus = bus
         self._world = world
         self._interval_s = interval_s
-        self._version = _START  # how far we have followed control
+        self._version = _START  # the desired state is complete up to here
         self._refused: dict[str, str] = {}
         self._report = Report({}, {}, ())
-        self._told: Mapping[str, int] = {}
-        self._is_told = True
-        self._answering = Answering(self._call)
+        self._reported: Mapping[str, int] = {}
+        self._is_reported = True
+        self._metadata = MetadataProxy(self._call)
         self._loop = SyncLoop(bus, name, group=f"{CONTROL}.{name}", topic=CHANGED)
         self._poll_at = self._check_at = -math.inf
-        self._settled = trio.Event()
-        self._touching = trio.Lock()  # held by who changes the host
+        self._reconciled = trio.Event()
+        self._kernel_lock = trio.Lock()  # held while the kernel is changed
 
     async def run(self) -> None:
-        """Follow control for ever. On cancel: the kernel stays as it is.
+        """Run until cancelled. On cancel: the kernel's state stays as it is.
 
         Raises:
-            RefusedError: this host cannot have networks, and is to have some.
+            RefusedError: a network is assigned to this host, which cannot support networks.
         """
         try:
             await self._follow()
@@ -105,8 +103,8 @@ class Agent:
     async def _follow(self) -> None:
         async with trio.open_nursery() as nursery:
             await nursery.start(self._loop.listen)
-            nursery.start_soon(self._answering.run)
-            nursery.start_soon(self._watch.run)
+            nursery.start_soon(self._metadata.run)
+            nursery.start_soon(self._heartbeat.run)
             nursery.start_soon(self._guard)
             await nursery.start(self._bus.serve, f"{CONTROL}.{self._name}", self._probe)
             await self._loop.run(self._sync, debounce_s=GATHER_S)
@@ -116,39 +114,39 @@ class Agent:
         now, changed = trio.current_time(), set()
         if was_woken or now >= self._poll_at:
             self._poll_at = now + liveness.NET.report_s
-            changed = await self._ask()
-        await self._settle(None if now >= self._check_at else changed)
+            changed = await self._fetch()
+        await self._reconcile(None if now >= self._check_at else changed)
         if now >= self._check_at:
             self._check_at = trio.current_time() + self._interval_s
-        if not self._is_told:
-            await self._tell()
+        if not self._is_reported:
+            await self._send_report()
         due_s = max(0.0, min(self._check_at, self._poll_at) - trio.current_time())
         return min(due_s, RETRY_S) if self._host else due_s
 
     async def port(self, id_: str) -> Plugged:
-        """Return a guest's port as soon as its rules stand. On cancel: nothing happens."""
+        """Wait until a port's firewall rules are in place, and return it. On cancel: no effect."""
         while self._host is None or (port := self._host.ports.get(id_)) is None:
-            settled = self._settled
-            self._loop.wake()  # control may have told others of it first
-            await settled.wait()
+            reconciled = self._reconciled
+            self._loop.wake()  # control may have notified the compute agent first
+            await reconciled.wait()
         return port
 
-    def why_not(self, port: str) -> str:
-        """Return why a port is not ready."""
+    def explain_not_ready(self, port: str) -> str:
+        """Return a message that explains why a port is not ready."""
         problems = self._report.problems
         for id_, network in self._host.networks().items() if self._host else ():
             if any(one.id == port and one.is_here for one in network.ports):
-                reason = problems.get(id_) or problems.get("plugin") or "it is still being made"
+                reason = problems.get(id_) or problems.get("plugin") or "it is still being created"
                 return f"Network {id_} is not ready on this host: {reason}."
-        return f"Control does not want port {port} on this host."
+        return f"Port {port} is not bound to this host."
 
     async def inspect(self, subject: str) -> list[Mapping[str, object]]:
-        """Return the rows of a subject of `atoll net`. On cancel: nothing happens.
+        """Return the rows for an `atoll net` subcommand. On cancel: no effect.
 
         Raises:
-            KeyError: there is no such subject.
+            KeyError: the subject is unknown.
         """
-        async with self._touching:
+        async with self._kernel_lock:
             if self._host is None:
                 return []
             from net.agent.status import SUBJECTS
@@ -158,19 +156,19 @@ class Agent:
             return await self._world.threads.run(lambda: list(rows))
 
     async def withdraw(self, remove: Callable[[], None]) -> None:
-        """Forget everything, and have it removed; what is wanted later is made anew.
+        """Drop the desired state and remove all networks; the next sync starts from scratch.
 
-        On cancel: the removal goes on.
+        On cancel: the removal continues.
 
         Args:
-            remove: removes what is on the host; it blocks.
+            remove: a blocking function that deletes the networks from the host.
         """
-        async with self._touching:
+        async with self._kernel_lock:
             self._close()
             self._host = self._observer = None
             self._version = _START
-            self._report, self._told = Report({}, {}, ()), {}
-            self._answering.offer({})
+            self._report, self._reported = Report({}, {}, ()), {}
+            self._metadata.offer({})
             await self._world.threads.run(remove)
 
     def _close(self) -> None:
@@ -178,46 +176,46 @@ class Agent:
             if part is not None:
                 part.close()
 
-    async def _settle(self, ids: set[str] | None) -> None:
-        """Have the kernel agree in some things or in all, and see how the servers do."""
-        async with self._touching:
-            self._is_told &= ids is not None
+    async def _reconcile(self, ids: set[str] | None) -> None:
+        """Reconcile the given networks and routers, or all if None, and poll the daemons."""
+        async with self._kernel_lock:
+            self._is_reported &= ids is not None
             if (host := self._host) is None or self._observer is None:
                 return
-            if ids is None or ids or host.unsettled:
-                due = None if ids is None else ids | host.unsettled
-                self._report = await self._world.threads.run(host.settle, due)
-                self._answering.offer(host.doors)
-                self._settled.set()
-                self._settled, self._is_told = trio.Event(), False
-            observed = await self._world.threads.run(self._observer.look, trio.current_time())
-            self._is_told &= observed == self._observed
+            if ids is None or ids or host.pending:
+                due = None if ids is None else ids | host.pending
+                self._report = await self._world.threads.run(host.reconcile, due)
+                self._metadata.offer(host.sockets)
+                self._reconciled.set()
+                self._reconciled, self._is_reported = trio.Event(), False
+            observed = await self._world.threads.run(self._observer.poll, trio.current_time())
+            self._is_reported &= observed == self._observed
             self._observed = observed
 
     async def _guard(self) -> None:
-        """Load the host's own rules again as soon as somebody has changed or flushed them."""
+        """Reload the rules of the host's own namespace whenever another program changes them."""
         while self._host is None:
-            await self._settled.wait()
+            await self._reconciled.wait()
         from net.agent.host import UPLINKS
 
         async def repair() -> None:
-            async with self._touching:
+            async with self._kernel_lock:
                 if self._host is None or await self._world.threads.run(self._host.has_own_rules):
                     return
-            await self._settle({UPLINKS})
+            await self._reconcile({UPLINKS})
 
         await watch_table(host_table(self._host.cloud), repair)
 
     async def _probe(self, message: Message) -> Body:
-        """Tell whether a port has a guest, and whether that answers at an address."""
-        asked = message.body["probe"]
+        """Return whether a port has a guest, and whether that guest answers at an address."""
+        params = message.body["probe"]
         if self._observer is None:
             return {"is_attached": False, "answers": False}
-        names = (str(asked[name]) for name in ("network", "port", "address"))
+        names = (str(params[name]) for name in ("network", "port", "address"))
         return await self._observer.probe(self._world, *names)
 
     def status(self) -> Mapping[str, object]:
-        """Return how things stand, for `atoll status`."""
+        """Return counts and problems, for `atoll status`."""
         problems = {**self._refused, **self._report.problems}
         return {
             "networks": len(self._report.done),
@@ -226,47 +224,47 @@ class Agent:
             **({"unknown": len(self._report.unknown)} if self._report.unknown else {}),
         }
 
-    async def _call(self, question: Body) -> Body:
-        """Return what control answers this host."""
-        told = {"host": self._name, **question}
-        return await self._bus.call(CONTROL, told, deadline_s=liveness.CALL_DEADLINE_S)
+    async def _call(self, request: Body) -> Body:
+        """Send a request to control in this host's name, and return the response."""
+        body = {"host": self._name, **request}
+        return await self._bus.call(CONTROL, body, deadline_s=liveness.CALL_DEADLINE_S)
 
-    async def _ask(self) -> set[str]:
-        """Take the documents that changed; return of what."""
+    async def _fetch(self) -> set[str]:
+        """Fetch and store the documents that changed; return their ids."""
         changed: set[str] = set()
         try:
             while True:
-                answer = await self._call({"wanted": self._version._asdict(), **self._about})
-                self._watch.follow(answer.get("watch", ()))
-                if answer["documents"]:
-                    async with self._touching:
-                        changed |= await self._take(answer["documents"])
-                self._version = Version(int(answer["epoch"]), int(answer["revision"]))
-                if not answer["more"]:
+                response = await self._call({"wanted": self._version._asdict(), **self._about})
+                self._heartbeat.follow(response.get("watch", ()))
+                if response["documents"]:
+                    async with self._kernel_lock:
+                        changed |= await self._store(response["documents"])
+                self._version = Version(int(response["epoch"]), int(response["revision"]))
+                if not response["more"]:
                     return changed
         except (Failure, KeyError, TypeError, ValueError) as error:
-            log.warning("cannot ask what is wanted", reason=str(error))
+            log.warning("cannot fetch the desired state", reason=str(error))
             return changed
 
-    async def _take(self, bodies: Sequence[object]) -> set[str]:
-        """Take documents; return of what they are, but for those that are refused."""
+    async def _store(self, bodies: Sequence[object]) -> set[str]:
+        """Validate and store documents; return the ids of those that were accepted."""
         if self._host is None:
             try:
                 self._host = await self._world.threads.run(self._prepare)
             except RefusedError as error:
                 self._refused["host"] = str(error)
-                await self._tell()
+                await self._send_report()
                 raise
         from net.agent.monitor import Observer
         from net.protocol.networks import parse
 
         self._observer = self._observer or Observer(self._host)
-        self._is_told = False
+        self._is_reported = False
         changed = set()
         for body in bodies:
             try:
                 document = parse(body)
-                self._host.take(document)
+                self._host.set_desired(document)
             except ValueError as error:
                 id_ = str(body.get("id")) if isinstance(body, dict) else "?"
                 self._refused[id_] = str(error)
@@ -276,11 +274,11 @@ class Agent:
                 changed.add(document.id)
         return changed
 
-    async def _tell(self) -> None:
-        """Tell control how things stand, and what was carried out since it heard of us last."""
+    async def _send_report(self) -> None:
+        """Report problems, observations, and the revisions applied since the last report."""
         report = self._report
-        done = {id_: at for id_, at in report.done.items() if self._told.get(id_) != at}
-        told = {
+        done = {id_: at for id_, at in report.done.items() if self._reported.get(id_) != at}
+        body = {
             "epoch": self._version.epoch,
             "done": done,
             "problems": {**self._refused, **report.problems},
@@ -288,7 +286,7 @@ class Agent:
             **self._observed,
         }
         try:
-            await self._call({"report": told})
-            self._told, self._is_told = report.done, report is self._report
+            await self._call({"report": body})
+            self._reported, self._is_reported = report.done, report is self._report
         except Failure as error:
-            log.warning("cannot tell how things stand", reason=str(error))
+            log.warning("cannot send a report", reason=str(error))

@@ -1,7 +1,7 @@
-"""What security groups and routers say of a connection, as the rules of the kernel would.
+"""Evaluates security groups and routers for one connection, as the kernel's rules would.
 
-Connections that were let in go on when the rule that let them in has gone. So after each change all
-that there are get judged anew, here.
+An established connection survives the removal of the rule that admitted it. So after each change,
+the agent evaluates all tracked connections again with this module.
 """
 
 from __future__ import annotations
@@ -16,13 +16,13 @@ from net.protocol.values import Address
 
 @dataclass(frozen=True, slots=True)
 class Flow:
-    """A connection, as its first packet was.
+    """A connection, described by its first packet.
 
     Attributes:
-        protocol: its number.
-        number: the receiver's port; of ICMP the type.
-        code: of ICMP.
-        translated: the same packet as a router passed it on.
+        protocol: the IP protocol number.
+        number: the destination port, or the ICMP type.
+        code: the ICMP code.
+        translated: the same packet after a router's NAT.
     """
 
     source: Address
@@ -33,11 +33,11 @@ class Flow:
     translated: Flow | None = None
 
 
-class Judge:
-    """Knows the security groups of a network."""
+class GroupFilter:
+    """Evaluates connections against the security groups of one network."""
 
     def __init__(self, network: Network) -> None:
-        """Take the groups and the guarded ports of a network."""
+        """Index a network's security groups, and its ports that have port security."""
         self._groups = {group.id: group for group in network.groups}
         self._ports = {
             address: port
@@ -49,8 +49,8 @@ class Judge:
             a for port in network.ports if port.role == "service" for a in port.addresses
         }
 
-    def lets(self, flow: Flow) -> bool:
-        """Return whether sender and receiver would let a connection begin now."""
+    def allows(self, flow: Flow) -> bool:
+        """Return whether the groups of both the sender and the receiver allow a new connection."""
         return not self._served.isdisjoint((flow.source, flow.target)) or all(
             port is None
             or not port.is_up
@@ -68,7 +68,7 @@ class Judge:
 
 
 def narrows(old: Network, new: Network) -> bool:
-    """Return whether a change may forbid what was allowed; most only add."""
+    """Return whether a change may forbid a connection that was allowed. Most changes only add."""
     groups, ports = {one.id: one for one in new.groups}, {one.id: one for one in new.ports}
     return any(
         (now := groups.get(group.id)) is None
@@ -77,8 +77,8 @@ def narrows(old: Network, new: Network) -> bool:
     ) or any(ports.get(port.id) != port for port in old.ports)
 
 
-def as_judged(router: Router, failing: Collection[str]) -> Router:
-    """Return what of a router its connections depend on, given the members that are down."""
+def connection_state(router: Router, failing: Collection[str]) -> Router:
+    """Return the parts of a router that its connections depend on, without failing members."""
     balancers = (
         replace(
             balancer,
@@ -95,7 +95,7 @@ def as_judged(router: Router, failing: Collection[str]) -> Router:
 
 
 def keeps(router: Router, flow: Flow) -> bool:
-    """Return whether a router and its load balancers would take a connection the same way now."""
+    """Return whether a router and its load balancers would still handle a connection this way."""
     after = flow.translated or flow
     end = after.target, after.number or 0
     for balancer in router.balancers:
@@ -111,7 +111,7 @@ def keeps(router: Router, flow: Flow) -> bool:
 
 
 def _translates(router: Router, flow: Flow) -> bool:
-    """Return whether a router still has the translation that a connection began with."""
+    """Return whether a router still has the NAT mapping that a connection started with."""
     after = flow.translated or flow
     floating = [(one.outside, one.inside) for one in router.floating]
     own = [one.ip for leg in router.gateways for one in leg.addresses if router.hides]
@@ -134,13 +134,11 @@ def _translates(router: Router, flow: Flow) -> bool:
 def _matches(
     rule: Rule, direction: str, flow: Flow, other: Address, groups: Mapping[str, Group]
 ) -> bool:
-    """Return whether a rule lets a connection through.
+    """Return whether a rule allows a connection.
 
     Args:
-        direction: seen from the port.
-        flow: the connection.
-        other: the address at its other end.
-        groups: by id.
+        direction: as seen from the port.
+        other: the address of the remote end.
     """
     if rule.direction != direction or rule.protocol not in (None, flow.protocol):
         return False

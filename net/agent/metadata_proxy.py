@@ -1,7 +1,7 @@
-"""Has guests answered: starts the process that listens to them, and asks control for it.
+"""Supervises the metadata server, and relays its requests to the control process.
 
-That process is nobody's (`net.metadata`). When it dies another one gets the same sockets, in which
-guests wait meanwhile.
+The server (`net.metadata`) runs as the user `nobody`. If it dies, its successor gets the same
+sockets, on which guests' connections queue in the meantime.
 """
 
 from __future__ import annotations
@@ -20,47 +20,46 @@ from atoll.log import get_logger
 from net.metadata.wire import PACKET_SIZE_BYTES_MAX, receive, send
 
 if TYPE_CHECKING:
-    from net.agent.metadata_sockets import Doors
+    from net.agent.metadata_sockets import NetworkSockets
 
 RESTART_DELAY_S = 1.0
-QUESTIONS_MAX = 256
+REQUESTS_MAX = 256
 _UNKNOWN = {"status": 503, "kind": "text/plain", "body": ""}
 _MODULE = "net.metadata"
 
 log = get_logger()
 
-Ask = Callable[[Body], Awaitable[Body]]
-"""Returns what control says to a question of a guest's."""
+CallControl = Callable[[Body], Awaitable[Body]]
+"""Sends a request to the control process, and returns the response."""
 
 
-class Answering:
-    """Looks after the answering process, as long as there is a network to answer in."""
+class MetadataProxy:
+    """Runs the metadata server once this host has a network that needs it."""
 
-    def __init__(self, ask: Ask) -> None:
-        """Start nothing yet."""
-        self._ask = ask
-        self._doors: Mapping[str, Doors] = {}
-        self._sent: dict[str, Doors] = {}
+    def __init__(self, call: CallControl) -> None:
+        self._call = call
+        self._sockets: Mapping[str, NetworkSockets] = {}
+        self._sent: dict[str, NetworkSockets] = {}
         self._changed = trio.Event()
 
-    def offer(self, doors: Mapping[str, Doors]) -> None:
-        """Take the sockets that there are now, by network."""
-        self._doors = dict(doors)
+    def offer(self, sockets: Mapping[str, NetworkSockets]) -> None:
+        """Replace the set of sockets to serve, by network id."""
+        self._sockets = dict(sockets)
         self._changed.set()
 
     async def run(self) -> None:
-        """Have a process for ever, from the first network on. On cancel: it ends."""
+        """Keep the server running, from the first network on. On cancel: the server is killed."""
         while True:
-            while not self._doors:
+            while not self._sockets:
                 await self._wait()
             try:
                 await self._run_once()
-            except* (OSError, ValueError) as errors:  # it died with messages that it had not read
-                log.error("the answering process failed", reason=str(errors.exceptions[0]))
+            except* (OSError, ValueError) as errors:  # it exited with unread messages
+                log.error("the metadata server failed", reason=str(errors.exceptions[0]))
             await trio.sleep(RESTART_DELAY_S)
 
     async def _run_once(self) -> None:
-        """Start a process and stay with it until it ends."""
+        """Start the server, and relay its requests until it exits."""
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         for end in (ours, theirs):
             end.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, PACKET_SIZE_BYTES_MAX)
@@ -81,21 +80,21 @@ class Answering:
                 process.kill()
                 with trio.CancelScope(shield=True, deadline=trio.current_time() + 1):
                     await process.wait()
-        log.warning("the answering process ended", exit_code=process.returncode)
+        log.warning("the metadata server exited", exit_code=process.returncode)
 
     async def _hand_over(self, sock: SocketType) -> None:
-        """Give the process the sockets that it has not, and take back those that are gone."""
+        """Pass new sockets to the server, and tell it which networks were removed."""
         while True:
             self._changed = trio.Event()
-            for network in [*self._sent, *self._doors]:
-                wanted = self._doors.get(network)
-                if self._sent.get(network) is not wanted:
-                    fds = [one.fileno() for one in wanted or ()]
+            for network in [*self._sent, *self._sockets]:
+                desired = self._sockets.get(network)
+                if self._sent.get(network) is not desired:
+                    fds = [one.fileno() for one in desired or ()]
                     await send(sock, {"network": network}, fds)
-                    if wanted is None:
+                    if desired is None:
                         del self._sent[network]
                     else:
-                        self._sent[network] = wanted
+                        self._sent[network] = desired
             await self._changed.wait()
 
     async def _wait(self) -> None:
@@ -103,21 +102,21 @@ class Answering:
         await self._changed.wait()
 
     async def _listen(self, sock: SocketType) -> None:
-        """Answer questions until the process ends."""
-        limit = trio.CapacityLimiter(QUESTIONS_MAX)
+        """Relay the server's requests until it exits."""
+        limit = trio.CapacityLimiter(REQUESTS_MAX)
         async with trio.open_nursery() as nursery:
-            while (told := await receive(sock)) is not None:
-                nursery.start_soon(self._answer, sock, told[0], limit)
+            while (packet := await receive(sock)) is not None:
+                nursery.start_soon(self._handle, sock, packet[0], limit)
             nursery.cancel_scope.cancel()
 
-    async def _answer(
-        self, sock: SocketType, question: dict[str, Any], limit: trio.CapacityLimiter
+    async def _handle(
+        self, sock: SocketType, request: dict[str, Any], limit: trio.CapacityLimiter
     ) -> None:
-        """Answer one question; what it says is a guest's, and goes to control as it is."""
+        """Relay one request. Its contents come from a guest, and go to control unparsed."""
         async with limit:
             try:
-                answer = dict(await self._ask({"metadata": question}))
+                response = dict(await self._call({"metadata": request}))
             except Failure as error:
-                log.warning("no answer for a guest", reason=str(error))
-                answer = _UNKNOWN
-            await send(sock, {"answer": question.get("ask"), **answer})
+                log.warning("a metadata request failed", reason=str(error))
+                response = _UNKNOWN
+            await send(sock, {"answer": request.get("ask"), **response})

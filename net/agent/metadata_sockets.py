@@ -1,4 +1,4 @@
-"""The sockets by which guests reach the answering process; opened inside of their network."""
+"""The sockets through which guests reach the metadata server, opened inside their network."""
 
 from __future__ import annotations
 
@@ -9,15 +9,15 @@ from net.agent.rules.network import METADATA
 from net.agent.shapes.dnsmasq import DNS_PORT
 
 BACKLOG = 128
-Doors: TypeAlias = tuple[socket.socket, socket.socket, socket.socket]
-"""For metadata, and for names by datagram and by stream."""
+NetworkSockets: TypeAlias = tuple[socket.socket, socket.socket, socket.socket]
+"""The HTTP socket for metadata, and the UDP and TCP sockets for DNS."""
 
 
-def open_doors() -> Doors:
-    """Return the sockets of a network, made in this thread's namespace.
+def open_sockets() -> NetworkSockets:
+    """Open a network's sockets in this thread's namespace.
 
     Raises:
-        OSError: an address cannot be had.
+        OSError: an address cannot be bound.
     """
     opened: list[socket.socket] = []
     try:
@@ -28,7 +28,7 @@ def open_doors() -> Doors:
         ):
             sock = socket.socket(socket.AF_INET, kind)
             opened.append(sock)
-            # An agent that died may have left a process which has not noticed yet.
+            # The metadata server of a crashed agent may still hold the address.
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
             sock.bind(address)
             if kind == socket.SOCK_STREAM:

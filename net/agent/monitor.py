@@ -1,4 +1,4 @@
-"""What happens on a host by itself: leases are taken, members fail, servers die, guests answer."""
+"""Polls state that changes by itself: DHCP leases, meters, member health and dead daemons."""
 
 from __future__ import annotations
 
@@ -36,29 +36,28 @@ def leased(cloud: str, id_: str, network: Network) -> list[tuple[Port, Lease]]:
 
 
 class Observer:
-    """Looks at a host, often and cheaply."""
+    """Polls one host. Each poll is cheap, as it runs every few seconds."""
 
     def __init__(self, host: Host) -> None:
-        """Have seen nothing yet."""
         self._host = host
-        self._leases: dict[tuple[str, int, int], dict[str, int]] = {}  # by the state of their file
+        self._leases: dict[tuple[str, int, int], dict[str, int]] = {}  # by file mtime and size
         self._prober = Prober()
         self._counted: dict[str, dict[str, tuple[int, int]]] = {}  # by router, then by counter
         self._count_at_s = 0.0
 
     def close(self) -> None:
-        """Let go of all sockets."""
+        """Close all sockets."""
         self._prober.close()
 
-    def look(self, now_s: float) -> Body:
-        """Return leases, meters and balancers, and have dead servers started. It blocks."""
+    def poll(self, now_s: float) -> Body:
+        """Return leases, meters and balancer statistics, and flag dead daemons. It blocks."""
         host, leases, routers = self._host, {}, {}
         if now_s >= self._count_at_s:
             self._counted, self._count_at_s = {}, now_s + COUNT_INTERVAL_S
         for id_, folders in host.servers.items():
             if not all(map(server_pid, folders)):
-                host.unsettled.add(id_)
-            thing = host.wanted[id_].thing if id_ in host.wanted else None
+                host.pending.add(id_)
+            thing = host.desired[id_].thing if id_ in host.desired else None
             if isinstance(thing, Router):
                 routers[id_] = thing
             elif thing is not None and folders:
@@ -69,7 +68,7 @@ class Observer:
                         self._leases[key] if key in self._leases else self._read(id_, thing)
                     )
         self._leases = leases
-        expiries = {port: at for found in leases.values() for port, at in found.items()}
+        expiries = {port: at for by_port in leases.values() for port, at in by_port.items()}
         metered = {
             id_: {one.id: counted.get(meter_name(one), (0, 0))[1] for one in router.meters}
             for id_, router in routers.items()
@@ -82,13 +81,13 @@ class Observer:
         }
 
     async def probe(self, world: World, network_id: str, port_id: str, address: str) -> Body:
-        """Tell whether a port has a guest, and whether that answers. On cancel: nothing happens."""
+        """Return whether a port has a guest, and whether that guest answers at an address."""
         network = self._host.networks().get(network_id)
         port = (
             next((one for one in guests(network) if one.id == port_id), None) if network else None
         )
         namespace, tap = host_names.namespace(self._host.cloud, network_id), host_names.tap(port_id)
-        with suppress(OSError):  # the port is not made yet, or has just gone
+        with suppress(OSError):  # the port does not exist yet, or was just deleted
             if port is not None and tap in await world.threads.run(attached, namespace):
                 at = ip_address(address)
                 sock = await world.threads.run(inside, namespace, partial(open_interface, tap))
@@ -96,8 +95,8 @@ class Observer:
         return {"is_attached": False, "answers": False}
 
     def _balancers(self, routers: dict[str, Router], now_s: float) -> dict[str, Statistics]:
-        """Return how balancers do, and have routers follow the health of members."""
-        host, found = self._host, {}
+        """Return each balancer's statistics, and flag routers whose members' health changed."""
+        host, by_balancer = self._host, {}
         balancers = [(id_, one) for id_, router in routers.items() for one in router.balancers]
         targets = (
             Target(host_names.namespace(host.cloud, id_), member, pool.monitor)
@@ -106,10 +105,10 @@ class Observer:
             if pool.monitor and pool.is_probed
             for member in pool.members
         )
-        failing = self._prober.look(targets, now_s)
+        failing = self._prober.poll(targets, now_s)
         for id_, balancer in balancers:
-            told = statistics(balancer_folder(place(host.cloud, id_).folder, balancer.id))
-            states = told["members"] if told else {}
+            stats = statistics(balancer_folder(place(host.cloud, id_).folder, balancer.id))
+            states = stats["members"] if stats else {}
             for pool, one in ((its, member) for its in balancer.pools for member in its.members):
                 if pool.is_probed:
                     healthy = "ONLINE" if one.weight else "DRAINING"
@@ -117,14 +116,14 @@ class Observer:
                 elif pool.protocol == "UDP" and states.get(one.id) == "ERROR":
                     failing.add(one.id)
                 if (one.id in failing) != (one.id in host.failing):
-                    host.unsettled.add(id_)
-            if told:
-                told["listeners"] |= {
+                    host.pending.add(id_)
+            if stats:
+                stats["listeners"] |= {
                     one.id: self._udp(id_, one.id) for one in balancer.udp_listeners
                 }
-                found[balancer.id] = told
+                by_balancer[balancer.id] = stats
         host.failing = failing
-        return found
+        return by_balancer
 
     def _udp(self, router: str, listener: str) -> dict[str, int]:
         counted = self._counters(router)
@@ -133,7 +132,7 @@ class Observer:
 
     def _counters(self, router: str) -> dict[str, tuple[int, int]]:
         if router not in self._counted:
-            with suppress(OSError, RulesError):  # its namespace has just gone
+            with suppress(OSError, RulesError):  # its namespace was just deleted
                 self._counted[router] = inside(
                     host_names.namespace(self._host.cloud, router), counters
                 )

@@ -1,7 +1,7 @@
-"""Work inside of network namespaces.
+"""Creates, deletes and enters network namespaces.
 
-Whatever enters a namespace does so in a thread of its own, which ends: one that went back to a pool
-would do the next job there as well.
+A namespace is always entered in a new thread that then exits. A pooled thread would run its next
+job in that namespace too.
 """
 
 from __future__ import annotations
@@ -23,11 +23,11 @@ _CLONE_NEWNET = 0x40000000
 _LIBC = ctypes.CDLL(None, use_errno=True)
 
 
-def inside(namespace: str, work: Callable[[], T]) -> T:
-    """Return what work does in a namespace; sockets that it opens stay there.
+def inside(namespace: str, function: Callable[[], T]) -> T:
+    """Call a function in a namespace and return its result. Sockets that it opens stay there.
 
     Raises:
-        FileNotFoundError: there is no such namespace.
+        FileNotFoundError: the namespace does not exist.
     """
 
     def there() -> T:
@@ -35,42 +35,42 @@ def inside(namespace: str, work: Callable[[], T]) -> T:
             with (FOLDER / namespace).open("rb") as file:
                 if _LIBC.setns(file.fileno(), _CLONE_NEWNET):
                     raise OSError(ctypes.get_errno(), f"cannot enter the namespace {namespace}")
-        return work()
+        return function()
 
     return _in_a_thread(there)
 
 
 def namespaces() -> frozenset[str]:
-    """Return the names of all namespaces that are there, whoever made them."""
+    """Return the names of all named namespaces, including those of other programs."""
     if not FOLDER.exists():
         return frozenset()
     folder = FOLDER.stat().st_dev
-    found = set()
+    names = set()
     for path in FOLDER.iterdir():
         with suppress(FileNotFoundError):  # its owner has just removed it
             if path.stat().st_dev != folder:
-                found.add(path.name)
-    return frozenset(found)
+                names.add(path.name)
+    return frozenset(names)
 
 
 def make_namespace(name: str) -> None:
-    """Make a namespace that lasts until it is removed."""
+    """Create a named namespace, which persists until it is deleted."""
     (FOLDER / name).unlink(missing_ok=True)  # a crash may have left the file without its mount
     run("ip", "netns", "add", name)
 
 
 def remove_namespace(name: str) -> None:
-    """Remove a namespace; the kernel ends it when the last process there has left."""
+    """Delete a named namespace. The kernel frees it once nothing uses it."""
     run("ip", "netns", "delete", name)
 
 
-def _in_a_thread(work: Callable[[], T]) -> T:
+def _in_a_thread(function: Callable[[], T]) -> T:
     results: list[T] = []
     errors: list[BaseException] = []
 
     def attempt() -> None:
         try:
-            results.append(work())
+            results.append(function())
         except BaseException as error:
             errors.append(error)
 

@@ -1,7 +1,7 @@
-"""What must be done for a namespace to become as it is wanted.
+"""Computes the steps from a namespace's observed shape to its desired one. No I/O.
 
-Rules come first, so that nothing is ever plugged in unfiltered. A guest's tap goes only when its
-port is known to be gone: whoever holds it would be cut off for good.
+Rules come first, so that no interface is ever connected unfiltered. A guest's tap is deleted only
+when its port is known to be gone, as the guest would lose it permanently.
 """
 
 from __future__ import annotations
@@ -16,68 +16,68 @@ from net.protocol.values import Address, Interface
 
 
 @dataclass(frozen=True, slots=True)
-class Make:
-    """Make the namespace."""
+class CreateNamespace:
+    """Create the namespace."""
 
 
 @dataclass(frozen=True, slots=True)
-class Set:
-    """Give a setting below /proc/sys/net a value."""
+class SetSysctl:
+    """Set a sysctl below /proc/sys/net."""
 
     path: str
     value: str
 
 
 @dataclass(frozen=True, slots=True)
-class Load:
-    """Put rules in the place of those there are; none changes their stamp alone."""
+class LoadRules:
+    """Replace the nftables rules. If `rules` is empty, only the stamp changes."""
 
     rules: str
     stamp: Stamp
 
 
 @dataclass(frozen=True, slots=True)
-class Plug:
-    """Make an interface; what it shall be like comes with `Tune`."""
+class AddLink:
+    """Create an interface; `ConfigureLink` then configures it."""
 
     name: str
     link: Link
 
 
 @dataclass(frozen=True, slots=True)
-class Tune:
-    """Give an interface all that it shall be but its addresses, and switch it on."""
+class ConfigureLink:
+    """Set an interface's MTU, MAC, bridge and up state."""
 
     name: str
     link: Link
 
 
 @dataclass(frozen=True, slots=True)
-class Unplug:
-    """Remove an interface, and the other end of its cable."""
+class DeleteLink:
+    """Delete an interface, including the peer of a veth."""
 
     name: str
 
 
 @dataclass(frozen=True, slots=True)
-class Give:
-    """Give an interface an address."""
-
-    name: str
-    address: Interface
-
-
-@dataclass(frozen=True, slots=True)
-class Take:
-    """Take an address from an interface."""
+class AddAddress:
+    """Add an address to an interface."""
 
     name: str
     address: Interface
 
 
 @dataclass(frozen=True, slots=True)
-class Flood:
-    """Change the hosts that a tunnel sends to while it has not learned where a receiver is."""
+class DeleteAddress:
+    """Delete an address from an interface."""
+
+    name: str
+    address: Interface
+
+
+@dataclass(frozen=True, slots=True)
+class SetFloodPeers:
+    """Add and remove the peers to which a tunnel floods frames for unknown MACs."""
 
     name: str
     more: frozenset[Address]
@@ -85,8 +85,8 @@ class Flood:
 
 
 @dataclass(frozen=True, slots=True)
-class Proxy:
-    """Have an interface answer neighbour solicitations for an address, or no longer."""
+class SetNdpProxy:
+    """Add or remove an NDP proxy entry for an address on an interface."""
 
     name: str
     address: Address
@@ -94,130 +94,159 @@ class Proxy:
 
 
 @dataclass(frozen=True, slots=True)
-class Queue:
-    """Give an interface the queues that keep its rates."""
+class SetQueues:
+    """Replace the queueing disciplines that guarantee an interface's rates."""
 
     name: str
     link: Link
 
 
 @dataclass(frozen=True, slots=True)
-class Open:
+class AddRoute:
     """Add a route."""
 
     way: Way
 
 
 @dataclass(frozen=True, slots=True)
-class Close:
+class DeleteRoute:
     """Remove a route."""
 
     way: Way
 
 
 @dataclass(frozen=True, slots=True)
-class Serve:
-    """Start a server in the place of the one there is."""
+class StartServer:
+    """Start a daemon, replacing the running one if there is one."""
 
     server: Server
 
 
 @dataclass(frozen=True, slots=True)
-class Remind:
-    """Have a server read its files again, which changed."""
+class ReloadServer:
+    """Make a daemon reload its changed files."""
 
     server: Server
 
 
 @dataclass(frozen=True, slots=True)
-class Dismiss:
-    """End a server."""
+class StopServer:
+    """Stop a daemon."""
 
     server: Server
 
 
-LinkStep: TypeAlias = Plug | Tune | Unplug | Give | Take | Flood | Proxy | Queue
-ServerStep: TypeAlias = Serve | Remind | Dismiss
-Step: TypeAlias = Make | Set | Load | LinkStep | Open | Close | ServerStep
+LinkStep: TypeAlias = (
+    AddLink
+    | ConfigureLink
+    | DeleteLink
+    | AddAddress
+    | DeleteAddress
+    | SetFloodPeers
+    | SetNdpProxy
+    | SetQueues
+)
+ServerStep: TypeAlias = StartServer | ReloadServer | StopServer
+Step: TypeAlias = (
+    CreateNamespace | SetSysctl | LoadRules | LinkStep | AddRoute | DeleteRoute | ServerStep
+)
 
 
 def plan(
-    wanted: Shape, found: Shape | None, *, gone: Collection[str] = (), waiting: Collection[str] = ()
+    desired: Shape,
+    observed: Shape | None,
+    *,
+    gone: Collection[str] = (),
+    waiting: Collection[str] = (),
 ) -> tuple[Step, ...]:
-    """Return the steps that lead from what was found to what is wanted.
+    """Return the steps that turn the observed shape into the desired one.
 
     Args:
-        wanted: with the stamp of its rules.
-        found: nothing where there is no such namespace.
-        gone: names of taps whose ports were deleted, or have left this host.
-        waiting: names of interfaces that cannot be made yet: what they lead to is not there.
+        desired: includes the stamp of its rules.
+        observed: None if the namespace does not exist.
+        gone: the taps whose ports were deleted, or have left this host.
+        waiting: interfaces that cannot be created yet, as their peer or lower link is missing.
     """
-    there = found or Shape()
-    steps: list[Step] = [] if found else [Make()]
+    current = observed or Shape()
+    steps: list[Step] = [] if observed else [CreateNamespace()]
     steps += [
-        Set(p, value) for p, value in wanted.settings.items() if there.settings.get(p) != value
+        SetSysctl(p, value)
+        for p, value in desired.settings.items()
+        if current.settings.get(p) != value
     ]
-    if wanted.stamp is not None and wanted.stamp != there.stamp:
-        is_same = there.stamp is not None and there.stamp.digest == wanted.stamp.digest
-        steps.append(Load("" if is_same else wanted.rules, wanted.stamp))
-    steps += [Close(way) for way in there.ways - wanted.ways]
-    steps += _links(wanted, there, gone, waiting)
-    # The kernel drops routes together with the address that they lead by.
-    kept = frozenset() if any(isinstance(step, Take | Unplug) for step in steps) else there.ways
-    steps += [Open(way) for way in wanted.ways - kept]
-    steps += _servers(wanted.servers, there.servers)
+    if desired.stamp is not None and desired.stamp != current.stamp:
+        is_same = current.stamp is not None and current.stamp.digest == desired.stamp.digest
+        steps.append(LoadRules("" if is_same else desired.rules, desired.stamp))
+    steps += [DeleteRoute(way) for way in current.ways - desired.ways]
+    steps += _links(desired, current, gone, waiting)
+    # Deleting an address or interface also deletes the routes through it.
+    kept = (
+        frozenset()
+        if any(isinstance(step, DeleteAddress | DeleteLink) for step in steps)
+        else current.ways
+    )
+    steps += [AddRoute(way) for way in desired.ways - kept]
+    steps += _servers(desired.servers, current.servers)
     return tuple(steps)
 
 
-def unknown_taps(wanted: Shape, found: Shape, gone: Collection[str]) -> list[str]:
-    """Return the taps that nobody told us about: control may have forgotten them."""
+def unknown_taps(desired: Shape, observed: Shape, gone: Collection[str]) -> list[str]:
+    """Return the taps that no document names. After a restore, control may not know them."""
     return sorted(
         name
-        for name, link in found.links.items()
-        if link.kind == "tap" and name not in wanted.links and name not in gone
+        for name, link in observed.links.items()
+        if link.kind == "tap" and name not in desired.links and name not in gone
     )
 
 
 def _links(
-    wanted: Shape, there: Shape, gone: Collection[str], waiting: Collection[str]
+    desired: Shape, current: Shape, gone: Collection[str], waiting: Collection[str]
 ) -> Iterator[Step]:
     kept = {}
-    for name, link in there.links.items():
-        other = wanted.links.get(name)
+    for name, link in current.links.items():
+        other = desired.links.get(name)
         if other is not None and (other.kind, other.recipe) == (link.kind, link.recipe):
             kept[name] = link
         elif other is not None or link.kind != "tap" or name in gone:
-            yield Unplug(name)
-    new = {n: link for n, link in wanted.links.items() if n not in kept and n not in waiting}
-    yield from (Plug(name, link) for name, link in new.items())
-    for name, link in wanted.links.items():
+            yield DeleteLink(name)
+    new = {n: link for n, link in desired.links.items() if n not in kept and n not in waiting}
+    yield from (AddLink(name, link) for name, link in new.items())
+    for name, link in desired.links.items():
         if name not in kept and name not in new:
             continue
         old = kept.get(name) or Link(kind=link.kind, mtu=0)
         if link.bridge in new or not _is_like(old, link):
-            yield Tune(name, link)
-        yield from (Take(name, one) for one in sorted(old.addresses - link.addresses, key=str))
-        yield from (Give(name, one) for one in sorted(link.addresses - old.addresses, key=str))
+            yield ConfigureLink(name, link)
+        yield from (
+            DeleteAddress(name, one) for one in sorted(old.addresses - link.addresses, key=str)
+        )
+        yield from (
+            AddAddress(name, one) for one in sorted(link.addresses - old.addresses, key=str)
+        )
         for address in sorted(old.proxied ^ link.proxied, key=str):
-            yield Proxy(name, address, address in link.proxied)
+            yield SetNdpProxy(name, address, address in link.proxied)
         if old.peers != link.peers:
-            yield Flood(name, link.peers - old.peers, old.peers - link.peers)
+            yield SetFloodPeers(name, link.peers - old.peers, old.peers - link.peers)
         if old.queueing != link.queueing:
-            yield Queue(name, link)
+            yield SetQueues(name, link)
 
 
-def _is_like(found: Link, wanted: Link) -> bool:
-    """Return whether `Tune` would change nothing."""
-    is_same = (found.mtu, found.bridge, found.is_up) == (wanted.mtu, wanted.bridge, wanted.is_up)
-    return is_same and wanted.mac in ("", found.mac)
+def _is_like(observed: Link, desired: Link) -> bool:
+    """Return whether `ConfigureLink` would change nothing."""
+    is_same = (observed.mtu, observed.bridge, observed.is_up) == (
+        desired.mtu,
+        desired.bridge,
+        desired.is_up,
+    )
+    return is_same and desired.mac in ("", observed.mac)
 
 
-def _servers(wanted: Collection[Server], found: Collection[Server]) -> Iterator[Step]:
-    folders, running = {one.folder for one in wanted}, {one.folder: one for one in found}
-    yield from (Dismiss(one) for one in found if one.folder not in folders)
-    for server in wanted:
+def _servers(desired: Collection[Server], current: Collection[Server]) -> Iterator[Step]:
+    folders, running = {one.folder for one in desired}, {one.folder: one for one in current}
+    yield from (StopServer(one) for one in current if one.folder not in folders)
+    for server in desired:
         old = running.get(server.folder)
         if old is None or old.arguments != server.arguments:
-            yield Serve(server)
+            yield StartServer(server)
         elif old != server:
-            yield Remind(server)
+            yield ReloadServer(server)

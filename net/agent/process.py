@@ -1,4 +1,4 @@
-"""The process of the `net` role: root, and the only one that is."""
+"""The process of the `net` role, the only one that needs root."""
 
 from __future__ import annotations
 
@@ -26,15 +26,15 @@ if TYPE_CHECKING:
 
 
 def prepare(cloud: str, settings: NetSettings, address: str | None) -> Host:
-    """Make this host ready for networks.
+    """Prepare this host's kernel for networks, and load the plug-in.
 
     Raises:
-        RefusedError: it cannot have any; the message says what is missing.
+        RefusedError: the host cannot support networks; the message says what is missing.
     """
     from net.agent.host import Host
-    from net.agent.kernel.requirements import prepare_ground
+    from net.agent.kernel.requirements import prepare_kernel
 
-    prepare_ground()
+    prepare_kernel()
     host = Host(cloud, settings, ip_address(address) if address else None)
     if lack := lack_of_programs(host.plugin.programs):
         raise RefusedError(lack)
@@ -42,18 +42,18 @@ def prepare(cloud: str, settings: NetSettings, address: str | None) -> Host:
 
 
 async def _tunnel_address(config: Config) -> str | None:
-    """Return where this host's tunnels end; a cloud of one host has none."""
+    """Return this host's tunnel endpoint; None in a cloud with one host."""
     if not has_other_hosts(config):
         return None
-    found = await trio.socket.getaddrinfo(host_address(config), None)
-    return str(found[0][4][0])
+    addresses = await trio.socket.getaddrinfo(host_address(config), None)
+    return str(addresses[0][4][0])
 
 
 async def main(context: RoleContext) -> None:
-    """Keep this host's networks as control wants them; they stay when this ends.
+    """Run the network agent until the role stops. The networks keep working afterwards.
 
     Raises:
-        RefusedError: this host is to have networks, and cannot.
+        RefusedError: a network is assigned to this host, which cannot support networks.
     """
     world, settings = context.world, context.config[NetSettings]
     cluster = read_cluster(world.disk, context.data)
@@ -72,7 +72,7 @@ async def main(context: RoleContext) -> None:
     }
 
     def remove() -> None:
-        from net.agent.removal import remove_networks  # reaches for the kernel
+        from net.agent.removal import remove_networks  # slow to import
 
         remove_networks(cloud, keeps_agent=True)
 

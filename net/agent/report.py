@@ -1,4 +1,4 @@
-"""What is told of a host."""
+"""The results of reconciling a host."""
 
 from __future__ import annotations
 
@@ -8,12 +8,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Plugged:
-    """A guest's port that is ready to be used.
-
-    Attributes:
-        namespace: that its tap is in.
-        tap: name of the interface.
-    """
+    """A guest's port that is ready for use: its tap, and the namespace that contains it."""
 
     namespace: str
     tap: str
@@ -23,12 +18,12 @@ class Plugged:
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """How things stand on a host.
+    """The state of a host after reconciling.
 
     Attributes:
-        done: ids of networks and routers → revision that was carried out.
-        problems: ids → why the wanted revision was not.
-        unknown: names of namespaces and taps of this cloud that control never told us about.
+        done: the applied revision of each network and router, by id.
+        problems: by id, the error that prevented applying the desired revision.
+        unknown: the cloud's namespaces and taps that no document names.
     """
 
     done: Mapping[str, int]

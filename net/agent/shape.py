@@ -1,4 +1,4 @@
-"""What a namespace consists of, wanted or found."""
+"""The contents of a network namespace, as desired or as observed."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from net.protocol.values import Address, Interface, Range
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """A namespace, and what in it is ours.
+    """A namespace, and where Atoll keeps its state for it.
 
     Attributes:
-        namespace: its name.
-        folder: of the files of its servers.
-        stamps: name of the table that tells which of our rules are loaded.
-        table: name of our one table, where others have rules too.
+        namespace: the namespace's name.
+        folder: contains the files of its daemons.
+        stamps: the name of the table that records which rules are loaded.
+        table: the name of Atoll's only table, in a namespace that is shared with other programs.
     """
 
     namespace: str
@@ -29,13 +29,13 @@ class Place:
 
 
 def place(cloud: str, id_: str) -> Place:
-    """Return where a network or router is."""
+    """Return the namespace and folder of a network or router."""
     return Place(host_names.namespace(cloud, id_), host_names.run_folder(cloud) / id_)
 
 
 @dataclass(frozen=True, slots=True)
 class End:
-    """An interface, and where it is."""
+    """An interface, identified by its namespace and name."""
 
     namespace: str
     name: str = ""
@@ -43,22 +43,21 @@ class End:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Link:
-    """An interface.
+    """A network interface.
 
     Attributes:
-        kind: `tap`, or a type of `ip link`.
-        mac: empty where any will do.
-        bridge: that it is plugged into.
-        far: the other end of a veth; not told where the pair is made from there.
-        lower: the interface that it sends by; of a tunnel, only the namespace.
-        options: of its type, as `ip link add` takes them.
-        peers: that a tunnel floods to.
-        proxied: addresses of others that it answers neighbour solicitations for.
-        rates_kbps: what it can carry, then what each class of its traffic is sure of.
-        offloads: whether it may leave checksums and segmentation to the receiver.
-        is_up: whether it is switched on.
-        group: of one that was found: the `recipe` that it was made by.
-        alias: of one that was found: its `queueing`.
+        kind: `tap`, or an `ip link` type.
+        mac: empty if any MAC will do.
+        bridge: the bridge that it is a port of.
+        far: the peer of a veth; None if the pair is created from the peer's side.
+        lower: the underlying interface; for a tunnel, only its namespace.
+        options: type-specific arguments for `ip link add`.
+        peers: the hosts to which a tunnel floods.
+        proxied: the addresses for which it is an NDP proxy.
+        rates_kbps: its capacity, followed by the guaranteed rate of each traffic class.
+        offloads: whether checksum and segmentation offload is enabled.
+        group: observed links only: the `recipe` that it was created with.
+        alias: observed links only: its `queueing`.
     """
 
     kind: str
@@ -79,7 +78,7 @@ class Link:
 
     @property
     def recipe(self) -> int:
-        """A digest of what cannot be changed later. The kernel keeps it from the first moment."""
+        """A digest of the link's immutable properties. The kernel stores it as the link's group."""
         if self.lower is None and not self.options:
             return self.group
         lower = (self.lower.namespace, self.lower.name) if self.lower else ()
@@ -87,7 +86,7 @@ class Link:
 
     @property
     def queueing(self) -> str:
-        """A digest of its rates."""
+        """A digest of the link's rates. The kernel stores it as the link's alias."""
         return digest(str(self.rates_kbps)) if self.rates_kbps else self.alias
 
 
@@ -104,9 +103,8 @@ class Server:
     """A daemon, which writes its process id to the file `pid` in its folder.
 
     Attributes:
-        folder: of all its files.
-        arguments: its whole command line.
-        files: that it reads again when it is told to: name → content.
+        arguments: its complete command line.
+        files: the files that it can reload: contents by name.
     """
 
     folder: Path
@@ -116,15 +114,15 @@ class Server:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Shape:
-    """A namespace.
+    """The contents of a namespace.
 
     Attributes:
-        links: by name, a bridge before its ports.
-        ways: its routes through gateways.
-        settings: below /proc/sys/net → value.
-        rules: a rule set of nftables; not told of a namespace that was found.
-        stamp: which rules are loaded; none where there are none, or where they are wanted.
-        servers: that run there.
+        links: by name; a bridge comes before its ports.
+        ways: the routes through gateways.
+        settings: sysctl values, by path below /proc/sys/net.
+        rules: the nftables rule set; empty in an observed shape.
+        stamp: identifies the rules; None if none are loaded, or none are desired.
+        servers: the daemons that run in the namespace.
     """
 
     links: Mapping[str, Link] = field(default_factory=dict)

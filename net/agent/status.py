@@ -1,4 +1,4 @@
-"""What `atoll net` shows of a host, as rows. It blocks, and changes nothing."""
+"""The rows that `atoll net` shows for a host. These functions block, and change nothing."""
 
 from __future__ import annotations
 
@@ -21,22 +21,22 @@ from net.protocol.networks import Router
 Rows = Iterator[Mapping[str, object]]
 
 _DIFFERENCES = {
-    plan.Make: "the namespace is missing",
-    plan.Set: "{0.path} is not {0.value}",
-    plan.Load: "the rules are not those that are wanted",
-    plan.Plug: "{0.name} is missing",
-    plan.Tune: "{0.name} is down, or has another bridge, MAC or MTU",
-    plan.Unplug: "{0.name} should not be there",
-    plan.Give: "{0.name} lacks {0.address}",
-    plan.Take: "{0.name} should not have {0.address}",
-    plan.Proxy: "the NDP proxy of {0.name} for {0.address} differs",
-    plan.Flood: "{0.name} has other peers",
-    plan.Queue: "{0.name} has other queues",
-    plan.Open: "the route to {0.way.to} via {0.way.via} is to be set",
-    plan.Close: "there should be no route to {0.way.to} via {0.way.via}",
-    plan.Serve: "{0.server.arguments[0]} does not run as it should",
-    plan.Remind: "{0.server.arguments[0]} has old files",
-    plan.Dismiss: "the server of {0.server.folder} should not run",
+    plan.CreateNamespace: "the namespace is missing",
+    plan.SetSysctl: "{0.path} is not {0.value}",
+    plan.LoadRules: "the nftables rules differ from the desired ones",
+    plan.AddLink: "{0.name} is missing",
+    plan.ConfigureLink: "{0.name} is down, or has another bridge, MAC or MTU",
+    plan.DeleteLink: "{0.name} should not be there",
+    plan.AddAddress: "{0.name} lacks {0.address}",
+    plan.DeleteAddress: "{0.name} should not have {0.address}",
+    plan.SetNdpProxy: "the NDP proxy of {0.name} for {0.address} differs",
+    plan.SetFloodPeers: "{0.name} has other peers",
+    plan.SetQueues: "{0.name} has other queues",
+    plan.AddRoute: "the route to {0.way.to} via {0.way.via} is missing",
+    plan.DeleteRoute: "there should be no route to {0.way.to} via {0.way.via}",
+    plan.StartServer: "{0.server.arguments[0]} is not running, or has outdated arguments",
+    plan.ReloadServer: "{0.server.arguments[0]} has outdated files",
+    plan.StopServer: "the server of {0.server.folder} should not run",
 }
 
 
@@ -56,7 +56,7 @@ def _networks(host: Host, report: Report) -> Rows:
 
 
 def _routers(host: Host, report: Report) -> Rows:
-    for id_, document in host.wanted.items():
+    for id_, document in host.desired.items():
         if isinstance(router := document.thing, Router):
             yield {
                 "id": id_,
@@ -69,12 +69,12 @@ def _routers(host: Host, report: Report) -> Rows:
 
 
 def _ports(host: Host, _: Report) -> Rows:
-    there = namespaces()
+    existing = namespaces()
     for id_, network in host.networks().items():
         namespace = host_names.namespace(host.cloud, id_)
-        held = attached(namespace) if namespace in there else set()
+        open_taps = attached(namespace) if namespace in existing else set()
         for port in guests(network):
-            state = "attached" if host_names.tap(port.id) in held else "no guest"
+            state = "attached" if host_names.tap(port.id) in open_taps else "no guest"
             yield {
                 "id": port.id,
                 "network": id_,

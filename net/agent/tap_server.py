@@ -1,6 +1,7 @@
 """Passes a guest's taps to the compute agent once their rules are in place.
 
-An agent that is a unit of its own also takes everything back when the cloud is told to go.
+The same socket serves `atoll net`, and lets `atoll down` ask a separate agent to remove the cloud's
+networks.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from net.agent.report import Plugged
 from net.metadata.wire import send
 from net.protocol.taps import PACKET_SIZE_BYTES_MAX, WITHDRAW
 
-ASKERS_MAX = 1000
+CLIENTS_MAX = 1000
 BACKLOG = 128
 BUSY_DELAY_S = 0.05
 OPEN_DEADLINE_S = 10
@@ -41,21 +42,17 @@ async def hand_out_taps(
     *,
     task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
 ) -> None:
-    """Answer whoever asks for taps, for ever.
+    """Serve requests for taps on a Unix socket, until cancelled.
 
     Args:
-        agent: knows which ports are ready.
-        users: ids of those that may have taps.
-        world: its threads.
-        remove: removes what is on the host when the agent is asked to withdraw; without it, the
-            agent refuses to.
-        task_status: started once one can ask.
+        users: the uids that may send requests.
+        remove: deletes the cloud's networks on a withdraw request; without it, those are refused.
     """
     path.unlink(missing_ok=True)
-    limit = trio.CapacityLimiter(ASKERS_MAX)
+    limit = trio.CapacityLimiter(CLIENTS_MAX)
     with trio.socket.socket(trio.socket.AF_UNIX, trio.socket.SOCK_SEQPACKET) as listener:
         await listener.bind(str(path))
-        path.chmod(0o666)  # who may have something is known by the peer's user
+        path.chmod(0o666)  # access is checked by the peer's uid
         listener.listen(BACKLOG)
         task_status.started()
         async with trio.open_nursery() as nursery:
@@ -72,7 +69,7 @@ async def _serve(
     remove: Callable[[], None] | None,
     limit: trio.CapacityLimiter,
 ) -> None:
-    """Answer one request."""
+    """Check the peer's uid, and handle one request."""
     with connection:
         try:
             raw = connection.getsockopt(
@@ -80,59 +77,62 @@ async def _serve(
             )
             _, user, _ = _CREDENTIALS.unpack(raw)
             if user not in users:
-                log.warning("somebody who may not have it asks for a tap", user=user)
-                with trio.move_on_after(1):  # closing before the request is read loses the answer
+                log.warning("an unauthorized user requested a tap", user=user)
+                with trio.move_on_after(1):  # closing with the request unread loses the reply
                     await connection.recv(PACKET_SIZE_BYTES_MAX)
-                await _refuse(connection, f"User {user} may have no taps.")
+                await _refuse(connection, f"User {user} is not allowed to request taps.")
                 return
             async with limit:
-                await _answer(connection, agent, world, remove)
+                await _handle(connection, agent, world, remove)
         except OSError as error:
             log.warning("a tap was not handed out", reason=str(error))
 
 
-async def _answer(
+async def _handle(
     connection: SocketType, agent: Agent, world: World, remove: Callable[[], None] | None
 ) -> None:
     with trio.move_on_after(DEADLINE_S_MAX):
         try:
-            asked = json.loads(await connection.recv(PACKET_SIZE_BYTES_MAX))
-            if remove is not None and asked == WITHDRAW:
+            request = json.loads(await connection.recv(PACKET_SIZE_BYTES_MAX))
+            if remove is not None and request == WITHDRAW:
                 await agent.withdraw(remove)
                 await connection.send(b"{}")
                 return
-            if "inspect" in asked:
-                rows = await agent.inspect(asked["inspect"])
+            if "inspect" in request:
+                rows = await agent.inspect(request["inspect"])
                 with os.fdopen(os.memfd_create("rows"), "w") as file:  # too large for a packet
                     json.dump(rows, file)
                     file.seek(0)
                     await send(connection, {}, [file.fileno()])
                 return
-            id_, deadline_s = str(asked["port"]), min(float(asked["deadline_s"]), DEADLINE_S_MAX)
+            id_, deadline_s = (
+                str(request["port"]),
+                min(float(request["deadline_s"]), DEADLINE_S_MAX),
+            )
         except (KeyError, TypeError, ValueError):
-            await _refuse(connection, "This is no request for a tap.")
+            await _refuse(connection, "The request for a tap is malformed.")
             return
         reason = ""
         with trio.move_on_after(deadline_s):
             port = await agent.port(id_)
-            reason = f"Somebody else holds the tap of port {id_}."
+            reason = f"Another process holds the tap of port {id_}."
             fd = await _open(port, world)
             try:
                 await send(connection, {"mac": port.mac, "mtu": port.mtu}, [fd])
             finally:
                 os.close(fd)
             return
-        await _refuse(connection, reason or agent.why_not(id_))
+        await _refuse(connection, reason or agent.explain_not_ready(id_))
 
 
 async def _open(port: Plugged, world: World) -> int:
-    """Return the end of a tap, once nobody else holds it: a guest that ends takes a moment."""
-    from net.agent.netns import inside  # where there is a port, the kernel was reached for
+    """Open a tap, waiting while it is busy: an exiting guest takes a moment to release it."""
+    from net.agent.netns import inside  # imported late, like all kernel modules
     from net.agent.tuntap import open_tap
 
     while True:
         try:
-            # Shielded, as a descriptor that comes too late would stay open.
+            # Shielded, as a descriptor that arrives after a cancellation would leak.
             with trio.CancelScope(shield=True, deadline=trio.current_time() + OPEN_DEADLINE_S):
                 return await world.threads.run(inside, port.namespace, lambda: open_tap(port.tap))
             raise TimeoutError(f"the kernel does not open {port.tap}")

@@ -1,4 +1,4 @@
-"""Taps: interfaces whose other end is a descriptor."""
+"""Creates and opens tap devices."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _IFF_TAP, _IFF_NO_PI, _IFF_VNET_HDR = 0x0002, 0x1000, 0x4000
 
 
 def make_tap(name: str) -> None:
-    """Make a tap in this thread's namespace; it stays without anybody who holds it."""
+    """Create a persistent tap in this thread's namespace."""
     fd = open_tap(name)
     try:
         fcntl.ioctl(fd, _TUNSETPERSIST, 1)
@@ -21,10 +21,10 @@ def make_tap(name: str) -> None:
 
 
 def open_tap(name: str) -> int:
-    """Return the other end of a tap in this thread's namespace; the caller closes it.
+    """Open a tap in this thread's namespace, and return a descriptor that the caller must close.
 
     Raises:
-        OSError: somebody else holds it (EBUSY).
+        OSError: another process has it open (EBUSY).
     """
     fd = os.open(_DEVICE, os.O_RDWR | os.O_CLOEXEC | os.O_NONBLOCK)
     try:

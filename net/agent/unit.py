@@ -1,6 +1,6 @@
-"""The agent as a unit of its own: root runs it for a cloud whose other processes are a user's.
+"""Runs the network agent as a separate root service, for a cloud that an ordinary user runs.
 
-The data folder is that user's too. So nothing is written there, and no setting is read from there.
+That user owns the data folder, so the agent writes nothing there and reads no settings from it.
 """
 
 from __future__ import annotations
@@ -27,43 +27,43 @@ NAME = "net"
 
 
 def root_config(path: Path) -> Config:
-    """Return the settings in a file of root's; without the file, the defaults.
+    """Load the settings from a file that only root can change; the defaults if it is missing.
 
     Raises:
-        OperatorError: another user can change it, and so could hand any interface to guests.
+        OperatorError: another user can change the file, and so could give guests any interface.
     """
     if not path.exists():
         return Config()
     real = path.resolve()
     for one in (real, *real.parents):
-        found = one.stat()
-        is_sticky = one.is_dir() and found.st_mode & stat.S_ISVTX
-        if found.st_uid or (found.st_mode & (stat.S_IWGRP | stat.S_IWOTH) and not is_sticky):
-            raise OperatorError(f"{path}: others than root can change {one}")
+        status = one.stat()
+        is_sticky = one.is_dir() and status.st_mode & stat.S_ISVTX
+        if status.st_uid or (status.st_mode & (stat.S_IWGRP | stat.S_IWOTH) and not is_sticky):
+            raise OperatorError(f"{path}: users other than root can change {one}")
     return load_config(real)
 
 
 def run_unit(data: Path, config: Config, world: World) -> None:
-    """Look after a cloud's networks until a signal ends this; the networks stay.
+    """Run the agent until SIGTERM or SIGINT. The networks keep working afterwards.
 
     Raises:
-        OperatorError: there is no cloud, another agent looks after it, or this host cannot have
+        OperatorError: there is no cloud, its agent is already running, or this host cannot support
             networks.
     """
     cluster = read_cluster(world.disk, data)
     if cluster is None:
         raise OperatorError(f"{data}: there is no cloud yet; start it first: atoll up")
     if os.geteuid():
-        raise OperatorError("only root can make networks")
+        raise OperatorError("only root can create networks")
     if lack := lack_of_programs():
         raise OperatorError(lack)
-    os.umask(0o022)  # by the lock, others see that there is an agent
+    os.umask(0o022)  # other users read the lock to detect the agent
     log.configure(config[LogSettings], NAME, world.clock)
     run_folder(cluster.cluster_id).mkdir(parents=True, exist_ok=True)
     try:
         lock = Lock(unit_lock(cluster.cluster_id))
     except HeldError as error:
-        raise OperatorError(f"an agent runs already: process {error.pid}") from error
+        raise OperatorError(f"an agent is already running: process {error.pid}") from error
     try:
         trio.run(_live, RoleContext(config=config, data=data, world=world, name=NAME))
     finally:
@@ -71,7 +71,7 @@ def run_unit(data: Path, config: Config, world: World) -> None:
 
 
 async def _live(context: RoleContext) -> None:
-    """Run the agent until a signal comes."""
+    """Run the agent until a signal arrives."""
     with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(main, context)

@@ -1,6 +1,7 @@
-"""Answers what guests ask of 169.254.169.254, and their questions for names: a process of its own.
+"""The metadata server: answers guests' requests to 169.254.169.254, and forwards their DNS queries.
 
-It parses what guests send, so it is nobody: it has no file, no bus and no network of guests but the
-sockets that the root agent opened there. It tells the agent what was asked, from where; control
-knows whose the address is, and the compute service what to say.
+It parses input from guests, so it is a separate process that runs as `nobody`. It has no bus, and
+reaches the guests' networks only through sockets that the root agent opened there. It passes each
+request and its source to the agent. The control process finds the port, and the compute service
+builds the response.
 """

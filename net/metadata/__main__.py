@@ -1,4 +1,4 @@
-"""The process: takes sockets from the agent that started it, and ends with it."""
+"""The metadata server's process. It gets its sockets from the agent, and exits with it."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ import trio
 from trio.socket import SocketType
 
 from atoll.log import get_logger
-from net.metadata.http import Answer, Request, serve
+from net.metadata.http import Request, Response, serve
 from net.metadata.names import pass_datagrams, pass_streams
 from net.metadata.wire import receive, send
 
@@ -25,24 +25,23 @@ _PR_SET_NO_NEW_PRIVS = 38
 log = get_logger()
 
 
-class Answering:
-    """Carries requests to the agent, and its answers back."""
+class Relay:
+    """Relays guests' metadata requests to the agent, and its responses back."""
 
     def __init__(self, agent: SocketType) -> None:
-        """Have no network yet."""
         self._agent = agent
         self._networks: dict[str, trio.CancelScope] = {}
-        self._asked: dict[int, tuple[trio.Event, list[dict[str, Any]]]] = {}
+        self._pending: dict[int, tuple[trio.Event, list[dict[str, Any]]]] = {}
         self._number = 0
         self._limit = trio.CapacityLimiter(CONNECTIONS_MAX)
 
     async def run(self) -> None:
-        """Do what the agent says until it is gone."""
+        """Handle the agent's responses and socket updates until it disconnects."""
         async with trio.open_nursery() as nursery:
-            while (told := await receive(self._agent)) is not None:
-                message, fds = told
+            while (packet := await receive(self._agent)) is not None:
+                message, fds = packet
                 if "answer" in message:
-                    answered, answers = self._asked.get(message["answer"], (trio.Event(), []))
+                    answered, answers = self._pending.get(message["answer"], (trio.Event(), []))
                     answers.append(message)
                     answered.set()
                     continue
@@ -62,13 +61,13 @@ class Answering:
                 nursery.start_soon(pass_streams, streams)
                 while True:
                     connection, (address, _) = await listener.accept()
-                    nursery.start_soon(self._answer, connection, network, address)
+                    nursery.start_soon(self._handle, connection, network, address)
 
-    async def _answer(self, connection: SocketType, network: str, address: str) -> None:
-        """Answer one request of a guest."""
+    async def _handle(self, connection: SocketType, network: str, address: str) -> None:
+        """Serve one connection from a guest."""
 
-        async def respond(request: Request) -> Answer:
-            return await self._ask(network, address, request)
+        async def respond(request: Request) -> Response:
+            return await self._forward(network, address, request)
 
         try:
             async with self._limit:
@@ -76,12 +75,12 @@ class Answering:
         except OSError as error:
             log.debug("a guest left", network=network, address=address, reason=str(error))
 
-    async def _ask(self, network: str, address: str, request: Request) -> Answer:
-        """Return what the agent says to a request."""
+    async def _forward(self, network: str, address: str, request: Request) -> Response:
+        """Send a request to the agent, and return its response; 503 if that takes too long."""
         self._number += 1
         number = self._number
-        answered, answers = self._asked[number] = (trio.Event(), [])
-        question = {
+        answered, answers = self._pending[number] = (trio.Event(), [])
+        message = {
             "ask": number,
             "network": network,
             "address": address,
@@ -91,18 +90,20 @@ class Answering:
             "body": base64.b64encode(request.body).decode(),
         }
         try:
-            await send(self._agent, question)
+            await send(self._agent, message)
             with trio.move_on_after(ANSWER_DEADLINE_S):
                 await answered.wait()
-                told = answers[0]
-                return Answer(told["status"], base64.b64decode(told["body"]), told["kind"])
-            return Answer(503, b"Nobody can tell now; try again.\n")
+                response = answers[0]
+                return Response(
+                    response["status"], base64.b64decode(response["body"]), response["kind"]
+                )
+            return Response(503, b"The metadata service is unavailable; try again.\n")
         finally:
-            del self._asked[number]
+            del self._pending[number]
 
 
 def become_nobody() -> None:
-    """Give up all that root may, for good."""
+    """Drop root privileges permanently."""
     user = pwd.getpwnam(NOBODY)
     os.setgroups([])
     os.setresgid(user.pw_gid, user.pw_gid, user.pw_gid)
@@ -113,9 +114,9 @@ def become_nobody() -> None:
 
 
 async def main(fd: int) -> None:
-    """Answer guests until the agent is gone."""
+    """Serve guests until the agent disconnects."""
     with trio.socket.socket(fileno=fd) as agent:
-        await Answering(agent).run()
+        await Relay(agent).run()
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""As much of HTTP as a guest needs to ask for its metadata: one request a connection."""
+"""A minimal HTTP server for metadata: one request per connection."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ _CHUNK_SIZE_BYTES = 16 * 1024
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
-    """What a guest is told."""
+class Response:
+    """An HTTP response to a guest. `kind` is its content type."""
 
     status: int
     body: bytes = b""
@@ -26,11 +26,11 @@ class Answer:
 
 @dataclass(slots=True)
 class Request:
-    """What a guest asks; filled by the parser as it reads.
+    """A guest's HTTP request, filled in by the parser's callbacks.
 
     Attributes:
-        headers: those that are not of HTTP itself, in lower case.
-        is_whole: whether all of it is there.
+        headers: only the `X-` headers, with lower-case names.
+        is_whole: whether the request is complete.
     """
 
     method: str = ""
@@ -40,47 +40,47 @@ class Request:
     is_whole: bool = False
 
     def on_url(self, part: bytes) -> None:
-        """Take a part of the target."""
+        """Append a part of the request target."""
         self.target += part
 
     def on_header(self, name: bytes, value: bytes) -> None:
-        """Take a header."""
+        """Store a header, if its name starts with `X-`."""
         text = name.decode("latin-1").lower()
         if text.startswith("x-"):
             self.headers[text] = value.decode("latin-1")
 
     def on_body(self, part: bytes) -> None:
-        """Take a part of the body."""
+        """Append a part of the body."""
         self.body += part
 
     def on_message_complete(self) -> None:
-        """Note that this was all."""
+        """Mark the request as complete."""
         self.is_whole = True
 
 
-Respond = Callable[[Request], Awaitable[Answer]]
+Respond = Callable[[Request], Awaitable[Response]]
 
 
 async def serve(connection: SocketType, respond: Respond) -> None:
     """Answer the one request of a connection, and close it."""
     with connection:
-        answer = Answer(408, b"The request took too long.\n")
+        response = Response(408, b"The request took too long.\n")
         try:
             with trio.move_on_after(REQUEST_DEADLINE_S):
                 request = await _read(connection)
-                answer = await respond(request)
+                response = await respond(request)
         except HttpParserError:
-            answer = Answer(400, b"This is no request.\n")
+            response = Response(400, b"The request is malformed.\n")
         with trio.move_on_after(REQUEST_DEADLINE_S):
-            await _write(connection, answer)
+            await _write(connection, response)
 
 
 async def _read(connection: SocketType) -> Request:
-    """Return a request.
+    """Read one request from a connection.
 
     Raises:
-        HttpParserError: it is none, or too long.
-        ConnectionError: the guest left.
+        HttpParserError: the request is malformed or too long.
+        ConnectionError: the guest closed the connection.
     """
     request = Request()
     parser, size = HttpRequestParser(request), 0
@@ -96,13 +96,13 @@ async def _read(connection: SocketType) -> Request:
     return request
 
 
-async def _write(connection: SocketType, answer: Answer) -> None:
+async def _write(connection: SocketType, response: Response) -> None:
     head = (
-        f"HTTP/1.1 {answer.status} {HTTPStatus(answer.status).phrase}\r\n"
-        f"content-type: {answer.kind}\r\n"
-        f"content-length: {len(answer.body)}\r\n"
+        f"HTTP/1.1 {response.status} {HTTPStatus(response.status).phrase}\r\n"
+        f"content-type: {response.kind}\r\n"
+        f"content-length: {len(response.body)}\r\n"
         "connection: close\r\n\r\n"
     )
-    left = memoryview(head.encode("latin-1") + answer.body)
+    left = memoryview(head.encode("latin-1") + response.body)
     while left:
         left = left[await connection.send(left) :]

@@ -1,7 +1,7 @@
-"""Questions for names that dnsmasq does not know: passed on to the name servers of the machine.
+"""Forwards the DNS queries that dnsmasq cannot answer to the machine's name servers.
 
-A network of guests has no way to them. What is asked there comes in by a socket inside, and is
-asked again by one outside; nobody here looks at what it is.
+A guest network has no route to those. Each query arrives on a socket inside the network, and is
+resent unparsed from a socket in the host's namespace.
 """
 
 from __future__ import annotations
@@ -13,8 +13,8 @@ from typing import Any
 import trio
 from trio.socket import SocketType
 
-QUESTIONS_MAX = 512
-"""That are under way at once; dnsmasq itself has no more than 150."""
+QUERIES_MAX = 512
+"""The most UDP queries in flight; dnsmasq itself sends at most 150."""
 
 _ANSWER_S = 5.0
 _DATAGRAM_SIZE_BYTES_MAX = 65_535
@@ -23,31 +23,31 @@ _RESOLVERS = Path("/etc/resolv.conf")
 
 
 def name_servers(text: str) -> list[str]:
-    """Return the name servers that a resolv.conf names."""
+    """Return the name servers in the text of a resolv.conf."""
     lines = (line.split() for line in text.splitlines())
     return [words[1] for words in lines if len(words) > 1 and words[0] == "nameserver"]
 
 
 async def pass_datagrams(inside: SocketType) -> None:
-    """Answer questions that come as datagrams, for ever; what has no answer is dropped."""
-    limit = trio.CapacityLimiter(QUESTIONS_MAX)
+    """Forward UDP queries until cancelled. A query that no server answers is dropped."""
+    limit = trio.CapacityLimiter(QUERIES_MAX)
     async with trio.open_nursery() as nursery:
         while True:
-            question, asker = await inside.recvfrom(_DATAGRAM_SIZE_BYTES_MAX)
+            query, client = await inside.recvfrom(_DATAGRAM_SIZE_BYTES_MAX)
             if limit.available_tokens:
-                nursery.start_soon(_ask, inside, question, asker, limit)
+                nursery.start_soon(_forward, inside, query, client, limit)
 
 
 async def pass_streams(inside: SocketType) -> None:
-    """Answer questions that come as streams, as long ones do, for ever."""
+    """Forward TCP queries, which clients use for long answers, until cancelled."""
     async with trio.open_nursery() as nursery:
         while True:
             connection, _ = await inside.accept()
             nursery.start_soon(_join, connection)
 
 
-async def _ask(
-    inside: SocketType, question: bytes, asker: Any, limit: trio.CapacityLimiter
+async def _forward(
+    inside: SocketType, query: bytes, client: Any, limit: trio.CapacityLimiter
 ) -> None:
     async with limit:
         for server in _servers():
@@ -56,16 +56,16 @@ async def _ask(
                 with trio.move_on_after(_ANSWER_S):
                     try:
                         await outside.connect((server, _PORT))
-                        await outside.send(question)
+                        await outside.send(query)
                         answer = await outside.recv(_DATAGRAM_SIZE_BYTES_MAX)
-                    except OSError:  # nobody is there; maybe at the next
+                    except OSError:  # try the next server
                         continue
-                    await inside.sendto(answer, asker)
+                    await inside.sendto(answer, client)
                     return
 
 
 async def _join(connection: SocketType) -> None:
-    """Carry a stream to a name server, and back."""
+    """Relay a TCP connection to the first name server that accepts it."""
     with connection, trio.move_on_after(_ANSWER_S):
         for server in _servers():
             try:
@@ -89,7 +89,7 @@ async def _copy(source: trio.SocketStream, target: trio.SocketStream) -> None:
 
 
 def _servers() -> Sequence[str]:
-    """Return the machine's name servers as they are now: laptops change networks."""
+    """Read the machine's name servers on each call, because laptops change networks."""
     try:
         return name_servers(_RESOLVERS.read_text())
     except OSError:

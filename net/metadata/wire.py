@@ -1,4 +1,4 @@
-"""How the agent and the answering process speak: packets of JSON, maybe with sockets."""
+"""The protocol on the network agent's Unix sockets: JSON packets with optional descriptors."""
 
 from __future__ import annotations
 
@@ -16,25 +16,25 @@ _INT = array.array("i").itemsize
 
 
 async def send(sock: SocketType, message: dict[str, Any], fds: Sequence[int] = ()) -> None:
-    """Send a message. On cancel: it was sent, or not.
+    """Send a message. On cancel: it was sent completely or not at all.
 
     Raises:
-        OSError: the other side is gone.
+        OSError: the peer has disconnected.
     """
     rights = (trio.socket.SOL_SOCKET, trio.socket.SCM_RIGHTS, array.array("i", fds))
     await sock.sendmsg([json.dumps(message).encode()], [rights] if fds else [])
 
 
 async def receive(sock: SocketType) -> tuple[dict[str, Any], list[int]] | None:
-    """Return a message and the descriptors that came with it; nothing at the end.
+    """Return a message and the descriptors that came with it; None at the end of the stream.
 
     Raises:
-        OSError: the other side is gone.
-        ValueError: it speaks no JSON.
+        OSError: the peer has disconnected.
+        ValueError: the packet is not JSON.
     """
-    room = trio.socket.CMSG_SPACE(_DESCRIPTORS_MAX * _INT)
+    ancillary_size = trio.socket.CMSG_SPACE(_DESCRIPTORS_MAX * _INT)
     data, ancillary, _, _ = await sock.recvmsg(
-        PACKET_SIZE_BYTES_MAX, room, trio.socket.MSG_CMSG_CLOEXEC
+        PACKET_SIZE_BYTES_MAX, ancillary_size, trio.socket.MSG_CMSG_CLOEXEC
     )
     fds = array.array("i")
     for _, _, rights in ancillary:

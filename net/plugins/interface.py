@@ -1,8 +1,9 @@
-"""What a plug-in does, and what it is told of its host.
+"""The base class of network plug-ins, and the description of the host that they receive.
 
-The agent keeps for itself what must hold under every plug-in: security groups, anti-spoofing, QoS,
-DHCP, metadata and routers. It makes a namespace for each network, with a bridge `naming.LAN` that
-routers and services are plugged into. A plug-in joins guests and other hosts to that bridge.
+The agent itself implements everything that must hold under any plug-in: security groups,
+anti-spoofing, QoS, DHCP, metadata and routers. It creates a namespace for each network, with a
+bridge `host_names.LAN` for routers and services. A plug-in connects guests and other hosts to that
+bridge.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ class Physical:
     """The host's interface in a physical network.
 
     Attributes:
-        kbps: what it carries; 0 where the settings do not say.
+        kbps: its capacity; 0 if the settings do not give one.
     """
 
     interface: str
@@ -40,10 +41,10 @@ class Physical:
     kbps: int
 
     def check_free(self) -> None:
-        """Check that a network may have all its frames; only a bridge can share them.
+        """Check that the interface is unused, or is a bridge that the host can share.
 
         Raises:
-            ValueError: that would cut the host off.
+            ValueError: taking its frames would disconnect the host.
         """
         if self.link.kind != "bridge" and (self.link.addresses or self.link.bridge):
             raise ValueError(f"this host uses {self.interface}: name a bridge that it is a port of")
@@ -51,13 +52,13 @@ class Physical:
 
 @dataclass(frozen=True, slots=True)
 class Site:
-    """A host.
+    """The host that a plug-in runs on.
 
     Attributes:
-        cloud: the id of the cloud.
-        address: where its tunnels end.
-        interfaces: all in its own namespace.
-        wireless: names of those that are Wi-Fi.
+        cloud: the cloud's id.
+        address: the host's tunnel endpoint.
+        interfaces: all interfaces in the host's own namespace, by name.
+        wireless: the names of the Wi-Fi interfaces.
     """
 
     cloud: str
@@ -67,10 +68,11 @@ class Site:
     wireless: frozenset[str] = frozenset()
 
     def physical(self, segment: Segment) -> Physical:
-        """Return the interface of a flat or VLAN segment.
+        """Return the host's interface for a flat or VLAN segment.
 
         Raises:
-            ValueError: this host has none that can carry guests.
+            ValueError: the physical network is not configured, or its interface is missing or
+                Wi-Fi.
         """
         for name, interface, mbps in map(parse_physical, self.settings.physical_networks):
             if name != segment.physical:
@@ -78,19 +80,19 @@ class Site:
             if interface not in self.interfaces:
                 raise ValueError(f"this host has no interface {interface} for the network {name}")
             if interface in self.wireless:
-                raise ValueError(f"{interface} is Wi-Fi, which carries no frames of guests' MACs")
+                raise ValueError(f"{interface} is Wi-Fi, which cannot carry guests' MACs")
             return Physical(interface, self.interfaces[interface], mbps * 1000)
         raise ValueError(f"net.physical_networks of this host does not name {segment.physical}")
 
 
 class Plugin(ABC):
-    """Carries frames. It keeps no state: its agent may be killed at any moment.
+    """A network plug-in. It must keep no state, as its agent may be killed at any time.
 
-    A method that raises `ValueError` or `OSError` is reported with that reason, and tried again.
+    If a method raises `ValueError` or `OSError`, the agent reports the error and retries.
 
     Attributes:
-        programs: that it needs → the Debian package of each.
-        has_namespace: whether the agent makes the namespace of `naming.SWITCH` for it.
+        programs: the Debian package of each program that the plug-in needs, by program name.
+        has_namespace: whether the agent creates the namespace `host_names.SWITCH` for the plug-in.
     """
 
     programs: ClassVar[Mapping[str, str]] = {}
@@ -98,30 +100,31 @@ class Plugin(ABC):
 
     @abstractmethod
     def links(self, site: Site, id_: str, network: Network) -> dict[str, Link]:
-        """Return the interfaces that it needs in a network's namespace; the agent makes them.
+        """Return the interfaces that the agent is to create in a network's namespace.
 
-        Each guest on this host has one named `naming.tap`, which is a port of a Linux bridge: the
-        rules apply there. What leads to other hosts is a port of `naming.LAN`, named
-        `naming.SEGMENT`. Frames from all further interfaces are trusted.
+        Each guest on this host needs one named by `host_names.tap`. It must be a port of a Linux
+        bridge, where the rules apply. The link to other hosts must be a port of `host_names.LAN`
+        named `host_names.SEGMENT`. Frames from all other interfaces are trusted.
         """
 
     def host_links(self, site: Site, id_: str, network: Network) -> dict[str, Link]:
-        """Return the veths that it needs in the host's own namespace, each with a MAC."""
+        """Return the veths to create in the host's own namespace. Each needs a MAC."""
         return {}
 
     def connect(self, site: Site, networks: Mapping[str, Network]) -> None:  # noqa: B027
-        """Do what interfaces cannot say, given all networks of the host. It may block.
+        """Apply any configuration beyond interfaces, given all the host's networks. It may block.
 
-        It is called after each change, before taps are handed out, and at each check. `atoll down`
-        removes the namespace and the folder of `naming.SWITCH`, and ends the servers in there.
+        It is called after each change, before taps are handed out, and at each periodic check.
+        `atoll down` deletes the namespace and folder of `host_names.SWITCH`, and stops the daemons
+        there.
         """
 
 
 def load_plugin(name: str) -> Plugin:
-    """Return the plug-in of a name.
+    """Create the named plug-in.
 
     Raises:
-        RefusedError: none is installed.
+        RefusedError: no plug-in of that name is installed.
     """
     others = {} if name in BUILT_IN else {one.name: one.value for one in entry_points(group=GROUP)}
     known = others | BUILT_IN

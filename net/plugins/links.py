@@ -1,4 +1,4 @@
-"""Interfaces that plug-ins build networks of."""
+"""Helpers that return the interfaces from which plug-ins build networks."""
 
 from __future__ import annotations
 
@@ -16,19 +16,19 @@ def guests(network: Network) -> list[Port]:
 
 
 def tap(port: Port, mtu: int, master: str) -> Link:
-    """Return a guest's tap. It has a MAC of ours, so that a change by its holder is undone."""
+    """Return a guest's tap. Its MAC is fixed, so that the agent reverts a change by its holder."""
     return Link(kind="tap", mtu=mtu, mac=host_names.own_mac(port.id), bridge=master)
 
 
 def bridge(mtu: int, mac: str, *, learns: bool = True) -> Link:
-    """Return a Linux bridge that no guest can mislead by IGMP or by link-local frames."""
+    """Return a Linux bridge that guests cannot manipulate through IGMP or link-local frames."""
     options = ("forward_delay", "0", "mcast_snooping", "0", "no_linklocal_learn", "1")
     ageing = () if learns else ("ageing_time", "0")
     return Link(kind="bridge", mtu=mtu, mac=mac, options=options + ageing)
 
 
 def tunnel(site: Site, network: Network) -> dict[str, Link]:
-    """Return a network's VXLAN, if it has peers. It floods to them until it has learned a MAC."""
+    """Return a network's VXLAN link, if it has peers. Frames for unknown MACs flood to them."""
     segment = network.segment
     if segment is None or segment.kind != "vxlan" or not segment.peers:
         return {}
@@ -45,10 +45,10 @@ def tunnel(site: Site, network: Network) -> dict[str, Link]:
 
 
 def physical_port(physical: Physical, mtu: int, master: str) -> Link:
-    """Return a port that has all frames of a physical interface, which itself stays as it is.
+    """Return a link that carries all frames of a physical interface, without reconfiguring it.
 
     Raises:
-        ValueError: that would cut the host off.
+        ValueError: taking its frames would disconnect the host.
     """
     if physical.link.kind == "bridge":
         return Link(kind="veth", mtu=mtu, bridge=master)
@@ -58,7 +58,7 @@ def physical_port(physical: Physical, mtu: int, master: str) -> Link:
 
 
 def physical_cable(site: Site, physical: Physical, port: End) -> dict[str, Link]:
-    """Return the host's end of a `physical_port`, which it has where the interface is a bridge."""
+    """Return the host's end of a `physical_port`. It exists only if the interface is a bridge."""
     if physical.link.kind != "bridge":
         return {}
     seed = f"{port.namespace} {port.name}"

@@ -28,7 +28,7 @@ class LinuxBridge(Plugin):
         return links | tunnel(site, network)
 
     def host_links(self, site: Site, id_: str, network: Network) -> dict[str, Link]:
-        """Return the cable from a flat network to a bridge of the host's."""
+        """Return the veth that connects a flat network to a bridge on the host."""
         if network.segment is None or network.segment.kind != "flat":
             return {}
         port = End(host_names.namespace(site.cloud, id_), host_names.SEGMENT)

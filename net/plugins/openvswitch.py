@@ -1,13 +1,13 @@
-"""Open vSwitch with its user-space datapath, which needs no module of the kernel.
+"""Open vSwitch with its user-space datapath, which needs no kernel module.
 
     tap ─ filter bridge ─ veth ─┐
     tap ─ filter bridge ─ veth ─┼─ the network's switch ─ veth ─ lan: routers, services, segment
 
-Each network is a switch of its own, and the rules apply at the filter bridges. So whatever flows an
-outside controller sets, networks stay apart and security groups hold. One more switch for each
-trunk and each physical network adds and strips VLAN tags.
+Each network has its own switch, and the rules apply at the filter bridges. So whatever flows an
+external controller installs, networks stay isolated and security groups hold. One more switch for
+each trunk and each physical network adds and strips VLAN tags.
 
-The daemons are the cloud's own, in a namespace of their own; the machine's are left alone.
+The cloud runs its own daemons in a separate namespace, and leaves the machine's alone.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import ClassVar
 
-from net.agent.kernel.apply import carry_out
+from net.agent.kernel.apply import execute
 from net.agent.kernel.state import read
 from net.agent.plan import plan
 from net.agent.rules.table import digest
@@ -45,7 +45,7 @@ class OpenVSwitch(Plugin):
     has_namespace = True
 
     def links(self, site: Site, id_: str, network: Network) -> dict[str, Link]:
-        """Return each guest's tap and filter bridge, and the cables to the switches."""
+        """Return each guest's tap and filter bridge, and the veths to the switches."""
         links, mtu = tunnel(site, network), network.mtu
         for port in guests(network):
             name = host_names.of("flt", port.id)
@@ -57,19 +57,19 @@ class OpenVSwitch(Plugin):
         return links
 
     def host_links(self, site: Site, id_: str, network: Network) -> dict[str, Link]:
-        """Return the cable from a physical network's switch to a bridge of the host's."""
+        """Return the veth that connects a physical network's switch to a bridge on the host."""
         if (physical := _physical(site, network)) is None:
             return {}
         port = End(host_names.namespace(site.cloud, host_names.SWITCH), _name("nic", physical))
         return physical_cable(site, physical, port)
 
     def connect(self, site: Site, networks: Mapping[str, Network]) -> None:
-        """Have the daemons run, and the cables be ports of their switches."""
+        """Start the daemons, and add each veth to its switch."""
         where = place(site.cloud, host_names.SWITCH)
         links: dict[str, Link] = {}
         ports: dict[str, SwitchPort] = {}
         for id_, network in networks.items():
-            with suppress(ValueError):  # `links` has told it
+            with suppress(ValueError):  # `links` has reported it
                 for _, _, port in _cables(site, id_, network):
                     ports[port.name] = port
                     links[port.name] = Link(kind="veth", mtu=network.mtu + _TAG_SIZE_BYTES)
@@ -77,16 +77,16 @@ class OpenVSwitch(Plugin):
                     links |= _adapter(physical, where.namespace)
                     name = _name("phy", physical)
                     ports[name] = SwitchPort(name, _name("swp", physical))
-        wanted = Shape(links=links, settings=_SETTINGS, servers=ovsdb.daemons(where.folder))
+        desired = Shape(links=links, settings=_SETTINGS, servers=ovsdb.daemons(where.folder))
         waiting = {name for name, link in links.items() if link.kind == "veth" and not link.far}
-        for _ in range(2):  # the first round makes pairs, whose second ends the next one finds
-            found = read(where, _SETTINGS)
-            carry_out(where, plan(wanted, our_part(found, wanted), waiting=waiting))
-        ovsdb.configure(where.folder, ports, found.links, site.settings.openflow_controller)
+        for _ in range(2):  # the first round creates veth pairs, the second configures their peers
+            observed = read(where, _SETTINGS)
+            execute(where, plan(desired, our_part(observed, desired), waiting=waiting))
+        ovsdb.configure(where.folder, ports, observed.links, site.settings.openflow_controller)
 
 
 def _cables(site: Site, id_: str, network: Network) -> Iterator[tuple[str, str, SwitchPort]]:
-    """Yield the veths from a network's namespace: name, Linux bridge, and the other end."""
+    """Yield the name, Linux bridge and switch port of each veth in a network's namespace."""
     switch = host_names.of("swn", id_)
     yield "switch", host_names.LAN, SwitchPort(host_names.of("lan", id_), switch, network=id_)
     for port in guests(network):
@@ -120,7 +120,7 @@ def _physical(site: Site, network: Network) -> Physical | None:
 
 
 def _adapter(physical: Physical, namespace: str) -> dict[str, Link]:
-    """Return what hands a physical interface's frames to the datapath, segmented and summed."""
+    """Return the links from a physical interface to the datapath, which cannot handle offloads."""
     hub, end, mtu = _name("hub", physical), _name("phy", physical), physical.link.mtu
     cable = Link(kind="veth", mtu=mtu + _TAG_SIZE_BYTES)
     return {

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from net.agent.kernel.apply import carry_out
+from net.agent.kernel.apply import execute
 from net.agent.kernel.programs import run
 from net.agent.plan import plan
 from net.agent.rules.table import digest
@@ -21,12 +21,12 @@ DEADLINE_S = 60
 
 @dataclass(frozen=True, slots=True)
 class SwitchPort:
-    """An interface that is plugged into a switch.
+    """A port of an Open vSwitch bridge.
 
     Attributes:
-        tag: the VLAN that it is an access port of, 0 for untagged frames; none carries all.
-        network: the id of the network that the switch stands for; only such have a controller.
-        port: the id of the guest's port that it leads to.
+        tag: the VLAN of an access port, 0 for untagged frames; None for a trunk port.
+        network: the id of the switch's network, if any. Only such switches get a controller.
+        port: the id of the guest's port that it leads to, if any.
     """
 
     name: str
@@ -37,7 +37,7 @@ class SwitchPort:
 
 
 def daemons(folder: Path) -> tuple[Server, ...]:
-    """Return the daemons of a folder, and make their database if it is not there."""
+    """Return the two daemons for a folder, creating their database if it is missing."""
     database = folder / "conf.db"
     if not database.exists():
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -65,25 +65,26 @@ def daemons(folder: Path) -> tuple[Server, ...]:
 def configure(
     folder: Path, ports: Mapping[str, SwitchPort], links: Mapping[str, Link], controller: str
 ) -> None:
-    """Make the database agree. A port that is not named stays for as long as its interface does.
+    """Reconcile the database with `ports`. An unlisted port stays while its interface exists.
 
     Args:
-        ports: that are wanted, by name.
-        links: that are in the daemons' namespace.
-        controller: as `address:port`, or empty.
+        ports: the desired ports, by name.
+        links: the interfaces that exist in the daemons' namespace.
+        controller: the OpenFlow controller as `address:port`, or empty.
     """
     target = _relay(folder, controller)
-    # The MAC tells an interface from an earlier one of its name, which the datapath may still hold.
+    # The MAC distinguishes a recreated interface from the old one, which the datapath may still
+    # hold.
     stamps = {n: digest(f"{one} {links[n].mac} {target}") for n, one in ports.items() if n in links}
     listed = json.loads(_vsctl(folder, ["--columns=name,external_ids list Port"]))["data"]
-    found = {name: dict(ids) for name, (_, ids) in listed if ids}
+    existing = {name: dict(ids) for name, (_, ids) in listed if ids}
     kept = {
-        n for n, ids in found.items() if n in links and stamps.get(n) in (None, ids.get("stamp"))
+        n for n, ids in existing.items() if n in links and stamps.get(n) in (None, ids.get("stamp"))
     }
     new = [ports[name] for name in stamps if name not in kept]
-    used = {found[name].get("switch") for name in kept} | {port.switch for port in new}
-    unused = {ids.get("switch") for ids in found.values()} - used
-    removals = [f"del-port {name}" for name in found if name not in kept]
+    used = {existing[name].get("switch") for name in kept} | {port.switch for port in new}
+    unused = {ids.get("switch") for ids in existing.values()} - used
+    removals = [f"del-port {name}" for name in existing if name not in kept]
     _vsctl(folder, removals + [f"del-br {name}" for name in unused])
     switches = {port.switch: port.network for port in new}
     commands = [line for name, id_ in switches.items() for line in _switch(name, id_, target)]
@@ -109,17 +110,17 @@ def _port(port: SwitchPort, stamp: str) -> Iterator[str]:
 
 
 def _relay(folder: Path, controller: str) -> str:
-    """Return where switches find the controller: their namespace has no way out but a relay."""
+    """Run a relay out of the switches' isolated namespace to the controller; return its address."""
     where, path = Place(HOST, folder.with_name("openflow")), folder / "controller"
     lines = ["listen openflow", f"bind {path} mode 600", f"server controller {controller}"]
     lines += ["timeout connect 5s", "timeout client 1d", "timeout server 1d"]
-    wanted = Shape(servers=(haproxy(where.folder, lines, {}),) if controller else ())
-    carry_out(where, plan(wanted, Shape(servers=find_servers(where.folder))))
+    desired = Shape(servers=(haproxy(where.folder, lines, {}),) if controller else ())
+    execute(where, plan(desired, Shape(servers=find_servers(where.folder))))
     return f"unix:{path}" if controller else ""
 
 
 def _vsctl(folder: Path, commands: list[str]) -> str:
-    """Carry out commands as one transaction, and wait until the switches follow it."""
+    """Run ovs-vsctl commands as one transaction, and wait until the switches have applied it."""
     words = [word for command in commands for word in ("--", *command.split())]
     options = (f"--db=unix:{folder}/db.sock", f"--timeout={DEADLINE_S}", "--format=json")
     return run("ovs-vsctl", *options, *words) if words else ""

@@ -1,7 +1,7 @@
-"""What things are called on a host: by their ids, so that whatever lies there tells whose it is.
+"""The names of a cloud's namespaces, interfaces, tables and folders on a host.
 
-Two clouds may share a machine, and a cloud may have forgotten what it made before it was restored
-from a copy: an agent knows by the name alone what it may touch.
+Each name contains the id of its owner. Two clouds may share a machine, and a cloud restored from a
+backup may have forgotten what it created, so an agent decides by the name alone what it may touch.
 """
 
 from __future__ import annotations
@@ -21,24 +21,24 @@ UPLINK = "uplink"
 SEGMENT = "segment"
 """A network's link to other hosts, in the network's namespace."""
 SWITCH = "00000000-0000-0000-0000-000000000000"
-"""In the place of an id: the namespace and the folder that a plug-in may have for itself."""
+"""A reserved id for the namespace and folder that a plug-in may use for itself."""
 
 _NAMESPACE = re.compile(r"atoll-([0-9a-f]{12})-([0-9a-f-]{36})")
-_DIGITS = 11  # of a port's id; the kernel takes names of 15 bytes
+_DIGITS = 11  # from a port's id; interface names are limited to 15 bytes
 
 
 def short(cloud: str) -> str:
-    """Return the part of a cloud's id that names carry."""
+    """Return the prefix of a cloud's id that is used in names."""
     return cloud[:12]
 
 
 def run_folder(cloud: str) -> Path:
-    """Return where a cloud's root agent keeps what lives as long as the machine runs."""
+    """Return the folder for the agent's runtime files, which last until the machine reboots."""
     return RUN / short(cloud)
 
 
 def unit_lock(cloud: str) -> Path:
-    """Return the lock of an agent that root runs apart from the cloud's other processes."""
+    """Return the lock file of an agent that runs as a separate root service."""
     return run_folder(cloud) / "unit.lock"
 
 
@@ -48,7 +48,7 @@ def host_table(cloud: str) -> str:
 
 
 def host_stamps(cloud: str) -> str:
-    """Return the name of the table that tells which of its rules are loaded."""
+    """Return the name of the table that records which of a cloud's host rules are loaded."""
     return f"{host_table(cloud)}_stamp"
 
 
@@ -58,7 +58,7 @@ def namespace(cloud: str, id_: str) -> str:
 
 
 def parse_namespace(cloud: str, name: str) -> str | None:
-    """Return the id of the network or router that a namespace is for, if it is the cloud's."""
+    """Return the network or router id in a namespace's name; None if it is not this cloud's."""
     match = _NAMESPACE.fullmatch(name)
     return match[2] if match and match[1] == short(cloud) else None
 
@@ -69,22 +69,22 @@ def tap(port_id: str) -> str:
 
 
 def tagged(port_id: str) -> str:
-    """Return the name of the interface by which a plug-in may take a trunk's tagged frames."""
+    """Return the name of the interface on which a plug-in may receive a trunk's tagged frames."""
     return of("tag", port_id)
 
 
 def of(purpose: str, id_: str) -> str:
-    """Return the name of an interface, given three letters for its purpose."""
+    """Return an interface name made of a three-letter purpose and the start of an id."""
     return f"{purpose}{id_[:_DIGITS]}"
 
 
 def router_port(port_id: str) -> str:
-    """Return the name of a router's interface as its network has it."""
+    """Return the name of a router's interface in the network's namespace."""
     return of("rtr", port_id)
 
 
 def leg(port_id: str) -> str:
-    """Return the name of a router's interface as the router has it."""
+    """Return the name of a router's interface in the router's namespace."""
     return of("leg", port_id)
 
 
@@ -94,15 +94,15 @@ def uplink(cloud: str, network_id: str) -> str:
 
 
 def own_mac(seed: str) -> str:
-    """Return a MAC for an interface that is no port; the same each time.
+    """Return a stable MAC, derived from `seed`, for an interface that is not a Neutron port.
 
-    One that the kernel chose would change with the ports of a bridge, or be changed by udev.
+    A MAC chosen by the kernel would change with a bridge's ports, or be changed by udev.
     """
     return "02:" + hashlib.blake2b(seed.encode(), digest_size=5).digest().hex(":")
 
 
 def link_local(mac: str) -> IPv6Address:
-    """Return the link-local address that follows from a MAC (RFC 4291, appendix A)."""
+    """Return the link-local address derived from a MAC (RFC 4291, appendix A)."""
     first, *rest = bytes.fromhex(mac.replace(":", ""))
     identifier = bytes((first ^ 2, *rest[:2], 0xFF, 0xFE, *rest[2:]))
     return IPv6Address(b"\xfe\x80" + bytes(6) + identifier)

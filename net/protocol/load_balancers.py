@@ -1,7 +1,7 @@
-"""What control wants of a load balancer: a part of its router's document, in Octavia's terms.
+"""The desired state of a load balancer, in Octavia's terms. It is part of its router's document.
 
-Control leaves out what is switched off. Only here does a document hold free text of a user's; the
-agent escapes every byte of it.
+Control omits disabled objects. This is the only free text from users in any document, and the agent
+escapes all of it.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ Text = Annotated[str, Field(pattern=TEXT)]
 Token = Annotated[str, Field(pattern=TOKEN)]
 Pem = Annotated[str, Field(max_length=65_536)]
 CONNECTIONS_MAX = 20_000
-"""Of a load balancer without a flavor."""
+"""The connection limit of a load balancer without a flavor."""
 Connections = Annotated[int, Field(ge=1, le=1_000_000)]
 Threads = Annotated[int, Field(ge=1, le=64)]
 Seconds = Annotated[int, Field(ge=1, le=2_000_000)]
@@ -47,14 +47,14 @@ Header = Literal[
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Tls(Strict):
-    """How a listener speaks TLS to clients, or a pool to members; what is empty has a default.
+    """TLS settings of a listener or pool. Empty fields have defaults.
 
     Attributes:
-        ciphers: for TLS 1.2, as OpenSSL names them.
-        suites: for TLS 1.3.
-        authority: certificates of those who vouch for the other side; without, it is not checked.
-        revoked: their revocation lists.
-        is_optional: whether a client may come without a certificate.
+        ciphers: the OpenSSL cipher list for TLS 1.2.
+        suites: the cipher suites for TLS 1.3.
+        authority: the CA certificates that verify the peer; without them it is not verified.
+        revoked: the CAs' revocation lists.
+        is_optional: whether a client may connect without a certificate.
     """
 
     ciphers: Ciphers | None = None
@@ -86,13 +86,13 @@ class Member(Strict):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Monitor(Strict):
-    """A health check.
+    """A health monitor.
 
     Attributes:
-        rise: successes in a row after which a member is up.
-        fall: failures in a row after which it is down.
-        codes: statuses of HTTP that are a success: `200`, `200,202` or `200-204`.
-        domain: sent as `Host`.
+        rise: the consecutive successes after which a member is up.
+        fall: the consecutive failures after which a member is down.
+        codes: the HTTP statuses that count as success: `200`, `200,202` or `200-204`.
+        domain: sent as the `Host` header.
     """
 
     kind: MonitorKind
@@ -109,13 +109,13 @@ class Monitor(Strict):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Pool(Strict):
-    """Members that share the load.
+    """A pool of members that share the load.
 
     Attributes:
-        persistence: what leads a client to the same member again.
-        cookie: the application's, for `APP_COOKIE`.
-        uses_tls: whether members are spoken to by TLS.
-        certificates: at most one, with its chain and key, which members are shown.
+        persistence: the type of session persistence.
+        cookie: the name of the application's cookie, for `APP_COOKIE`.
+        uses_tls: whether connections to members use TLS.
+        certificates: at most one client certificate for those connections, with its chain and key.
     """
 
     id: Id
@@ -131,16 +131,16 @@ class Pool(Strict):
 
     @property
     def is_probed(self) -> bool:
-        """Whether the agent checks its members, as HAProxy has no such check."""
+        """Whether the agent runs the health checks, because HAProxy lacks this type."""
         return self.monitor is not None and self.monitor.kind in ("PING", "UDP-CONNECT")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Condition(Strict):
-    """What a request must be like: an L7 rule.
+    """An L7 rule: a condition that a request must meet.
 
     Attributes:
-        key: name of the header or cookie.
+        key: the name of the header or cookie.
     """
 
     kind: Literal["HOST_NAME", "PATH", "FILE_TYPE", "HEADER", "COOKIE"]
@@ -152,10 +152,10 @@ class Condition(Strict):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Policy(Strict):
-    """What happens to requests that meet all conditions; without any, to none.
+    """An L7 policy: an action for requests that meet all conditions. With none, it never applies.
 
     Attributes:
-        url: or prefix, to redirect to.
+        url: the URL or prefix to redirect to.
     """
 
     action: Literal["REJECT", "REDIRECT_TO_POOL", "REDIRECT_TO_URL", "REDIRECT_PREFIX"]
@@ -167,16 +167,16 @@ class Policy(Strict):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Listener(Strict):
-    """A port that a balancer listens at.
+    """A port on which a load balancer listens.
 
     Attributes:
-        pool: gets what no policy takes.
-        policies: the first that fits counts.
-        certificates: each with its chain and key. The first is the default, others go by SNI.
-        allowed: addresses of clients; none means all.
-        is_closed: whether no client at all is allowed.
-        headers: that are added to requests.
-        hsts: the value of `Strict-Transport-Security` in answers.
+        pool: the default pool, for requests that match no policy.
+        policies: the first match applies.
+        certificates: each with its chain and key. The first is the default; SNI selects the others.
+        allowed: the ranges that clients may connect from; empty allows all.
+        is_closed: whether all clients are refused.
+        headers: the headers to add to requests.
+        hsts: the value of `Strict-Transport-Security` in responses.
     """
 
     id: Id
@@ -219,12 +219,12 @@ class Balancer(Strict):
 
     @property
     def udp_listeners(self) -> list[Listener]:
-        """Those that the kernel serves."""
+        """The UDP listeners, which the kernel serves."""
         return [one for one in self.listeners if one.protocol == "UDP"]
 
     @property
     def tcp_listeners(self) -> list[Listener]:
-        """Those that HAProxy serves."""
+        """The TCP-based listeners, which HAProxy serves."""
         return [one for one in self.listeners if one.protocol != "UDP"]
 
     def pool_of(self, listener: Listener) -> Pool:

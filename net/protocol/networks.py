@@ -1,11 +1,11 @@
-"""What control wants of the agent on a host: one document for each network and each router.
+"""The desired state that control sends to network agents: one document per network or router.
 
-Documents are JSON on the bus. The agent is root and believes nothing that it reads, so a document
-holds ids, addresses, numbers and names of a narrow pattern: no path, no name of an interface. What
-does not parse is refused whole. Each host gets documents of its own, which say what is there.
+Documents are JSON on the bus. The agent is root and trusts no input, so a document contains only
+ids, addresses, numbers and strictly validated names: no paths, and no interface names. An invalid
+document is refused as a whole. Each host gets its own version of a document.
 
-Revisions count all changes of a cloud; an epoch begins when control was restored from a copy. An
-agent takes no document that is older than what it carried out.
+Revisions count all changes in a cloud. A new epoch starts when the control database is restored
+from a backup. An agent refuses documents older than those it has applied.
 """
 
 from __future__ import annotations
@@ -39,15 +39,15 @@ from net.protocol.values import (
 PORTS_MAX = 10_000
 HELPERS_MAX = 50
 LOCAL_IPS_MAX = 10
-"""Of one port."""
+"""The most local IPs per port."""
 GATEWAYS_MAX = 10
 FIREWALLS_MAX, FIREWALL_RULES_MAX = 20, 250
-"""Groups on a router, and rules of a policy; each rule costs every packet."""
+"""The most firewall groups per router, and rules per policy. Each rule slows every packet."""
 METERS_MAX = 100
-"""Labels of a project, shared labels, and rules of a label."""
+"""The limit on a project's metering labels, on shared labels, and on a label's rules."""
 ICMP, TCP, UDP, ICMP6 = 1, 6, 17, 58
 WITH_PORTS = frozenset((6, 17, 33, 132, 136))
-"""TCP, UDP, DCCP, SCTP and UDP-Lite, which all begin with the ports of sender and receiver."""
+"""TCP, UDP, DCCP, SCTP and UDP-Lite, whose headers start with source and destination ports."""
 
 PHYSICAL_NAME = r"^[A-Za-z0-9_.-]{1,64}$"
 OPTION_NAME = r"^[A-Za-z0-9-]{1,64}$"
@@ -56,12 +56,12 @@ OPTION_VALUE = r"^[A-Za-z0-9_.:/,@=+?&%~\[\] -]{0,255}$"
 FirewallAction: TypeAlias = Literal["allow", "deny", "reject"]
 HelperKind: TypeAlias = Literal["ftp", "tftp", "sip"]
 Mode: TypeAlias = Literal["slaac", "dhcpv6-stateless", "dhcpv6-stateful"]
-"""How guests come by their addresses of IPv6."""
+"""How guests obtain their IPv6 addresses."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Route(Strict):
-    """Where packets for other networks go."""
+    """A static route."""
 
     to: Range
     via: Address
@@ -69,15 +69,14 @@ class Route(Strict):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Subnet(Strict):
-    """A range of a network's addresses.
+    """A subnet of a network.
 
     Attributes:
-        range: all of them.
-        gateway: where guests send what is for others.
-        is_served: whether guests get their addresses by DHCP.
-        name_servers: that guests are told of; none means the network's own.
-        routes: that guests are told of besides.
-        mode: of a served subnet of IPv6.
+        range: the subnet's CIDR.
+        is_served: whether DHCP is enabled.
+        name_servers: the DNS servers for guests; if empty, the network's own.
+        routes: additional routes that DHCP gives to guests.
+        mode: applies to IPv6 subnets with DHCP enabled.
     """
 
     id: Id
@@ -91,7 +90,7 @@ class Subnet(Strict):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Pair(Strict):
-    """Addresses besides its own that a guest may send from."""
+    """An allowed address pair: a further MAC and range from which a guest may send."""
 
     mac: Mac
     range: Range
@@ -99,11 +98,11 @@ class Pair(Strict):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Limit(Strict):
-    """How much may pass in one direction; what is more is dropped.
+    """A rate limit for one direction. Excess traffic is dropped.
 
     Attributes:
-        kbps: thousands of bits a second.
-        kpps: thousands of packets a second.
+        kbps: thousands of bits per second.
+        kpps: thousands of packets per second.
     """
 
     kbps: Amount | None = None
@@ -114,11 +113,11 @@ class Limit(Strict):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Qos(Strict):
-    """Quality of service; directions are seen from the guest.
+    """A QoS policy. Directions are as seen from the guest.
 
     Attributes:
-        dscp: that packets which it sends are marked with.
-        egress_kbps_min: its share of the physical interface of a flat network.
+        dscp: the DSCP mark for packets that the guest sends.
+        egress_kbps_min: the guaranteed bandwidth on the physical interface of a flat network.
     """
 
     egress: Limit | None = None
@@ -129,7 +128,7 @@ class Qos(Strict):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Parent(Strict):
-    """The port of a trunk that carries a subport's frames, and their tag there."""
+    """The parent port of a trunk's subport, and the subport's VLAN tag there."""
 
     port: Id
     network: Id
@@ -138,7 +137,7 @@ class Parent(Strict):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Option(Strict):
-    """An option of DHCP for one port, by its number or by the name that dnsmasq has for it."""
+    """An extra DHCP option of a port, identified by its number or by dnsmasq's name for it."""
 
     name: Annotated[str, Field(pattern=OPTION_NAME)]
     value: Annotated[str, Field(pattern=OPTION_VALUE)]
@@ -147,20 +146,19 @@ class Option(Strict):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Port(Strict):
-    """Something that is plugged into a network.
+    """A port on a network.
 
     Attributes:
-        role: a guest's interface, a router's, or the host's own, which serves DHCP, DNS and
-            metadata.
-        addresses: its own.
-        router: whose interface it is.
-        is_up: whether frames pass at all.
-        is_guarded: whether it is held to its addresses and to security groups.
-        pairs: what a guarded guest may send from besides.
-        groups: its security groups; without any, nothing passes.
-        is_here: whether it is on this host. A guest that moves is on two; the service is on all.
-        name: in DNS.
-        is_trunk: whether it is the parent of subports.
+        role: a guest's interface, a router's, or the service port for DHCP, DNS and metadata.
+        addresses: the port's fixed IPs.
+        router: the router's id, if this is a router's interface.
+        is_up: the administrative state.
+        is_guarded: whether port security (anti-spoofing and security groups) is enabled.
+        pairs: the allowed address pairs.
+        groups: the ids of its security groups; with none, all traffic is dropped.
+        is_here: whether it is on this host. A migrating guest is on two, the service port on all.
+        name: its DNS name.
+        is_trunk: whether it is the parent port of a trunk.
     """
 
     id: Id
@@ -182,16 +180,16 @@ class Port(Strict):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Rule(Strict):
-    """What a security group lets through.
+    """A security group rule.
 
     Attributes:
-        direction: seen from the guest.
-        protocol: its number; none means all.
-        first: lowest port at the receiver; of ICMP the type.
-        last: highest port at the receiver; of ICMP the code.
-        remote: addresses of the other side; none means all.
-        group: the other side belongs to this security group or address group.
-        version: of IP.
+        direction: as seen from the guest.
+        protocol: the IP protocol number; None matches all.
+        first: the lowest destination port, or the ICMP type.
+        last: the highest destination port, or the ICMP code.
+        remote: the remote address range; None matches all.
+        group: the security group or address group that the remote address must belong to.
+        version: the IP version.
     """
 
     direction: Literal["in", "out"]
@@ -203,7 +201,7 @@ class Rule(Strict):
     version: Literal[4, 6] = 4
 
     def __post_init__(self) -> None:
-        """Refuse what no packet can be judged by."""
+        """Refuse ports for a protocol without ports, and a range of the wrong IP version."""
         if self.first is not None and self.protocol not in (ICMP, ICMP6, *WITH_PORTS):
             raise ValueError(f"protocol {self.protocol} has no ports")
         if self.remote is not None and self.remote.version != self.version:
@@ -212,11 +210,11 @@ class Rule(Strict):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Group(Strict):
-    """A security group, or an address group: one that has members only.
+    """A security group, or an address group, which has members but no rules.
 
     Attributes:
-        rules: of which one must let a packet through.
-        members: addresses of all its ports, where a rule asks for them.
+        rules: a packet passes if any rule matches.
+        members: the addresses of all its ports; only sent if a rule refers to the group.
         is_stateful: whether replies pass without a rule of their own.
     """
 
@@ -228,12 +226,12 @@ class Group(Strict):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Segment(Strict):
-    """What carries a network's frames beyond one host.
+    """The VXLAN, VLAN or flat segment that carries a network between hosts.
 
     Attributes:
-        number: the VNI, or the tag of the VLAN.
-        physical: name of a physical network; the host's own settings say which interface that is.
-        peers: tunnel addresses of the other hosts; without any, there is no tunnel.
+        number: the VNI or VLAN tag.
+        physical: the name of a physical network, which the host's settings map to an interface.
+        peers: the tunnel endpoints of the other hosts; if empty, there is no tunnel.
     """
 
     kind: Literal["vxlan", "vlan", "flat"]
@@ -244,7 +242,7 @@ class Segment(Strict):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LocalIp(Strict):
-    """An address whose packets from this host's guests go to a port here, as those for `target`."""
+    """A local IP: this host's guests' packets for `address` go to `target` on a local port."""
 
     address: IPv4Address
     port: Id
@@ -253,14 +251,14 @@ class LocalIp(Strict):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Network(Strict):
-    """A network of guests, or an external one.
+    """A tenant or external network.
 
     Attributes:
-        gone: ports that were deleted. A port that neither this nor `ports` names stays as it is:
-            control may have been restored from a copy that did not know it yet.
-        uplinks: addresses that the host itself has in it. From there on packets leave as the
-            host's own. Only one host has them.
-        domain: of its ports' names.
+        gone: the ids of deleted ports. A port that is neither here nor in `ports` is left alone, as
+            control may have been restored from a backup that predates it.
+        uplinks: the host's own addresses in the network, through which it masquerades outbound
+            traffic. Only one host has them.
+        domain: the DNS domain of its ports.
     """
 
     mtu: Mtu
@@ -277,7 +275,7 @@ class Network(Strict):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Prefix(Strict):
-    """A subnet of IPv6 that a router advertises."""
+    """An IPv6 prefix that a router advertises."""
 
     range: Range6
     mode: Mode
@@ -289,8 +287,8 @@ class Leg(Strict):
     """A router's interface.
 
     Attributes:
-        network: that the port is in.
-        addresses: with the length of their subnet's prefix.
+        id: the id of its port.
+        addresses: each with its subnet's prefix length.
     """
 
     id: Id
@@ -301,13 +299,13 @@ class Leg(Strict):
     advertised: Annotated[tuple[Prefix, ...], Field(max_length=50)] = ()
 
     def is_near(self, address: Address) -> bool:
-        """Return whether an address is in one of its subnets."""
+        """Return whether an address is in one of the interface's subnets."""
         return any(address in one.network for one in self.addresses)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Floating(Strict):
-    """An address outside that stands for one inside."""
+    """A floating IP: one-to-one NAT between an external and a fixed address."""
 
     outside: IPv4Address
     inside: IPv4Address
@@ -316,12 +314,12 @@ class Floating(Strict):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Forwarding(Strict):
-    """Ports of an address outside that stand for ports of one inside.
+    """A port forwarding from an external address to a fixed one.
 
     Attributes:
-        protocol: its number; one of `WITH_PORTS`.
-        outside_ports: the first and the last.
-        inside_ports: as many, or one for all.
+        protocol: the IP protocol number; one of `WITH_PORTS`.
+        outside_ports: the first and last external port.
+        inside_ports: a range of the same length, or a single port for all.
     """
 
     protocol: Annotated[int, Field(ge=0, le=255)]
@@ -333,7 +331,7 @@ class Forwarding(Strict):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Helper(Strict):
-    """A conntrack helper, and the port whose connections it follows."""
+    """A conntrack helper, and the port whose connections it inspects."""
 
     kind: HelperKind
     protocol: Literal["tcp", "udp"]
@@ -342,7 +340,7 @@ class Helper(Strict):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Traffic(Strict):
-    """Packets that pass a gateway, by the addresses that they have inside."""
+    """A metering rule: matches packets through a gateway, by their untranslated addresses."""
 
     direction: Literal["in", "out"]
     source: Range | None = None
@@ -360,7 +358,7 @@ class Meter(Strict):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FirewallRule(Strict):
-    """What becomes of some connections; a condition that is none always holds."""
+    """A firewall rule. A condition that is None matches everything."""
 
     id: Id
     action: FirewallAction
@@ -374,12 +372,12 @@ class FirewallRule(Strict):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Firewall(Strict):
-    """A firewall group. The first rule that matches decides; without one, nothing passes.
+    """A firewall group. The first matching rule decides; the default is to drop.
 
     Attributes:
-        legs: ids of the interfaces that it guards.
-        ingress: for connections into their networks.
-        egress: for connections out of them.
+        legs: the ids of the router interfaces that it protects.
+        ingress: the rules for connections into their networks.
+        egress: the rules for connections out of them.
     """
 
     id: Id
@@ -394,20 +392,19 @@ class Firewall(Strict):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Router(Strict):
-    """A router. It is on one host; all others get a tombstone.
+    """A router. It runs on one host; all other hosts get a tombstone.
 
     Attributes:
-        legs: in networks of guests.
+        legs: its interfaces in tenant networks.
         gateway: its interface in an external network.
         next_hop: the external network's own gateway.
-        hides: whether guests without a floating address go out by the gateway's.
-        floating: addresses that stand for guests.
-        routes: to networks behind others.
-        is_up: whether packets pass at all.
-        qos: of what passes the gateway without a floating address.
-        extra_gateways: in other external networks, without default route or floating addresses.
-        published: addresses that the gateway is NDP proxy for, and the only ones of IPv6 that the
-            outside may call. None leaves all open.
+        hides: whether SNAT is enabled for guests without a floating IP.
+        routes: its extra routes.
+        is_up: the administrative state.
+        qos: applies to gateway traffic that uses no floating IP.
+        extra_gateways: interfaces in other external networks; no default route or floating IPs.
+        published: the IPv6 addresses for which the gateway is an NDP proxy. Only these accept
+            inbound connections; None leaves all open.
     """
 
     kind: Literal["router"] = "router"
@@ -430,11 +427,11 @@ class Router(Strict):
 
     @property
     def gateways(self) -> tuple[Leg, ...]:
-        """All its interfaces in external networks."""
+        """All the router's interfaces in external networks."""
         return (self.gateway, *self.extra_gateways) if self.gateway else self.extra_gateways
 
     def firewall_at(self, leg_id: str) -> Firewall | None:
-        """Return the firewall group that guards an interface."""
+        """Return the firewall group that protects an interface, if any."""
         return next((one for one in self.firewalls if leg_id in one.legs), None)
 
 
@@ -443,13 +440,12 @@ Thing: TypeAlias = Annotated[Network | Router, Field(discriminator="kind")]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Document(Strict):
-    """What should be of one network or router.
+    """The desired state of one network or router, with its version.
 
     Attributes:
-        cloud: that it belongs to.
-        epoch: of control's tables.
-        id: of the network or router.
-        thing: what should be; none is a tombstone, and only that removes anything.
+        cloud: the id of the cloud that owns it.
+        epoch: the control database's epoch.
+        thing: None is a tombstone. Only a tombstone deletes a network or router from a host.
     """
 
     cloud: CloudId
@@ -464,15 +460,15 @@ _DOCUMENT = TypeAdapter(Document)
 
 
 def parse(body: object) -> Document:
-    """Return the document that JSON told.
+    """Validate a JSON body as a document.
 
     Raises:
-        ValueError: it is none, or of a version that this program does not know.
+        ValueError: the body is invalid, or has an unknown version.
     """
     return _DOCUMENT.validate_python(body)
 
 
 def dump(document: Document) -> dict[str, Any]:
-    """Return a document as JSON has it."""
-    told: dict[str, Any] = _DOCUMENT.dump_python(document, mode="json")
-    return told
+    """Return a document as a JSON body."""
+    body: dict[str, Any] = _DOCUMENT.dump_python(document, mode="json")
+    return body

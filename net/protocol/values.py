@@ -1,4 +1,4 @@
-"""The values that documents for hosts are made of. None can be taken for syntax."""
+"""The value types of agents' documents. None can inject syntax into a rule or a config file."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ T = TypeVar("T")
 
 
 def _without_zone(value: T) -> T:
-    """Refuse a zone (`fe80::1%eth0`): Python takes any text for one."""
+    """Refuse an IPv6 zone (`fe80::1%eth0`), as Python accepts any text for it."""
     if "%" in str(value):
         raise ValueError("an address has no zone")
     return value
@@ -47,7 +47,7 @@ Domain = Annotated[str, Field(pattern=r"^[a-z0-9-]{1,63}(\.[a-z0-9-]{1,63})*$", 
 
 
 class Strict:
-    """A part of a document: a field that it does not have is refused."""
+    """Base class for the parts of a document: unknown fields are refused."""
 
     __slots__ = ()
     __pydantic_config__: ClassVar = ConfigDict(extra="forbid", hide_input_in_errors=True)

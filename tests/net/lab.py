@@ -45,10 +45,10 @@ class Lab:
     def attempt(self, *documents: Document) -> Report:
         """Have documents carried out, as far as that goes."""
         for document in documents:
-            self.host.take(replace(document, cloud=self.cloud))
-        return inside(self.name, lambda: self.host.settle([one.id for one in documents] or None))
+            self.host.set_desired(replace(document, cloud=self.cloud))
+        return inside(self.name, lambda: self.host.reconcile([one.id for one in documents] or None))
 
-    def settle(self, *documents: Document) -> Report:
+    def reconcile(self, *documents: Document) -> Report:
         """Have documents carried out; all of it must succeed."""
         report = self.attempt(*documents)
         assert not report.problems, report.problems

@@ -73,45 +73,45 @@ class Kernel:
 
     def do(self, step: plan.Step) -> None:
         match step:
-            case plan.Make():
+            case plan.CreateNamespace():
                 assert not self.is_made
                 self.is_made = True
-            case plan.Set(path, value):
+            case plan.SetSysctl(path, value):
                 self.settings[path] = value
-            case plan.Load(rules, stamp):
+            case plan.LoadRules(rules, stamp):
                 assert rules or (self.stamp and self.stamp.digest == stamp.digest)
                 self.stamp = stamp
-            case plan.Plug(name, link):
+            case plan.AddLink(name, link):
                 assert name not in self.links
                 assert self.stamp, "nothing is plugged in unfiltered"
                 assert name not in WAITING
                 self.links[name] = Link(kind=link.kind, mtu=0, options=link.options, is_up=False)
-            case plan.Tune(name, link):
+            case plan.ConfigureLink(name, link):
                 tuned = {key: getattr(link, key) for key in ("mtu", "mac", "bridge", "is_up")}
                 self.links[name] = replace(self.links[name], **tuned)
-            case plan.Flood(name, more, fewer):
+            case plan.SetFloodPeers(name, more, fewer):
                 old = self.links[name]
                 assert fewer <= old.peers
                 self.links[name] = replace(old, peers=(old.peers | more) - fewer)
-            case plan.Queue(name, link):
+            case plan.SetQueues(name, link):
                 self.links[name] = replace(self.links[name], rates_kbps=link.rates_kbps)
-            case plan.Unplug(name):
+            case plan.DeleteLink(name):
                 del self.links[name]
                 self.ways.clear()  # they may all have led by it
-            case plan.Give(name, address) | plan.Take(name, address):
+            case plan.AddAddress(name, address) | plan.DeleteAddress(name, address):
                 held = set(self.links[name].addresses)
-                assert (address in held) == isinstance(step, plan.Take)
+                assert (address in held) == isinstance(step, plan.DeleteAddress)
                 held ^= {address}
                 self.links[name] = replace(self.links[name], addresses=frozenset(held))
-            case plan.Open(way):
+            case plan.AddRoute(way):
                 assert way.to not in {one.to for one in self.ways - {way}}
                 self.ways.add(way)
-            case plan.Close(way):
+            case plan.DeleteRoute(way):
                 self.ways.remove(way)
-            case plan.Serve(server) | plan.Remind(server):
-                assert isinstance(step, plan.Serve) or self.server
+            case plan.StartServer(server) | plan.ReloadServer(server):
+                assert isinstance(step, plan.StartServer) or self.server
                 self.server = (server,)
-            case plan.Dismiss(_):
+            case plan.StopServer(_):
                 self.server = ()
 
     def shape(self) -> Shape:

@@ -22,7 +22,7 @@ from atoll.world import real_world
 from net.agent.agent import CHANGED, CONTROL, Agent
 from net.agent.host import Host
 from net.agent.kernel import nftables, programs, requirements, state
-from net.agent.kernel.requirements import prepare_ground
+from net.agent.kernel.requirements import prepare_kernel
 from net.agent.netns import inside
 from net.agent.removal import remove_networks
 from net.agent.servers.processes import server_pid
@@ -119,11 +119,11 @@ async def test_a_tap_has_one_holder_and_no_strangers() -> None:
     async with running_agent() as control:
         await control.want(document(1, lan(guest_port(11, OPEN))))
         tap = await take_tap(taps_socket(CLOUD), id_(11), deadline_s=10)
-        with pytest.raises(UnavailableError, match="Somebody else holds the tap"):
+        with pytest.raises(UnavailableError, match="Another process holds the tap"):
             await take_tap(taps_socket(CLOUD), id_(11), deadline_s=0.3)
         os.close(tap.fd)
         os.close((await take_tap(taps_socket(CLOUD), id_(11), deadline_s=10)).fd)
-        with pytest.raises(UnavailableError, match="Control does not want port"):
+        with pytest.raises(UnavailableError, match="is not bound to this host"):
             await take_tap(taps_socket(CLOUD), id_(12), deadline_s=0.3)
     async with running_agent({1000}):
         with pytest.raises(UnavailableError, match="User 0 may have no taps"):
@@ -166,11 +166,11 @@ def test_a_check_reads_only_the_networks_that_have_changed(monkeypatch: pytest.M
 
     def is_skipped() -> bool:
         spy.reset_mock()
-        wire.settle()
+        wire.reconcile()
         return there not in [call.args[0].namespace for call in spy.call_args_list]
 
     with lab() as wire:
-        wire.settle(document(1, lan(guest_port(11, OPEN))))
+        wire.reconcile(document(1, lan(guest_port(11, OPEN))))
         for harm in (
             partial(programs.run, "ip", "link", "set", tap_name(id_(11)), "nomaster"),
             partial(programs.run, "ip", "address", "add", "10.9.9.9/24", "dev", "lan"),
@@ -180,7 +180,7 @@ def test_a_check_reads_only_the_networks_that_have_changed(monkeypatch: pytest.M
             assert wire.comes(is_skipped)
             inside(there, harm)
             assert wire.host.drift()
-            wire.settle()
+            wire.reconcile()
             assert not wire.host.drift()
 
 
@@ -198,7 +198,7 @@ async def test_what_cannot_be_is_told_and_the_rest_is_done() -> None:
 
 
 def test_this_machine_can_have_networks() -> None:
-    prepare_ground()
+    prepare_kernel()
     assert not subprocess.check_output(["nft", "list", "tables"])
 
 
@@ -268,7 +268,7 @@ async def test_the_command_shows_a_host_and_its_drift(monkeypatch: pytest.Monkey
         assert [
             one["difference"] for one in json.loads(await show("drift", "--json", exit_code=1))
         ] == [
-            "the rules are not those that are wanted",
+            "the nftables rules differ from the desired ones",
             f"{tap_name(id_(11))} is down, or has another bridge, MAC or MTU",
         ]
 
@@ -283,11 +283,11 @@ def test_the_ground_is_prepared_or_what_lacks_is_named(
     monkeypatch.setattr(requirements, "_NEIGHBOURS", tmp_path)
     monkeypatch.setattr(requirements, "_load", lambda _: False)
     with pytest.raises(RefusedError, match="module br_netfilter"):
-        prepare_ground()
+        prepare_kernel()
     monkeypatch.setattr(
         requirements, "_load", lambda _: calls.parent.mkdir() or calls.write_text("1")
     )
-    prepare_ground()
+    prepare_kernel()
     assert (calls.read_text(), threshold.read_text()) == ("0", "32768")
 
 
@@ -298,5 +298,5 @@ def test_only_root_names_physical_interfaces(tmp_path: Path) -> None:
     assert root_config(file)[NetSettings].physical_networks == ("office:eth1",)
     for path in (tmp_path, file):
         os.chown(path, 1000, 0)
-        with pytest.raises(OperatorError, match=f"others than root can change {path}$"):
+        with pytest.raises(OperatorError, match=f"users other than root can change {path}$"):
             root_config(file)

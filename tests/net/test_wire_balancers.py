@@ -70,7 +70,7 @@ BALANCER, FLOATING = id_(70), str(OUTSIDE[70])
 @pytest.fixture
 def wire() -> Iterator[Lab]:
     with lab() as made:
-        made.settle(changed(NETWORK, ports=(*NETWORK.thing.ports, PORTS[1])), ROUTER, EXTERNAL)
+        made.reconcile(changed(NETWORK, ports=(*NETWORK.thing.ports, PORTS[1])), ROUTER, EXTERNAL)
         for port in PORTS:
             made.leased(port)
         with web_server(ONE, "one"):
@@ -94,9 +94,9 @@ def get(path: str = "/", **headers: str) -> str:
         return f"{answer.status} {answer.getheader('location', '')}".strip()
 
 
-def settle(wire: Lab, document: Document) -> None:
+def reconcile(wire: Lab, document: Document) -> None:
     """Have a balancer changed, and wait until its last process has ended."""
-    wire.settle(document)
+    wire.reconcile(document)
     assert wire.comes(lambda: run("busybox", "ps", "-o", "args").count("haproxy -D") == 1)
 
 
@@ -105,15 +105,15 @@ def test_members_share_the_load_while_they_are_healthy(wire: Lab) -> None:
     pool = replace(POOL, monitor=monitor, members=(replace(MEMBERS[0], weight=3), MEMBERS[1]))
 
     def told() -> dict:
-        return Observer(wire.host).look(0)["balancers"][BALANCER]
+        return Observer(wire.host).poll(0)["balancers"][BALANCER]
 
     with web_server(TWO, "two"):
-        settle(wire, balanced(LISTENER, replace(pool, monitor=None)))
+        reconcile(wire, balanced(LISTENER, replace(pool, monitor=None)))
         assert Counter(get() for _ in range(8)) == {"one": 6, "two": 2}
-    settle(wire, balanced(LISTENER, pool))
+    reconcile(wire, balanced(LISTENER, pool))
     assert wire.comes(lambda: told()["members"] == {id_(11): "ONLINE", id_(12): "ERROR"})
     assert {get() for _ in range(4)} == {"one"}
-    settle(wire, balanced(LISTENER, POOL))
+    reconcile(wire, balanced(LISTENER, POOL))
     assert told()["listeners"][LISTENER.id]["total_connections"] == 12
     assert set(told()["members"].values()) == {"NO_MONITOR"}
 
@@ -144,7 +144,7 @@ def test_the_first_policy_that_fits_counts_and_text_stays_text(wire: Lab) -> Non
             conditions=when("HOST_NAME", "ENDS_WITH", ".old"),
         ),
     )
-    settle(
+    reconcile(
         wire,
         balanced(replace(LISTENER, policies=policies), replace(POOL, members=MEMBERS[:1]), second),
     )
@@ -169,8 +169,8 @@ def test_clients_stay_with_their_member(wire: Lab) -> None:
             ("APP_COOKIE", "app=two"),
             ("SOURCE_IP", ""),
         ):
-            wire.settle(ROUTER)
-            settle(wire, balanced(LISTENER, replace(POOL, persistence=kind, cookie="app")))
+            wire.reconcile(ROUTER)
+            reconcile(wire, balanced(LISTENER, replace(POOL, persistence=kind, cookie="app")))
             assert len({get(), get()}) == (2 if cookie else 1)
             assert len({get(Cookie=cookie) for _ in range(4)}) == 1
 
@@ -184,7 +184,7 @@ def test_tls_ends_at_the_balancer_by_name(wire: Lab) -> None:
         certificates=tuple(pem.bytes().decode() for pem in pems),
         headers=("X-Forwarded-For", "X-Forwarded-Port", "X-Forwarded-Proto"),
     )
-    settle(wire, balanced(listener, POOL))
+    reconcile(wire, balanced(listener, POOL))
     authority.configure_trust(context := ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
     for name in names:
         plain = socket.create_connection((FLOATING, 80), DEADLINE_S)
@@ -198,24 +198,24 @@ def test_tls_ends_at_the_balancer_by_name(wire: Lab) -> None:
 
 def test_connections_outlive_a_change_but_not_their_balancer(wire: Lab) -> None:
     listener, pool = replace(LISTENER, protocol="TCP"), Pool(id=POOL.id, members=MEMBERS[1:])
-    settle(wire, balanced(listener, pool))
+    reconcile(wire, balanced(listener, pool))
     ip("", "route add 10.0.0.70 via 172.30.0.10")
     assert is_stopped("", TWO, "10.0.0.70"), "from outside, only by the floating address"
     with connection(ONE, TWO, "10.0.0.70") as ends:
         wire.begin_again()
         narrow = replace(listener, allowed=(IPv4Network("10.0.0.0/8"),), connections_max=9)
-        wire.settle(balanced(narrow, pool))
+        wire.reconcile(balanced(narrow, pool))
         assert carries(*ends)
         assert is_stopped("", TWO, FLOATING)
-        wire.settle(balanced(replace(listener, is_closed=True), pool))
+        wire.reconcile(balanced(replace(listener, is_closed=True), pool))
         assert not carries(*ends, SILENCE_S)
-        wire.settle(ROUTER)
+        wire.reconcile(ROUTER)
         assert "haproxy -D" not in run("busybox", "ps", "-o", "args")
 
 
 def test_a_member_is_no_way_into_the_host(wire: Lab) -> None:
     pool = replace(POOL, members=(replace(MEMBERS[0], address=OUTSIDE[1]),))
-    settle(wire, balanced(replace(LISTENER, connect_timeout_ms=50), pool))
+    reconcile(wire, balanced(replace(LISTENER, connect_timeout_ms=50), pool))
     run("nft", "flush", "ruleset")
     with web_server("", "host"):
         assert get() == "503"
@@ -237,9 +237,9 @@ def test_haproxy_takes_every_kind_of_pool_and_none(wire: Lab) -> None:
             monitor=monitor,
             uses_tls=True,
         )
-        wire.settle(balanced(replace(LISTENER, protocol="HTTPS", inspect_timeout_ms=5), pool))
-    wire.settle(balanced(LISTENER))
-    wire.settle(changed(ROUTER, balancers=(Balancer(id=BALANCER, address=LAN_RANGE[70]),)))
+        wire.reconcile(balanced(replace(LISTENER, protocol="HTTPS", inspect_timeout_ms=5), pool))
+    wire.reconcile(balanced(LISTENER))
+    wire.reconcile(changed(ROUTER, balancers=(Balancer(id=BALANCER, address=LAN_RANGE[70]),)))
 
 
 def test_a_balancer_needs_no_router_of_the_users(wire: Lab) -> None:
@@ -248,7 +248,7 @@ def test_a_balancer_needs_no_router_of_the_users(wire: Lab) -> None:
     balancers = balanced(
         replace(LISTENER, protocol="TCP"), replace(POOL, members=MEMBERS[1:])
     ).thing.balancers
-    wire.settle(
+    wire.reconcile(
         document(1, lan(*PORTS, router_port(leg, 70))),
         document(5, None),
         document(70, Router(legs=(leg,), balancers=balancers)),
@@ -286,7 +286,7 @@ def test_both_ends_of_tls_check_each_other(wire: Lab) -> None:
         router = balanced(front, client, replace(POOL, members=MEMBERS[:1]))
         first = front if works else replace(front, connect_timeout_ms=100)  # it is tried 4 times
         both = replace(router.thing.balancers[0], listeners=(first, listener))
-        settle(wire, changed(router, balancers=(both,)))
+        reconcile(wire, changed(router, balancers=(both,)))
         assert get() == ("one" if works else "503")
 
 
@@ -335,25 +335,25 @@ def test_udp_is_balanced_by_the_kernel(wire: Lab) -> None:
         inside_ports=(50, 59),
     )
     with Datagrams() as udp:
-        wire.settle(changed(balanced(UDP, heavy), forwardings=(way,)))
+        wire.reconcile(changed(balanced(UDP, heavy), forwardings=(way,)))
         assert Counter(udp.ask() for _ in range(260)) == {ONE: 256, TWO: 4}
         assert udp.ask(to=(str(way.outside), 1053))
         assert udp.ask(udp.client(ONE), ("10.0.0.70", 53)) == ONE
         ip("", "route add 10.0.0.70 via 172.30.0.10")
         assert not udp.ask(to=("10.0.0.70", 53), within_s=SILENCE_S)
-        wire.settle(balanced(UDP, replace(UDP_POOL, algorithm="SOURCE_IP")))
+        wire.reconcile(balanced(UDP, replace(UDP_POOL, algorithm="SOURCE_IP")))
         assert len({udp.ask() for _ in range(4)}) == 1
-        told = Observer(wire.host).look(0)["balancers"][BALANCER]["listeners"][UDP.id]
+        told = Observer(wire.host).poll(0)["balancers"][BALANCER]["listeners"][UDP.id]
         assert told == {"total_connections": 266, "bytes_in": 266 * 33, "bytes_out": 266 * 30}
-        wire.settle(
+        wire.reconcile(
             balanced(replace(UDP, connections_max=1), replace(UDP_POOL, members=MEMBERS[:1]))
         )
         assert udp.ask(client := udp.client()) == ONE
         assert not udp.ask(within_s=SILENCE_S)
         drained = replace(UDP_POOL, members=(replace(MEMBERS[0], weight=0), MEMBERS[1]))
-        wire.settle(balanced(UDP, drained))
+        wire.reconcile(balanced(UDP, drained))
         assert (udp.ask(client), udp.ask()) == (ONE, TWO)
-        wire.settle(balanced(replace(UDP, allowed=(LAN_RANGE,)), drained))
+        wire.reconcile(balanced(replace(UDP, allowed=(LAN_RANGE,)), drained))
         assert not udp.ask(client, within_s=SILENCE_S)
 
 
@@ -364,7 +364,7 @@ def test_udp_is_balanced_over_ipv6(wire: Lab) -> None:
         id=BALANCER, address=ip_address("fd00::70"), listeners=(UDP,), pools=(pool,)
     )
     ports = (replace(one, is_guarded=False) for one in PORTS)
-    wire.settle(
+    wire.reconcile(
         document(1, lan(*ports, router_port(leg, 5))),
         document(5, Router(legs=(leg,), balancers=(balancer,))),
     )
@@ -382,17 +382,17 @@ def test_clients_of_udp_leave_a_member_that_fails(wire: Lab, kind: str) -> None:
     with Datagrams() as udp, closing(Observer(wire.host)) as observer:
 
         def is_told(state: str) -> bool:
-            told = observer.look(time.monotonic())["balancers"][BALANCER]["members"]
+            told = observer.poll(time.monotonic())["balancers"][BALANCER]["members"]
             return told == {id_(11): "ONLINE", id_(12): state}
 
-        wire.settle(balanced(UDP, pool))
+        wire.reconcile(balanced(UDP, pool))
         assert udp.ask(client := udp.client()) == TWO
-        wire.host.unsettled.clear()
+        wire.host.pending.clear()
         assert wire.comes(lambda: is_told("ERROR"))
-        wire.host.settle(set(wire.host.unsettled))
+        wire.host.reconcile(set(wire.host.pending))
         assert udp.ask(client) == ONE
         with web_server(TWO, "two"):
-            wire.settle(balanced(UDP, replace(pool, members=(members[0], MEMBERS[1]))))
+            wire.reconcile(balanced(UDP, replace(pool, members=(members[0], MEMBERS[1]))))
             assert wire.comes(lambda: is_told("ONLINE"))
-            wire.host.settle(set(wire.host.unsettled))
+            wire.host.reconcile(set(wire.host.pending))
             assert udp.ask() == TWO

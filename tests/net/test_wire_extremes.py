@@ -98,7 +98,7 @@ def test_odd_subnets_and_routers() -> None:
         if to.version == via.version
     )
     with lab() as wire:
-        wire.settle(
+        wire.reconcile(
             changed(network, subnets=subnets, ports=(service, *others)),
             changed(router, legs=(leg,), forwardings=forwardings, routes=ways),
             outside,
@@ -106,5 +106,5 @@ def test_odd_subnets_and_routers() -> None:
         )
         assert wire.host.drift() == {}
         assert wire.leased(port)
-        wire.settle(network, router)
+        wire.reconcile(network, router)
         assert wire.host.drift() == {}

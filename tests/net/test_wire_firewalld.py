@@ -43,7 +43,7 @@ def test_the_uplink_is_trusted_while_it_exists(
         stack.callback(stack.enter_context(subprocess.Popen(command)).kill)
 
     port = guest_port(11, OPEN)
-    wire.settle(*routed(port))
+    wire.reconcile(*routed(port))
     guest = wire.leased(port).name
     (tmp_path / "bus.conf").write_text(BUS)
     start("dbus-daemon", f"--config-file={tmp_path}/bus.conf")
@@ -55,7 +55,7 @@ def test_the_uplink_is_trusted_while_it_exists(
     )
     assert wire.comes(lambda: not subprocess.call(["firewall-cmd", "--state"]), 120)
     assert is_stopped(guest, "world", WORLD)
-    wire.settle()
+    wire.reconcile()
     assert caller(guest, "world", WORLD) == "192.0.2.1"
-    wire.settle(document(9, None))
+    wire.reconcile(document(9, None))
     assert run("firewall-cmd --zone=trusted --list-interfaces").split() == []

@@ -83,7 +83,7 @@ def dhcp(kind: int, sender: str, client: str, address: str = NOBODY, source: str
 
 def test_nobody_gives_back_another_guests_address(wire: Lab) -> None:
     ports = guest_port(11, OPEN), guest_port(12, OPEN)
-    wire.settle(document(1, lan(*ports)))
+    wire.reconcile(document(1, lan(*ports)))
     one, two = map(wire.guest, ports)
     one.lease(), two.lease()
     (leases,) = run_folder(CLOUD).glob("*/leases")
@@ -97,7 +97,7 @@ def test_nobody_gives_back_another_guests_address(wire: Lab) -> None:
 
 def test_leases_come_with_names_routes_and_mtu(wire: Lab) -> None:
     ports = guest_port(11, OPEN), guest_port(12, OPEN)
-    wire.settle(document(1, lan(*ports)))
+    wire.reconcile(document(1, lan(*ports)))
     one, two = map(wire.guest, ports)
     assert "lease of 10.0.0.11 obtained" in one.lease()
     assert "lease of 10.0.0.12 obtained" in two.lease()
@@ -112,16 +112,16 @@ def test_leases_come_with_names_routes_and_mtu(wire: Lab) -> None:
 def test_an_address_serves_the_next_guest(wire: Lab) -> None:
     old = guest_port(11, OPEN)
     new = guest_port(12, OPEN, addresses=old.addresses)
-    wire.settle(document(1, lan(old)))
+    wire.reconcile(document(1, lan(old)))
     assert "10.0.0.11 obtained" in wire.guest(old).lease()
-    wire.settle(document(1, replace(lan(new), gone=(old.id,)), revision=2))
+    wire.reconcile(document(1, replace(lan(new), gone=(old.id,)), revision=2))
     assert "10.0.0.11 obtained" in wire.guest(new).lease()
 
 
 def test_groups_hold_from_the_first_packet_on(wire: Lab) -> None:
     """The rules are loaded before the bridge is there, which some priorities do not survive."""
     ports = guest_port(11, OPEN), guest_port(12, DEFAULT)
-    wire.settle(document(1, lan(*ports)))
+    wire.reconcile(document(1, lan(*ports)))
     one, two = map(wire.guest, ports)
     one.lease(), two.lease()
     assert two.reaches("10.0.0.11")
@@ -132,7 +132,7 @@ def test_members_of_a_group_reach_each_other(wire: Lab) -> None:
     ports = guest_port(11, DEFAULT), guest_port(12, DEFAULT), guest_port(13, OPEN)
     members = tuple(f"{address}/32" for port in ports[:2] for address in port.addresses)
     group = replace(DEFAULT, members=tuple(map(type(lan().subnets[0].range), members)))
-    wire.settle(document(1, lan(*ports, groups=(OPEN, group))))
+    wire.reconcile(document(1, lan(*ports, groups=(OPEN, group))))
     one, two, other = map(wire.guest, ports)
     for guest in (one, two, other):
         guest.lease()
@@ -145,7 +145,7 @@ def test_a_rule_that_goes_ends_its_connections_and_no_others(wire: Lab) -> None:
     ports = guest_port(11, OPEN), guest_port(12, OPEN)
     both = tuple(Rule(direction="in", protocol=6, first=at, last=at) for at in (80, 81))
     out = Rule(direction="out")
-    wire.settle(document(1, lan(*ports, groups=(replace(OPEN, rules=(out, *both)),))))
+    wire.reconcile(document(1, lan(*ports, groups=(replace(OPEN, rules=(out, *both)),))))
     one, two = map(wire.guest, ports)
     one.lease(), two.lease()
     servers = [inside(two.name, lambda at=at: socket.create_server(("", at))) for at in (80, 81)]
@@ -154,7 +154,9 @@ def test_a_rule_that_goes_ends_its_connections_and_no_others(wire: Lab) -> None:
         for at in (80, 81)
     ]
     answers = [server.accept()[0] for server in servers]
-    wire.settle(document(1, lan(*ports, groups=(replace(OPEN, rules=(out, both[0])),)), revision=2))
+    wire.reconcile(
+        document(1, lan(*ports, groups=(replace(OPEN, rules=(out, both[0])),)), revision=2)
+    )
     for call in calls:
         call.settimeout(1)
         call.send(b"still there?")
@@ -170,7 +172,7 @@ def test_a_rule_that_goes_ends_its_connections_and_no_others(wire: Lab) -> None:
 def test_nobody_speaks_as_somebody_else(wire: Lab) -> None:
     """Neither by address nor by MAC, in ARP, or in frames that switches send each other."""
     ports = guest_port(11, OPEN), guest_port(12, OPEN), guest_port(13, OPEN, is_guarded=False)
-    wire.settle(document(1, lan(*ports)))
+    wire.reconcile(document(1, lan(*ports)))
     one, two, free = map(wire.guest, ports)
     for guest in (one, two, free):
         guest.lease()
@@ -198,7 +200,7 @@ def test_pairs_let_a_guest_speak_for_more(wire: Lab) -> None:
     network = lan().subnets[0].range
     more = Pair(mac=mac(12), range=type(network)("10.0.0.64/28"))
     ports = guest_port(11, OPEN), guest_port(12, OPEN, pairs=(more,))
-    wire.settle(document(1, lan(*ports)))
+    wire.reconcile(document(1, lan(*ports)))
     one, two = map(wire.guest, ports)
     one.lease(), two.lease()
     two.ip("address", "add", "10.0.0.66/24", "dev", "eth0")
@@ -207,26 +209,26 @@ def test_pairs_let_a_guest_speak_for_more(wire: Lab) -> None:
 
 def test_a_guest_that_control_forgot_goes_on(wire: Lab) -> None:
     ports = guest_port(11, OPEN), guest_port(12, OPEN)
-    wire.settle(document(1, lan(*ports)))
+    wire.reconcile(document(1, lan(*ports)))
     one, two = map(wire.guest, ports)
     one.lease(), two.lease()
-    wire.settle(document(1, lan(ports[0]), epoch=2, revision=1))
+    wire.reconcile(document(1, lan(ports[0]), epoch=2, revision=1))
     assert one.reaches("10.0.0.12")
 
 
 def test_only_a_tombstone_removes(wire: Lab) -> None:
-    wire.settle(document(1, lan(guest_port(11, OPEN))), document(2, lan()))
+    wire.reconcile(document(1, lan(guest_port(11, OPEN))), document(2, lan()))
     wire.begin_again()
-    report = wire.settle(document(2, lan()))
+    report = wire.reconcile(document(2, lan()))
     assert [name for name in report.unknown if id_(1) in name]
-    report = wire.settle(document(1, None))
+    report = wire.reconcile(document(1, None))
     assert not report.unknown
 
 
 def test_a_new_agent_changes_nothing_that_is_right(wire: Lab) -> None:
     ports = guest_port(11, OPEN), guest_port(12, OPEN)
     wanted = document(1, lan(*ports), revision=7)
-    wire.settle(wanted)
+    wire.reconcile(wanted)
     one, two = map(wire.guest, ports)
     one.lease(), two.lease()
     plugged = wire.host.ports[ports[0].id]
@@ -239,18 +241,18 @@ def test_a_new_agent_changes_nothing_that_is_right(wire: Lab) -> None:
 
     before = inside(plugged.namespace, made)
     wire.begin_again()
-    wire.settle(wanted)
+    wire.reconcile(wanted)
     assert inside(plugged.namespace, made) == before
     wire.begin_again()
-    wire.host.take(document(1, lan(), revision=6))
-    assert "older than what is there" in wire.host.settle().problems[id_(1)]
+    wire.host.set_desired(document(1, lan(), revision=6))
+    assert "older than what is there" in wire.host.reconcile().problems[id_(1)]
     assert one.reaches("10.0.0.12")
 
 
 def test_a_port_has_its_name_and_its_options(wire: Lab) -> None:
     options = Option(name="bootfile-name", value="boot/pxe.0"), Option(name="26", value="1400")
     port = guest_port(11, OPEN, name="ignore", options=options)
-    wire.settle(document(1, lan(port, domain="office.example")))
+    wire.reconcile(document(1, lan(port, domain="office.example")))
     guest = wire.guest(port)
     with frames(guest.name) as sock, frames(guest.name) as other:
         assert wire.comes(lambda: "obtained" in guest.lease())
@@ -264,18 +266,18 @@ def test_a_port_has_its_name_and_its_options(wire: Lab) -> None:
 def test_a_stateless_group_needs_a_rule_for_replies(wire: Lab) -> None:
     group = Group(id=id_(902), rules=(Rule(direction="in"),), is_stateful=False)
     ports = guest_port(11, OPEN), guest_port(12, group)
-    wire.settle(document(1, lan(*ports, groups=(OPEN, group))))
+    wire.reconcile(document(1, lan(*ports, groups=(OPEN, group))))
     one, two = (wire.leased(port).name for port in ports)
     assert is_stopped(one, two, "10.0.0.12")
     for better in (replace(group, rules=OPEN.rules), replace(group, is_stateful=True)):
-        wire.settle(document(1, lan(*ports, groups=(OPEN, better))))
+        wire.reconcile(document(1, lan(*ports, groups=(OPEN, better))))
         assert caller(one, two, "10.0.0.12")
 
 
 def test_qos_limits_each_direction_and_marks(wire: Lab) -> None:
     qos = Qos(egress=Limit(kbps=8), ingress=Limit(kbps=8, burst_kbits=1200, kpps=5), dscp=26)
     ports = guest_port(11, OPEN, qos=qos), guest_port(12, OPEN)
-    wire.settle(document(1, lan(*ports)))
+    wire.reconcile(document(1, lan(*ports)))
     one, two = (wire.leased(port).name for port in ports)
     with frames(two) as sock:
         assert flood(one, two, "10.0.0.12", 1)[0]
@@ -287,11 +289,11 @@ def test_qos_limits_each_direction_and_marks(wire: Lab) -> None:
 
 def test_a_port_that_is_down_or_unknown_neither_sends_nor_receives(wire: Lab) -> None:
     ports = guest_port(11, OPEN), guest_port(12, OPEN)
-    wire.settle(document(1, lan(*ports)))
+    wire.reconcile(document(1, lan(*ports)))
     one, two = map(wire.leased, ports)
     for others, tag in (([ports[1]], 0), ([replace(ports[1], is_up=False)], None), ([], None)):
         wire.begin_again()
-        wire.settle(document(1, lan(ports[0], *others)))
+        wire.reconcile(document(1, lan(ports[0], *others)))
         for sender, receiver, last in ((one, two, 11), (two, one, 12)):
             with frames(receiver.name) as sock:
                 send(sender, frame := claim(mac(last), mac(last), f"10.0.0.{last}"))
@@ -305,7 +307,7 @@ def test_the_bridge_serves_each_guest_as_itself_and_routes_for_none(wire: Lab) -
         guest_port(12, is_guarded=False),
         guest_port(13, OPEN, pairs=(wide, narrow)),
     )
-    wire.settle(document(1, lan(*ports)))
+    wire.reconcile(document(1, lan(*ports)))
     closed, free, paired = (wire.leased(port).name for port in ports)
     bridge = wire.host.ports[ports[0].id].namespace
     assert "mcast_snooping 0 no_linklocal_learn 1" in run("ip", "-n", bridge, "-d", "link")
@@ -328,7 +330,7 @@ def test_a_guest_cannot_use_up_what_its_neighbours_need() -> None:
     with ExitStack() as stack:
         wire = Lab(stack, NetSettings(connections_max=50))
         ports = guest_port(11, OPEN), guest_port(12, OPEN)
-        wire.settle(document(1, lan(*ports)))
+        wire.reconcile(document(1, lan(*ports)))
         greedy, other = map(wire.leased, ports)
         for _ in range(32):
             stack.enter_context(opened(greedy.name, socket.SOCK_STREAM)).connect(
@@ -345,9 +347,9 @@ def test_a_guest_cannot_use_up_what_its_neighbours_need() -> None:
 
 
 def test_two_clouds_on_a_machine_leave_each_other_alone(wire: Lab) -> None:
-    wire.settle(document(1, lan(port := guest_port(11, OPEN))))
+    wire.reconcile(document(1, lan(port := guest_port(11, OPEN))))
     other = Host("f" * 32)
     other.take(replace(document(1, None, revision=9), cloud=other.cloud))
-    assert not other.settle().unknown
+    assert not other.reconcile().unknown
     remove_networks(other.cloud)
     assert wire.leased(port)

@@ -88,7 +88,7 @@ def test_guests_make_their_addresses_and_reach_what_their_groups_allow(
         network(1, "slaac", ports[0]),
         network(2, "dhcpv6-stateless", ports[1]),
     )
-    wire.settle(first, second, document(5, Router(legs=(leg, other))))
+    wire.reconcile(first, second, document(5, Router(legs=(leg, other))))
     one, two = map(wire.guest, ports)
     assert wire.comes(lambda: near in ip(one.name, "address") and far in ip(two.name, "address"))
     assert one.reaches(far)
@@ -98,7 +98,7 @@ def test_guests_make_their_addresses_and_reach_what_their_groups_allow(
     assert "new_dhcp6_name_servers=fd00:2::2" in dhcp(wire, two, tmp_path, "-S")
     assert wire.host.drift() == {}
     with connection(one.name, two.name, far) as ended:
-        wire.settle(network(2, "dhcpv6-stateless", replace(ports[1], groups=(OPEN.id,)))[0])
+        wire.reconcile(network(2, "dhcpv6-stateless", replace(ports[1], groups=(OPEN.id,)))[0])
         assert not carries(*ended, SILENCE_S)
 
 
@@ -106,7 +106,7 @@ def test_dhcpv6_gives_a_port_its_address_and_then_the_next_port(wire: Lab, tmp_p
     for number in (11, 12):
         port = port_at(number, "fd00:1::77")
         wanted, leg = network(1, "dhcpv6-stateful", port, gone=(id_(number - 1),))
-        wire.settle(wanted, document(5, Router(legs=(leg,))))
+        wire.reconcile(wanted, document(5, Router(legs=(leg,))))
         guest = wire.guest(port)
         assert "new_ip6_address=fd00:1::77" in dhcp(wire, guest, tmp_path)
     assert wire.comes(lambda: "default via fe80::" in guest.ip("-6", "route"))
@@ -121,7 +121,7 @@ def test_nobody_speaks_for_a_neighbour_or_as_a_router(wire: Lab) -> None:
         port_at(12, "fd00:1::12", pairs=(pair,)),
         port_at(13, "fd00:1::13", is_guarded=False),
     )
-    wire.settle(network(1, "dhcpv6-stateful", *ports)[0])
+    wire.reconcile(network(1, "dhcpv6-stateful", *ports)[0])
     one, two, free = (wire.guest(port).name for port in ports)
     with frames(one) as seen:
 

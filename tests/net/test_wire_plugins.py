@@ -19,7 +19,7 @@ from net.agent.kernel.programs import ProgramError, run
 from net.agent.monitor import Observer
 from net.agent.netns import inside
 from net.agent.removal import remove_networks
-from net.agent.servers.processes import dismiss
+from net.agent.servers.processes import stop_server
 from net.plugins.interface import GROUP, load_plugin
 from net.protocol import host_names
 from net.protocol.networks import LocalIp, Network, Parent, Port, Qos, Segment
@@ -80,7 +80,7 @@ def spread(hosts: Hosts, number: int, *ports: list[Port], segment: Segment | Non
     for host, other, own in zip(hosts, reversed(hosts), ports, strict=True):
         placed = {replace(one, is_here=one in own): None for some in ports for one in some}
         tunnel = Segment(kind="vxlan", number=number, peers=(other.address,))
-        host.settle(document(number, lan(*placed, segment=segment or tunnel)))
+        host.reconcile(document(number, lan(*placed, segment=segment or tunnel)))
 
 
 def test_guests_reach_whom_their_groups_allow_on_any_host(hosts: Hosts) -> None:
@@ -114,7 +114,7 @@ def test_a_local_ip_leads_to_a_port_whose_groups_allow_it(hosts: Hosts) -> None:
         LocalIp(address=one.addresses[0] + 40, port=one.id, target=one.addresses[0])
         for one in ports[1:]
     )
-    host.settle(document(1, lan(*ports, local_ips=local)))
+    host.reconcile(document(1, lan(*ports, local_ips=local)))
     client, cache, closed = (host.leased(port).name for port in ports)
     for address in ("10.0.0.52", "10.0.0.12"):
         assert caller(client, cache, address) == "10.0.0.11"
@@ -140,7 +140,7 @@ def test_a_guest_moves_and_a_host_leaves_no_trace(hosts: Hosts) -> None:
     assert caller(one.name, new.name, "10.0.0.12")
     assert moving.id not in hosts[0].host.ports
     assert moving.id[:8] not in ip(host_names.namespace(hosts[0].cloud, id_(1)), "link")
-    hosts[0].settle(document(1, None))
+    hosts[0].reconcile(document(1, None))
     spread(hosts, 1, [staying], [moving])  # its VNI is free, though a guest holds the old tap
     inside("host1", lambda: remove_networks(hosts[0].cloud))
     assert ip("host1", "address show label eth* scope global", "route") == before
@@ -203,9 +203,11 @@ def test_a_trunk_leads_each_tag_to_its_network(hosts: Hosts) -> None:
     need_tags(host)
     parent, near, far = (guest_port(number, OPEN) for number in (11, 12, 22))
     sub = guest_port(21, OPEN, parent=Parent(port=parent.id, network=id_(2), vlan=7))
-    host.settle(document(2, lan(parent, near)), document(1, lan(far)))
+    host.reconcile(document(2, lan(parent, near)), document(1, lan(far)))
     trunk, neighbour, other = (host.leased(port).name for port in (parent, near, far))
-    host.settle(document(2, lan(replace(parent, is_trunk=True), near)), document(1, lan(sub, far)))
+    host.reconcile(
+        document(2, lan(replace(parent, is_trunk=True), near)), document(1, lan(sub, far))
+    )
     question = arp(sub.mac, "10.0.0.21", "10.0.0.22", tag=7)
     reply = b"\0\2" + bytes.fromhex(far.mac.replace(":", ""))
     with frames(trunk) as sock, frames(other) as theirs, frames(neighbour) as untagged:
@@ -214,7 +216,7 @@ def test_a_trunk_leads_each_tag_to_its_network(hosts: Hosts) -> None:
         sock.send(arp(sub.mac, "10.0.0.21", "10.9.9.9", tag=8))
         assert tag_of(theirs, socket.inet_aton("10.9.9.9")) is None
         assert tag_of(untagged, question[6:12]) is None
-        host.settle(document(1, lan(far, gone=(sub.id,))))
+        host.reconcile(document(1, lan(far, gone=(sub.id,))))
         sock.send(arp(sub.mac, "10.0.0.21", "10.9.9.9", tag=7))
         assert tag_of(theirs, socket.inet_aton("10.9.9.9")) is None
     assert caller(trunk, neighbour, "10.0.0.12") == "10.0.0.11"
@@ -232,7 +234,7 @@ def test_an_interface_that_cannot_carry_guests_is_refused_in_one_line(
     report = host.attempt(*(document(n, lan(segment=one)) for n, one in enumerate(segments, 1)))
     assert list(report.problems.values()) == [
         "this host uses eth0: name a bridge that it is a port of",
-        "eth1 is Wi-Fi, which carries no frames of guests' MACs",
+        "eth1 is Wi-Fi, which cannot carry guests' MACs",
         "this host has no interface eth9 for the network lost",
         "net.physical_networks of this host does not name eth0",
     ]
@@ -242,7 +244,7 @@ def test_an_outside_controller_sets_the_flows_and_groups_still_hold(tmp_path: Pa
     with ExitStack() as stack:
         host = Lab(stack, NetSettings(plugin="openvswitch", openflow_controller="127.0.0.1:6653"))
         ports = guest_port(11, OPEN), guest_port(12, DEFAULT)
-        host.settle(document(1, lan(*ports)))
+        host.reconcile(document(1, lan(*ports)))
         one, two = (host.guest(port).name for port in ports)
         for name, port in zip((one, two), ports, strict=True):
             ip(name, f"address add {port.addresses[0]}/24 dev eth0", "link set eth0 mtu 1450")
@@ -251,10 +253,10 @@ def test_an_outside_controller_sets_the_flows_and_groups_still_hold(tmp_path: Pa
         stack.callback(stack.enter_context(subprocess.Popen(command)).kill)
         assert host.comes(lambda: not is_stopped(two, one, "10.0.0.11"))
         assert is_stopped(one, two, "10.0.0.12")
-        dismiss(host_names.run_folder(host.cloud) / host_names.SWITCH / "ovs-vswitchd")
-        Observer(host.host).look(0)
-        assert host.host.unsettled
-        assert not host.host.settle(host.host.unsettled).problems
+        stop_server(host_names.run_folder(host.cloud) / host_names.SWITCH / "ovs-vswitchd")
+        Observer(host.host).poll(0)
+        assert host.host.pending
+        assert not host.host.reconcile(host.host.pending).problems
         assert host.comes(lambda: not is_stopped(two, one, "10.0.0.11"))
 
 
@@ -262,7 +264,7 @@ def test_a_plug_in_is_found_by_its_entry_point() -> None:
     with underlay(1), ExitStack() as stack:
         host = Lab(stack, NetSettings(plugin="expedited"), 1)
         segment = Segment(kind="vxlan", number=1, peers=(IPv4Address("198.51.100.2"),))
-        host.settle(document(1, Network(mtu=1450, segment=segment)))
+        host.reconcile(document(1, Network(mtu=1450, segment=segment)))
         assert "tos 0xb8" in run("ip", "-n", host_names.namespace(host.cloud, id_(1)), "-d", "link")
     with pytest.raises(RefusedError, match=r"'ovn'; installed are .*expedited, .*linuxbridge"):
         load_plugin("ovn")

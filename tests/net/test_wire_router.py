@@ -85,7 +85,7 @@ def test_a_guest_reaches_the_world_and_is_reached_by_its_floating_address(
     wire: Lab, world: None
 ) -> None:
     port = guest_port(11, OPEN)
-    wire.settle(*routed(port))
+    wire.reconcile(*routed(port))
     guest = wire.guest(port)
     guest.lease()
     assert guest.reaches(WORLD)
@@ -96,7 +96,7 @@ def test_a_guest_reaches_the_world_and_is_reached_by_its_floating_address(
 def test_a_guest_reaches_no_more_of_this_machine_than_it_should(wire: Lab, world: None) -> None:
     """Nor the metadata of the machine that this one runs on, also after somebody emptied tables."""
     port = guest_port(11, OPEN)
-    wire.settle(*routed(port))
+    wire.reconcile(*routed(port))
     guest = wire.guest(port)
     guest.lease()
     guest.ip("route", "delete", "169.254.169.254")
@@ -120,7 +120,7 @@ def test_networks_with_the_same_addresses_know_nothing_of_each_other(wire: Lab) 
     other = routed(ports[1], network=2, router=6, last=11, floating=51)
     one = routed(ports[0])
     both = external(*(p for doc in (one[2], other[2]) for p in doc.thing.ports))
-    wire.settle(*one[:2], *other[:2], document(9, both))
+    wire.reconcile(*one[:2], *other[:2], document(9, both))
     guests = [wire.guest(port) for port in ports]
     for guest in guests:
         guest.lease()
@@ -135,29 +135,29 @@ def test_networks_with_the_same_addresses_know_nothing_of_each_other(wire: Lab) 
 def test_a_range_that_the_machine_is_in_is_left_alone(wire: Lab) -> None:
     run("ip link add home type veth peer name there")
     run("ip address add 172.30.0.77/16 dev home")
-    wire.host.take(document(9, external()))
-    report = wire.host.settle()
+    wire.host.set_desired(document(9, external()))
+    report = wire.host.reconcile()
     assert "172.30.0.0/24 is that of home on this machine too" in report.problems[UPLINKS]
     assert "172.30.0.1/24" not in run("ip address")
     run("ip link delete home")
-    assert not wire.host.settle().problems
+    assert not wire.host.reconcile().problems
     assert "172.30.0.1/24" in run("ip address")
 
 
 @pytest.mark.parametrize("chain", ["DOCKER-USER", "ufw-user-forward"])
 def test_guests_pass_firewalls_of_others(wire: Lab, world: None, chain: str) -> None:
     port = guest_port(11, OPEN)
-    wire.settle(*routed(port))
+    wire.reconcile(*routed(port))
     guest = wire.guest(port)
     guest.lease()
     for command in ("-P FORWARD DROP", f"-N {chain}", f"-A FORWARD -j {chain}"):
         run(f"iptables {command}")
     assert guest.reaches("172.30.0.1")
     assert not guest.pings(WORLD)
-    wire.host.settle()
+    wire.host.reconcile()
     assert guest.reaches(WORLD)
-    wire.settle(document(9, None))
-    wire.host.settle()
+    wire.reconcile(document(9, None))
+    wire.host.reconcile()
     assert run(f"iptables -S {chain}").splitlines() == [f"-N {chain}"]
     for command in ("-P FORWARD ACCEPT", "-F FORWARD", f"-X {chain}"):
         run(f"iptables {command}")
@@ -172,7 +172,7 @@ def test_ports_are_forwarded_until_that_is_taken_back(wire: Lab) -> None:
         Forwarding(outside_ports=(80, 89), inside_ports=(8080, 8089), **ends),
         Forwarding(outside_ports=(500, 509), inside_ports=(500, 509), **ends),
     )
-    wire.settle(network, changed(router, forwardings=forwardings), outside)
+    wire.reconcile(network, changed(router, forwardings=forwardings), outside)
     guest = wire.leased(port).name
     assert caller("", guest, "172.30.0.60", 505) == "172.30.0.1"
     assert caller(guest, guest, "172.30.0.60", 2222, at=22) == "172.30.0.50"
@@ -181,7 +181,7 @@ def test_ports_are_forwarded_until_that_is_taken_back(wire: Lab) -> None:
         connection("", guest, "172.30.0.60", 2222, at=22) as ended,
         connection("", guest, "172.30.0.60", 83, at=8083) as kept,
     ):
-        wire.settle(changed(router, forwardings=forwardings[1:]))
+        wire.reconcile(changed(router, forwardings=forwardings[1:]))
         assert carries(*kept)
         assert not carries(*ended, SILENCE_S)
 
@@ -190,19 +190,19 @@ def test_a_floating_address_and_a_gateway_have_their_own_limits(wire: Lab, world
     port = guest_port(11, OPEN)
     network, router, outside = routed(port)
     slow = Qos(egress=Limit(kbps=8), ingress=Limit(kbps=8), dscp=10)
-    wire.settle(network, changed(router, qos=slow), outside)
+    wire.reconcile(network, changed(router, qos=slow), outside)
     guest = wire.leased(port).name
     assert caller(guest, "world", WORLD)
     assert flood(guest, "world", WORLD, 200)[0] == 200
-    wire.settle(changed(router, floating=(replace(router.thing.floating[0], qos=slow),)))
+    wire.reconcile(changed(router, floating=(replace(router.thing.floating[0], qos=slow),)))
     assert 50 < flood("", guest, "172.30.0.50", 200, 60)[0] < 100
-    wire.settle(changed(router, qos=slow, floating=()))
+    wire.reconcile(changed(router, qos=slow, floating=()))
     assert 50 < flood(guest, "world", WORLD, 200, 60)[0] < 100
 
 
 def test_a_guest_cannot_send_vxlan_under_the_address_of_its_host(wire: Lab, world: None) -> None:
     port = guest_port(11, OPEN)
-    wire.settle(*routed(port))
+    wire.reconcile(*routed(port))
     guest = wire.leased(port).name
     assert flood(guest, "world", WORLD, 1)[0]
     with (
@@ -223,7 +223,7 @@ def test_extra_routes_lead_on_and_a_scan_does_not_fill_the_table_of_neighbours(
     network, router, outside = routed(ports[0])
     route = Route(to=IPv4Network("10.7.0.0/16"), via=ports[1].addresses[0])
     both = changed(network, ports=(*network.thing.ports, ports[1]))
-    wire.settle(both, changed(router, routes=(route,)), outside)
+    wire.reconcile(both, changed(router, routes=(route,)), outside)
     guest, hop = (wire.leased(port).name for port in ports)
     ip(hop, "address add 10.7.0.1/32 dev lo")
     assert caller(guest, hop, "10.7.0.1") == "10.0.0.11"
@@ -245,16 +245,18 @@ def test_a_router_moves_though_its_old_host_has_not_heard_of_it() -> None:
 
     with underlay(2), ExitStack() as stack:
         near, far = Lab(stack, number=1), Lab(stack, number=2)
-        far.settle(
+        far.reconcile(
             placed(network, near, "router"), placed(outside, near, "router", uplinks=()), router
         )
-        near.settle(placed(network, far, "guest"), placed(outside, far))
+        near.reconcile(placed(network, far, "guest"), placed(outside, far))
         guest = near.leased(port).name
         assert caller(near.name, guest, "172.30.0.50")
-        near.settle(placed(network, far, "guest", "router"), placed(outside, far, "router"), router)
-        near.settle()
-        far.settle()  # announces the router's addresses once more
-        far.settle(changed(router, is_up=False))
+        near.reconcile(
+            placed(network, far, "guest", "router"), placed(outside, far, "router"), router
+        )
+        near.reconcile()
+        far.reconcile()  # announces the router's addresses once more
+        far.reconcile(changed(router, is_up=False))
         assert "dev rtr" in run(
             f"bridge -n {namespace(near.cloud, id_(1))} fdb get {mac(20)} br lan"
         )
@@ -270,12 +272,12 @@ def test_labels_count_what_passes_the_gateway_across_changes(wire: Lab, world: N
         Meter(id=id_(61), counted=(out,), excluded=(replace(out, target=IPv4Network(WORLD)),)),
         Meter(id=id_(62), counted=(Traffic(direction="in", target=out.source),)),
     )
-    wire.settle(network, changed(router, meters=meters), outside)
+    wire.reconcile(network, changed(router, meters=meters), outside)
     guest = wire.leased(port).name
     flood(guest, "world", WORLD, 3)
-    wire.settle(changed(router, meters=meters[::-1]))
+    wire.reconcile(changed(router, meters=meters[::-1]))
     flood("", guest, str(OUTSIDE[50]), 2)
-    told = Observer(wire.host).look(0)["metered"][router.id]
+    told = Observer(wire.host).poll(0)["metered"][router.id]
     assert [told[one.id] for one in meters] == [3 * 1028, 0, 2 * 1028]
 
 
@@ -284,7 +286,7 @@ def test_a_helper_lets_tftp_answer_from_another_port(wire: Lab, world: None) -> 
     network, router, outside = routed(port)
     kinds = ("tftp", "udp", 69), ("ftp", "tcp", 21), ("sip", "udp", 5060), ("sip", "tcp", 5060)
     helpers = tuple(Helper(kind=kind, protocol=over, port=at) for kind, over, at in kinds)
-    wire.settle(network, changed(router, helpers=helpers, floating=()), outside)
+    wire.reconcile(network, changed(router, helpers=helpers, floating=()), outside)
     ip("world", f"route add {OUTSIDE} via 192.0.2.1")
     run(f"nft flush chain inet {host_table(wire.cloud)} leaving")  # as on a flat network
     with (

@@ -1,1 +1,1 @@
-"""Reads and changes the kernel. All of this blocks, and runs in threads."""
+"""Reads and changes the kernel's network state. These functions block, and run in threads."""

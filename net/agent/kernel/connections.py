@@ -1,4 +1,4 @@
-"""The connections that the kernel knows of in a namespace."""
+"""Deletes entries from the kernel's connection tracking table."""
 
 from __future__ import annotations
 
@@ -13,27 +13,27 @@ from net.agent.kernel.state import SETTINGS
 from net.protocol.networks import ICMP, ICMP6
 
 
-def cut(lets: Callable[[Flow], bool]) -> None:
-    """End what may no longer be, in this thread's namespace.
+def delete_connections(allows: Callable[[Flow], bool]) -> None:
+    """Delete the tracked connections in this thread's namespace that `allows` rejects.
 
     Raises:
         OSError: the kernel refuses.
     """
     if int((SETTINGS / "netfilter/nf_conntrack_count").read_text()):
         for family in (AF_INET, AF_INET6):
-            _cut(family, lets)
+            _delete_connections(family, allows)
 
 
-def _cut(family: int, lets: Callable[[Flow], bool]) -> None:
-    from pyroute2 import Conntrack, NetlinkError  # slow, and a new host does not need it
+def _delete_connections(family: int, allows: Callable[[Flow], bool]) -> None:
+    from pyroute2 import Conntrack, NetlinkError  # slow to import, and often not needed
 
     with Conntrack(nfgen_family=family) as table:
-        for entry in [one for one in table.dump_entries() if not lets(_flow(one))]:
+        for entry in [one for one in table.dump_entries() if not allows(_flow(one))]:
             try:
                 table.entry("del", tuple_orig=entry.tuple_orig, zone=entry.zone)
             except NetlinkError as error:
-                if error.code != errno.ENOENT:  # else it has ended meanwhile
-                    raise OSError(error.code, "a connection cannot be ended") from error
+                if error.code != errno.ENOENT:  # else it has already ended
+                    raise OSError(error.code, "cannot delete a conntrack entry") from error
 
 
 def _flow(entry: Any) -> Flow:

@@ -1,4 +1,4 @@
-"""Speaks ARP (RFC 5227) and neighbour discovery (RFC 4861) by an interface."""
+"""Sends ARP (RFC 5227) and neighbour discovery (RFC 4861) messages on an interface."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _PROBER = own_mac("probe")
 
 
 def open_interface(name: str) -> socket.socket:
-    """Return a socket for whole frames on an interface of this thread's namespace."""
+    """Return a raw packet socket on an interface in this thread's namespace."""
     sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW)
     try:
         sock.bind((name, _ALL))
@@ -36,10 +36,10 @@ def open_interface(name: str) -> socket.socket:
 
 
 def announce(addresses: list[tuple[str, str, Address]]) -> None:
-    """Tell neighbours of addresses, which may have been elsewhere a moment ago.
+    """Send gratuitous ARP or neighbour advertisements for addresses that may have moved.
 
     Args:
-        addresses: each after the name and MAC of its interface in this thread's namespace.
+        addresses: (interface name, MAC, address) triples in this thread's namespace.
 
     Raises:
         OSError: an interface is down.
@@ -55,20 +55,20 @@ def announce(addresses: list[tuple[str, str, Address]]) -> None:
             try:
                 sock.sendto(frame, (name, 0))
             except OSError as error:
-                if error.errno != errno.ENOBUFS:  # else the cable's other end is not up yet
+                if error.errno != errno.ENOBUFS:  # else the veth's peer is not up yet
                     raise
 
 
 async def answers(interface: socket.socket, mac: str, address: Address) -> bool:
-    """Return whether the guest behind a tap says that it has an address; close the socket."""
+    """Return whether the guest behind a tap answers ARP or NDP for an address; close the socket."""
     own, at = _packed(_PROBER), address.packed
     if address.version == 4:
-        question, offset = _ARP + _REQUEST + own + bytes(10) + at, 28
+        request, offset = _ARP + _REQUEST + own + bytes(10) + at, 28
     else:
         body = bytes(4) + at + b"\1\1" + own
-        question, offset = _icmp6(link_local(_PROBER), address, _SOLICITATION, body), 62
+        request, offset = _icmp6(link_local(_PROBER), address, _SOLICITATION, body), 62
     with trio.socket.from_stdlib_socket(interface) as sock, trio.move_on_after(ANSWER_DEADLINE_S):
-        await sock.send(_packed(mac) + own + question)
+        await sock.send(_packed(mac) + own + request)
         while True:
             frame = await sock.recv(128)
             if frame.startswith(own) and frame.startswith(at, offset):
@@ -77,7 +77,7 @@ async def answers(interface: socket.socket, mac: str, address: Address) -> bool:
 
 
 def _icmp6(source: Address, target: Address, kind: int, body: bytes) -> bytes:
-    """Return a message of ICMPv6, from the type of its frame on."""
+    """Return an ICMPv6 frame, starting at its EtherType."""
     ends, size = source.packed + target.packed, len(body) + 4
     summed = ends + struct.pack(">IIBx", size, _ICMP6, kind) + body
     checksum = -int.from_bytes(summed) % 0xFFFF  # RFC 1071: the sum of 16-bit words, with carry

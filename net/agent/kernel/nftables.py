@@ -1,4 +1,4 @@
-"""Rule sets, by nftables' own library in this process: a third of what starting `nft` costs."""
+"""Loads rule sets through libnftables, which costs a third of running `nft`."""
 
 from __future__ import annotations
 
@@ -30,19 +30,19 @@ _COUNTER = re.compile(rf"counter (\S+) {{\s+{_COUNTED}\s+}}")
 
 
 class RulesError(Exception):
-    """The kernel, or nftables itself, does not take a command; nothing was changed."""
+    """The kernel or libnftables refused a command; nothing was changed."""
 
 
 def load_rules(rules: str, stamp: Stamp, place: Place) -> None:
-    """Put rules in the place of those there are, all at once, in this thread's namespace.
+    """Atomically replace the rules in this thread's namespace.
 
     Args:
-        rules: whole tables; none leaves the rules as they are, under another stamp.
-        stamp: says later which rules these are.
-        place: where that is kept.
+        rules: complete tables; if empty, only the stamp changes.
+        stamp: identifies these rules to `loaded_stamp`.
+        place: names the table that stores the stamp.
 
     Raises:
-        RulesError: they are not taken.
+        RulesError: the rules were refused.
     """
     if _COUNTER.search(rules):
         old = {one[1]: one[0] for one in _COUNTER.finditer(run("list counters"))}
@@ -53,7 +53,7 @@ def load_rules(rules: str, stamp: Stamp, place: Place) -> None:
 
 
 def loaded_stamp(place: Place) -> Stamp | None:
-    """Return which rules are loaded in this thread's namespace; once changed, without a digest."""
+    """Return the stamp in this thread's namespace. Its digest is empty if the rules changed."""
     words = _listing(place.stamps).split()
     stamp = next(filter(None, map(read_stamp, words)), None)
     return stamp if stamp is None or _seal(place) in words else replace(stamp, digest="")
@@ -65,7 +65,7 @@ def counters() -> dict[str, tuple[int, int]]:
 
 
 def _seal(place: Place) -> str:
-    """Return a name that changes with our rules, and not with those of others."""
+    """Return a chain name that changes with Atoll's rules, but not with other programs' rules."""
     if place.table:
         return "d" + digest(re.sub(_COUNTED, "", _listing(place.table)))
     return f"g{generation()}"
@@ -79,17 +79,17 @@ def _listing(name: str) -> str:
 
 
 def generation() -> int:
-    """Return the kernel's count of changes to this namespace's rules; the library hides it."""
+    """Return the generation number of this namespace's rules, which libnftables does not expose."""
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER) as sock:
         sock.send(struct.pack("IHH12x", 20, _GET_GENERATION, _REQUEST))
         return int.from_bytes(sock.recv(4096)[24:28])  # the first attribute
 
 
 def run(command: str) -> str:
-    """Return what nftables answers.
+    """Run an nftables command and return its output.
 
     Raises:
-        RulesError: it is not done.
+        RulesError: the command failed.
     """
     ffi, library = _library()
     context = library.nft_ctx_new(0)
@@ -98,8 +98,8 @@ def run(command: str) -> str:
         library.nft_ctx_buffer_error(context)
         failed = library.nft_run_cmd_from_buffer(context, command.encode())
         if failed:
-            said = _text(ffi, library.nft_ctx_get_error_buffer(context))
-            raise RulesError(": ".join(said.splitlines()[:2]))  # the first fault, and its line
+            errors = _text(ffi, library.nft_ctx_get_error_buffer(context))
+            raise RulesError(": ".join(errors.splitlines()[:2]))  # the first error, and its line
         return _text(ffi, library.nft_ctx_get_output_buffer(context))
     finally:
         library.nft_ctx_free(context)

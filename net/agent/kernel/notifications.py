@@ -1,4 +1,4 @@
-"""The kernel tells by netlink what changes. So what it is silent about need not be read again."""
+"""Netlink change notifications, so that unchanged namespaces need not be read again."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ _LINKS, _NEIGHBOURS, _QUEUES, _ADDRESSES, _ROUTES = 0x1, 0x4, 0x8, 0x110, 0x440
 
 
 class Tripwire:
-    """Notices any change of interfaces, addresses or routes in the namespace that it is made in."""
+    """Detects changes of interfaces, addresses or routes in the namespace where it is created."""
 
     def __init__(self) -> None:
-        """Notice from now on. Until it is closed, the namespace lives."""
+        """Subscribe to changes. The socket keeps the namespace alive until it is closed."""
         self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE)
         self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 0)  # one message is enough
         self._socket.bind((0, _LINKS | _NEIGHBOURS | _QUEUES | _ADDRESSES | _ROUTES))
@@ -28,17 +28,17 @@ class Tripwire:
         """Return whether anything has changed."""
         try:
             return bool(self._socket.recv(1, socket.MSG_PEEK | socket.MSG_DONTWAIT))
-        except OSError as error:  # ENOBUFS: there was more than it has room for
+        except OSError as error:  # ENOBUFS: the buffer overflowed
             return error.errno != errno.EAGAIN
 
     def close(self) -> None:
-        """Let go of the namespace."""
+        """Close the socket, releasing the namespace."""
         self._socket.close()
 
 
 async def watch_table(name: str, repair: Callable[[], Awaitable[None]]) -> None:
-    """Have a table of nftables repaired whenever it may have changed. On cancel: as `repair`."""
-    while True:  # a change is many messages; a new socket drops the rest
+    """Call `repair` whenever the named nftables table may have changed, until cancelled."""
+    while True:  # one change sends many messages; a new socket drops the rest
         with trio.socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER) as sock:
             await sock.bind((0, _NFTABLES))
             await repair()

@@ -1,4 +1,4 @@
-"""Runs the machine's programs, in this thread's namespace and never through a shell."""
+"""Runs external programs in this thread's namespace, never through a shell."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ DEADLINE_S = 120
 
 
 class ProgramError(OSError):
-    """A program failed; the message has its own words."""
+    """A program failed; the message contains its error output."""
 
 
 def run(*command: str, lines: Sequence[str] = ()) -> str:
-    """Return what a program prints, given the lines that it reads.
+    """Run a program with `lines` as its input, and return its output.
 
     Raises:
-        ProgramError: it is not installed, fails, or does not end.
+        ProgramError: it is not installed, fails, or times out.
     """
     try:
         done = subprocess.run(
@@ -33,16 +33,16 @@ def run(*command: str, lines: Sequence[str] = ()) -> str:
     except FileNotFoundError as error:
         raise ProgramError(f"{command[0]} is not installed on this host") from error
     except subprocess.TimeoutExpired as error:
-        raise ProgramError(f"{command[0]} did not end within {DEADLINE_S} s") from error
+        raise ProgramError(f"{command[0]} did not exit within {DEADLINE_S} s") from error
     if done.returncode:
-        said = re.sub(
+        errors = re.sub(
             r"Command failed -:(\d+)", lambda at: f"({lines[int(at[1]) - 1]})", done.stderr
         )
-        raise ProgramError(f"{command[0]}: {' '.join(said.split())}")
+        raise ProgramError(f"{command[0]}: {' '.join(errors.split())}")
     return done.stdout
 
 
 def batch(program: str, lines: Sequence[str]) -> None:
-    """Have a program of iproute2 carry out commands, up to the first that fails."""
+    """Run commands in one process of an iproute2 program, stopping at the first failure."""
     if lines:
         run(program, "-batch", "-", lines=lines)

@@ -1,4 +1,4 @@
-"""Whether a host can have networks: what kernel and machine must have, and how to get it."""
+"""Checks that a host's kernel and programs support networks, and loads missing modules."""
 
 from __future__ import annotations
 
@@ -32,14 +32,14 @@ _PARTS = (
     ),
     ("ip", ("masquerade",), "type nat hook postrouting priority srcnat;"),
 )
-"""What rules need of the kernel, tried on tables that are gone again at once."""
+"""The nftables features that the rules need, tested in tables that are deleted at once."""
 
 
-def prepare_ground() -> None:
-    """Load and raise what networks need on this host.
+def prepare_kernel() -> None:
+    """Load the kernel modules and raise the limits that networks need.
 
     Raises:
-        RefusedError: something is missing; the message says what, and how to get it.
+        RefusedError: a requirement is missing; the message names it and the remedy.
     """
     if lack := lack_of_programs():
         raise RefusedError(lack)
@@ -59,10 +59,10 @@ def _try_rules() -> None:
 
 
 def _load_bridge_filter() -> None:
-    """Have bridged packets tracked, in our namespaces alone.
+    """Load br_netfilter, so that bridged packets are tracked, but only in Atoll's namespaces.
 
-    In the host's own one the module would hand the packets of bridges that are there already to
-    firewalls that were not made for them.
+    In the host's own namespace, the module would pass the traffic of existing bridges to firewalls
+    that do not expect it.
     """
     if _BRIDGE_SETTINGS.exists():
         return
@@ -73,18 +73,18 @@ def _load_bridge_filter() -> None:
 
 
 def _raise_thresholds() -> None:
-    """Make room for neighbours: one table of them serves all namespaces."""
+    """Enlarge the neighbour table, which all namespaces share."""
     for name, least in _THRESHOLDS.items():
         file = _NEIGHBOURS / name
         try:
             if file.exists() and int(file.read_text()) < least:
                 file.write_text(str(least))
-        except OSError as error:  # in a container: the machine's own value has to do
-            log.warning("the table of neighbours stays small", setting=name, reason=str(error))
+        except OSError as error:  # in a container, the machine's value has to suffice
+            log.warning("cannot enlarge the neighbour table", setting=name, reason=str(error))
 
 
 def _load(module: str) -> bool:
-    """Load a module of the kernel; return whether it is there."""
+    """Load a kernel module; return whether that succeeded."""
     try:
         programs.run("modprobe", module)
     except programs.ProgramError:

@@ -1,4 +1,4 @@
-"""Reads the shape of a namespace. iproute2 decodes netlink, which is slow in Python."""
+"""Reads the observed shape of a namespace. It uses iproute2, as netlink is slow in Python."""
 
 from __future__ import annotations
 
@@ -18,30 +18,25 @@ from net.protocol.host_names import HOST
 from net.protocol.values import Address
 
 SETTINGS = Path("/proc/sys/net")
-"""Shows those of the namespace that the reading thread is in."""
+"""Shows the sysctls of the reading thread's namespace."""
 UNKNOWN_MAC = "00:00:00:00:00:00"
-"""Stands for every receiver that a tunnel has not learned of."""
+"""The FDB entry that a tunnel uses for MACs that it has not learned."""
 
-_FALLBACKS = ("gretap0", "erspan0")  # which modules of the kernel put into every namespace
+_FALLBACKS = ("gretap0", "erspan0")  # kernel modules add these to every namespace
 
 
 def read(place: Place, settings: Mapping[str, str]) -> Shape:
-    """Return what a namespace consists of.
-
-    Args:
-        place: where to look.
-        settings: that are wanted.
-    """
+    """Return the observed shape of a namespace, including the sysctls named in `settings`."""
     is_host = place.namespace == HOST
 
     def there() -> Shape:
-        asked = [
+        commands = [
             "address show",
             "neighbour show proxy",
             *(() if is_host else ["route show table all"]),
         ]
-        told = run("ip", "-json", "-details", "-batch", "-", lines=asked)
-        links, proxies, *routes = map(json.loads, told.splitlines())
+        output = run("ip", "-json", "-details", "-batch", "-", lines=commands)
+        links, proxies, *routes = map(json.loads, output.splitlines())
         return Shape(
             links={
                 one["ifname"]: _link(one, proxies, is_host)
@@ -58,10 +53,10 @@ def read(place: Place, settings: Mapping[str, str]) -> Shape:
 
 
 class Unchanged:
-    """Knows which namespaces are as they were, without reading their interfaces."""
+    """Tracks which namespaces are unchanged, without reading their interfaces."""
 
     def __init__(self, settings: Mapping[str, str]) -> None:
-        """Know none yet; the kernel does not tell of changes to `settings`, so they are read."""
+        """`settings` are compared by reading them, as the kernel sends no events for sysctls."""
         self._settings = settings
         self._marks: dict[str, tuple[Tripwire, object]] = {}
 
@@ -72,17 +67,17 @@ class Unchanged:
         return not wire.is_tripped() and inside(namespace, self._rest) == rest
 
     def mark(self, namespace: str) -> None:
-        """Compare a namespace from now on with how it is."""
+        """Take a namespace's current state as the baseline."""
         self.forget(namespace)
         self._marks[namespace] = inside(namespace, lambda: (Tripwire(), self._rest()))
 
     def forget(self, namespace: str) -> None:
-        """Let go of a namespace."""
+        """Stop tracking a namespace."""
         if namespace in self._marks:
             self._marks.pop(namespace)[0].close()
 
     def clear(self) -> None:
-        """Let go of all."""
+        """Stop tracking all namespaces."""
         for namespace in tuple(self._marks):
             self.forget(namespace)
 
@@ -91,30 +86,30 @@ class Unchanged:
 
 
 def attached(namespace: str) -> set[str]:
-    """Return the interfaces that have a carrier: of taps, those that somebody holds."""
+    """Return the interfaces that have a carrier. A tap has one while a process holds it open."""
     links = json.loads(inside(namespace, lambda: run("ip", "-json", "link")))
     return {one["ifname"] for one in links if "LOWER_UP" in one["flags"]}
 
 
-def _link(told: Mapping[str, Any], proxies: Iterable[Mapping[str, Any]], is_host: bool) -> Link:
-    kind = told.get("linkinfo", {}).get("info_kind", "")
+def _link(entry: Mapping[str, Any], proxies: Iterable[Mapping[str, Any]], is_host: bool) -> Link:
+    kind = entry.get("linkinfo", {}).get("info_kind", "")
     return Link(
         kind="tap" if kind == "tun" else kind,
-        mtu=told["mtu"],
-        mac=told.get("address", ""),
-        bridge=told.get("master", ""),
+        mtu=entry["mtu"],
+        mac=entry.get("address", ""),
+        bridge=entry.get("master", ""),
         addresses=frozenset(
             ip_interface((one["local"], one["prefixlen"]))
-            for one in told.get("addr_info", ())
-            if not (is_host and one["scope"] == "link")  # there the kernel makes these
+            for one in entry.get("addr_info", ())
+            if not (is_host and one["scope"] == "link")  # the kernel adds these there
         ),
-        peers=_peers(told["ifname"]) if kind == "vxlan" and not is_host else frozenset(),
+        peers=_peers(entry["ifname"]) if kind == "vxlan" and not is_host else frozenset(),
         proxied=frozenset(
-            ip_address(one["dst"]) for one in proxies if one.get("dev") == told["ifname"]
+            ip_address(one["dst"]) for one in proxies if one.get("dev") == entry["ifname"]
         ),
-        is_up="UP" in told["flags"],
-        group=int(told["group"]) if told["group"].isdigit() else 0,
-        alias=told.get("ifalias", ""),
+        is_up="UP" in entry["flags"],
+        group=int(entry["group"]) if entry["group"].isdigit() else 0,
+        alias=entry.get("ifalias", ""),
     )
 
 
@@ -124,18 +119,18 @@ def _peers(tunnel: str) -> frozenset[Address]:
 
 
 def _ways(routes: Iterable[Mapping[str, Any]]) -> Iterator[Way]:
-    """Yield the routes through gateways; the kernel makes the others."""
+    """Yield the routes through gateways; the kernel creates the others itself."""
     for one in routes:
         if "gateway" in one and one["table"] == "main":
             via = ip_address(one["gateway"])
             yield Way(ip_network(one["dst"].replace("default", f"{via}/0"), strict=False), via)
 
 
-def _setting(path: str, wanted: str) -> str:
-    """Return a setting's value; a kernel without IPv6 needs none for it."""
+def _setting(path: str, desired: str) -> str:
+    """Return a sysctl's value. On a kernel without IPv6, IPv6 sysctls count as correct."""
     try:
         return (SETTINGS / path).read_text().strip()
     except FileNotFoundError:
         if path.startswith("ipv6/"):
-            return wanted
+            return desired
         raise

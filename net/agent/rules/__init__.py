@@ -1,1 +1,1 @@
-"""Rule sets of nftables, as text; each is replaced whole, in one transaction."""
+"""Generates nftables rule sets as text. Each is replaced as a whole, in one transaction."""

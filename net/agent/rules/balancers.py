@@ -1,7 +1,7 @@
-"""What the kernel does for load balancers: it admits clients, and balances UDP, as HAProxy cannot.
+"""Rules for load balancers: filters clients, and balances UDP, which HAProxy cannot.
 
-The first datagram of a client picks a member by NAT, and connection tracking keeps the choice. The
-source becomes the router's, so that answers come back the same way.
+A client's first datagram picks a member by DNAT, and connection tracking keeps that choice. The
+source becomes the router's address, so that replies return the same way.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ from net.protocol.values import Address
 
 BALANCED = "ct mark != 0"
 COUNTERS = ("total_connections", "bytes_in", "bytes_out")
-"""What is counted for a listener of UDP."""
+"""The counters of a UDP listener."""
 
 
 def admission(balancer: Balancer, listener: Listener, verdict: str) -> Iterator[str]:
-    """Yield the rule for those clients that a listener takes."""
+    """Yield the rule that applies `verdict` to a listener's allowed clients."""
     version = balancer.address.version
     ranges = ", ".join(str(one) for one in listener.allowed if one.version == version)
     if not listener.is_closed and (ranges or not listener.allowed):
@@ -29,7 +29,7 @@ def admission(balancer: Balancer, listener: Listener, verdict: str) -> Iterator[
 
 
 def entrances(router: Router, address: Address, port: int) -> Iterator[tuple[Address, range]]:
-    """Yield the addresses and UDP ports that lead to a port: a packet is translated only once."""
+    """Yield the addresses and UDP ports that lead to a listener; NAT applies only once."""
     for at in (address, *(one.outside for one in router.floating if one.inside == address)):
         yield at, range(port, port + 1)
     for one in router.forwardings:
@@ -40,7 +40,7 @@ def entrances(router: Router, address: Address, port: int) -> Iterator[tuple[Add
 
 
 def balancing_rules(router: Router, failing: Collection[str]) -> str:
-    """Return the table for a router's listeners of UDP, given the ids of members that are down."""
+    """Return the table for a router's UDP listeners, given the ids of members that are down."""
     parts, arriving, counting = [], [], []
     for balancer in router.balancers:
         ip, is_hidden = IP[balancer.address.version], router.hides and balancer.address.version == 4

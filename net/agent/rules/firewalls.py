@@ -1,7 +1,7 @@
-"""What firewall groups let into the networks behind a router's interfaces, and out of them.
+"""Rules for firewall groups (FWaaS), which filter traffic at a router's interfaces.
 
-Every packet is judged as the first of its connection was: a reply by the mirrored rules. So a
-change ends the connections that it forbids, at once, and no others. Rules see private addresses.
+Every packet is checked, replies against mirrored rules. So a change immediately stops the
+connections that it forbids, and no others. The rules match private addresses.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ _VERDICTS = {"allow": "return", "deny": "counter drop", "reject": "counter rejec
 
 
 def firewall_rules(router: Router) -> str:
-    """Return the table of a router's firewalls; a router without any does not pay for it."""
+    """Return the table for a router's firewall groups, or its deletion if there are none."""
     if not router.firewalls:
         return without_table("inet", "firewalls")
     names = [f'"{leg(id_)}"' for one in router.firewalls for id_ in one.legs]
@@ -70,7 +70,7 @@ def _rule(rule: FirewallRule, sides: str) -> Iterator[str]:
 
 
 def _balancers(router: Router) -> Iterator[str]:
-    """Yield what treats a virtual IP as being in its subnet, though the router itself has it."""
+    """Yield rules that treat a VIP as part of its subnet, although the router itself holds it."""
     yield "ct direction reply accept"
     for balancer in router.balancers:
         address = balancer.address

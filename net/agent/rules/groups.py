@@ -1,4 +1,4 @@
-"""What security groups let through, as chains."""
+"""Translates security groups into nftables chains."""
 
 from __future__ import annotations
 
@@ -9,29 +9,28 @@ from net.protocol.networks import ICMP, ICMP6, Group, Port, Rule
 
 
 def chain_name(direction: str, port: Port) -> str:
-    """Return the chain that judges a port; ports with the same groups share it."""
+    """Return the name of the chain that filters a port. Ports with the same groups share it."""
     return f"{direction}_{digest(' '.join(sorted(port.groups)))}"
 
 
 def group_chains(ports: Iterable[Port], groups: Mapping[str, Group]) -> Iterator[str]:
-    """Yield the sets and chains that guarded ports need.
+    """Yield the sets and chains for ports that have port security.
 
-    A chain for what a guest receives accepts; one for what it sends returns, as the receiver has a
-    say yet. What neither rule names is dropped.
+    An ingress chain accepts. An egress chain returns, as the receiver's rules still apply. A packet
+    that matches no rule is dropped.
 
     Args:
-        ports: the guarded ones.
-        groups: by id; one that is missing lets nothing through.
+        groups: by id; a missing group allows nothing.
     """
-    kinds = {port.groups: port for port in ports}
-    used = {id_ for ids in kinds for id_ in ids}
-    asked = {
+    by_groups = {port.groups: port for port in ports}
+    used = {id_ for ids in by_groups for id_ in ids}
+    remote_groups = {
         rule.group for id_ in used if id_ in groups for rule in groups[id_].rules if rule.group
     }
-    for id_ in sorted(asked):
+    for id_ in sorted(remote_groups):
         yield address_sets(_members(id_), groups[id_].members if id_ in groups else ())
     done = set()
-    for ids, port in sorted(kinds.items()):
+    for ids, port in sorted(by_groups.items()):
         rules = [rule for id_ in ids if id_ in groups for rule in groups[id_].rules]
         for direction, verdict in (("in", "accept"), ("out", "return")):
             if (name := chain_name(direction, port)) not in done:
@@ -49,7 +48,7 @@ def _members(group: str) -> str:
 
 
 def _match(rule: Rule) -> str:
-    """Return what a packet must be for a rule to let it through."""
+    """Return the nftables match expression of a security group rule."""
     other = "saddr" if rule.direction == "in" else "daddr"
     ip = IP[rule.version]
     parts = [f"meta protocol {ip}"]

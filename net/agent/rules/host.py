@@ -1,8 +1,7 @@
-"""What we say in the host's own namespace: guests go out as the host, and get no further into it.
+"""Rules in the host's own namespace: masquerade guests' traffic, and keep it off the host.
 
-This is a table of our own beside those of others, which are left alone. A service that empties all
-tables takes it away until the agent, whom the kernel tells at once, has loaded it again. Routers
-keep guests away from the host themselves.
+They form a separate table, and other tables are left alone. If a service flushes all tables, the
+kernel notifies the agent, which reloads this one. Routers also block access to the host.
 """
 
 from __future__ import annotations
@@ -31,12 +30,11 @@ _VNI = "@th,96,24"
 def host_rules(
     cloud: str, uplinks: Mapping[str, frozenset[Interface]], tunnels: Collection[Segment]
 ) -> str:
-    """Return the rule set of the host's namespace; without uplinks and tunnels, the table goes.
+    """Return the host namespace's table, or its deletion if there are no uplinks or tunnels.
 
     Args:
-        cloud: its id.
-        uplinks: the host's own interfaces in external networks → addresses there.
-        tunnels: that end here. Tunnels of other programs have other VNIs, and are left alone.
+        uplinks: the addresses of the host's interfaces in external networks, by interface name.
+        tunnels: the VXLAN segments that end here. Other programs' VNIs are left alone.
     """
     if not uplinks and not tunnels:
         return without_table("inet", host_table(cloud))
@@ -45,7 +43,9 @@ def host_rules(
         "inet",
         host_table(cloud),
         name_set("uplinks", sorted(uplinks)),
-        address_sets("ranges", (one.network for found in uplinks.values() for one in found)),
+        address_sets(
+            "ranges", (one.network for addresses in uplinks.values() for one in addresses)
+        ),
         address_sets("peers", {peer for one in tunnels for peer in one.peers}),
         named_set("vnis", f"typeof {_VNI}", sorted({str(one.number) for one in tunnels})),
         chain(
@@ -57,7 +57,7 @@ def host_rules(
             "passing",
             "iifname != @uplinks accept",
             "ip daddr 169.254.0.0/16 counter drop",
-            f"{vxlan} counter drop",  # it would arrive as this host's, whom others trust
+            f"{vxlan} counter drop",  # masqueraded, other hosts would trust it
             hook=hook("forward", "accept"),
         ),
         chain(

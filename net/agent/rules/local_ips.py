@@ -1,7 +1,7 @@
-"""What leads guests' packets for a local IP to a port on the same host.
+"""Rules for Neutron's local IPs, which redirect guests' packets to a port on the same host.
 
-The NAT of br_netfilter needs routes, which a bridge may lack. So the target is rewritten before
-connection tracking sees it, and a mark on the connection has the source of replies put back.
+br_netfilter's NAT needs routes, which a bridge may lack. So the destination is rewritten before
+connection tracking, and a connection mark restores the source address of replies.
 """
 
 from __future__ import annotations
@@ -15,13 +15,13 @@ from net.protocol.networks import Network
 
 
 def answered(network: Network) -> Iterator[IPv4Interface]:
-    """Yield the local IPs that the bridge answers ARP for, as their own port may be silent."""
+    """Yield the local IPs for which the bridge answers ARP, as their own port may be unused."""
     ours = {at for port in network.ports if port.role != "guest" for at in port.addresses}
     return (IPv4Interface(one.address) for one in network.local_ips if one.address not in ours)
 
 
 def local_ip_rules(network: Network) -> str:
-    """Return the tables of local IPs; a network without any does not pay for them."""
+    """Return the tables for a network's local IPs, or their deletion if there are none."""
     guests = {port.id: port for port in network.ports if port.is_here and port.role == "guest"}
     leading, hiding, noting, restoring = [], [], [], []
     for one in (one for one in network.local_ips if one.port in guests):
@@ -31,7 +31,7 @@ def local_ip_rules(network: Network) -> str:
             f"ether daddr set {guests[one.port].mac} ip daddr set {one.target} "
             f"meta mark set {mark} accept"
         )
-        # The port itself is to find the real holder of the address, and that one no duplicate.
+        # The target port must resolve the address's real owner, which must see no duplicate.
         hiding += [
             f"arp daddr ip {one.address} ether saddr {port.mac} drop"
             for port in guests.values()

@@ -1,11 +1,11 @@
-"""The rules of a network: who may send what as whom, and who receives it.
+"""The rules of a network's namespace: anti-spoofing, security groups and QoS.
 
-The bridge family of many kernels has no connection tracking. The module br_netfilter hands bridged
-packets to that of IP, and a mark carries its verdict back; all else is said in the bridge family,
-where ports have names. Nothing passes that no rule names.
+Many kernels have no connection tracking in the bridge family. The module br_netfilter passes
+bridged packets to IP's connection tracking, and a packet mark carries the result back. All other
+rules are in the bridge family, which can match port names. The default is to drop.
 
-No chain of the bridge family may have br_netfilter's own priority, 0: the kernel passes over such a
-chain when it was there before the first bridge.
+No chain of the bridge family may have br_netfilter's own priority, 0: the kernel skips such a chain
+if it existed before the first bridge.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ from net.protocol.host_names import SEGMENT, UPLINK, router_port, tagged, tap
 from net.protocol.networks import Network, Port
 
 METADATA = IPv4Address("169.254.169.254")
-METADATA_CONNECTIONS_MAX = 32  # of one guest at once
+METADATA_CONNECTIONS_MAX = 32  # concurrent, per guest
 
 _KNOWN, _INVALID = 1, 3  # marks
 _TAGGED = "ether type { 8021q, 8021ad }"
@@ -45,9 +45,8 @@ def network_rules(network: Network, wiring: Mapping[str, Link], connections_max:
     """Return the rule set of a network's namespace.
 
     Args:
-        network: what is wanted.
-        wiring: the interfaces that the plug-in has there.
-        connections_max: that one address may have opened.
+        wiring: the plug-in's interfaces in the namespace.
+        connections_max: the most open connections per source address.
     """
     here = [port for port in network.ports if port.is_here]
     guests = [port for port in here if port.role == "guest" and port.is_up]
@@ -79,10 +78,10 @@ def network_rules(network: Network, wiring: Mapping[str, Link], connections_max:
 
 
 def _verdicts(network: Network, bridges: Collection[str], connections_max: int) -> str:
-    """Return what connection tracking tells the bridge, and how much of it one guest may use."""
+    """Return the table that marks packets by conntrack state, and limits connections per guest."""
     routers = (at for port in network.ports if port.role == "router" for at in port.addresses)
     dynamic = "flags dynamic; size 65535;"
-    # A packet that passes several bridges is tracked at each by itself.
+    # One zone per bridge, so that a packet that crosses several is tracked separately at each.
     zones = ", ".join(f'"{name}" : {int(digest(name)[:4], 16)}' for name in sorted(bridges))
     zoning = f"ct zone set iifname map {{ {zones} }}"
     return table(
@@ -113,13 +112,13 @@ def _verdicts(network: Network, bridges: Collection[str], connections_max: int) 
 
 
 def _sending(here: Sequence[Port], parents: Sequence[Port]) -> Iterator[str]:
-    """Yield whose frames enter a bridge."""
+    """Yield the chain that decides which frames may enter a bridge."""
     yield named_set("only_here", "type ether_addr", (p.mac for p in here if p.role != "guest"))
     yield chain(
         "sending",
         *(f'iifname "{tap(port.id)}" ether type 8021q accept' for port in parents),
         "iifname @guarded goto guarded_sender",
-        # A host that was cut off may still run a router that has moved here.
+        # A partitioned host may still run a router that has moved here.
         f'iifname "{SEGMENT}" ether saddr @only_here counter drop',
         "iifname @trusted accept",
         "iifname @free goto free_sender",
@@ -129,10 +128,10 @@ def _sending(here: Sequence[Port], parents: Sequence[Port]) -> Iterator[str]:
 
 
 def _to_the_host() -> Iterator[str]:
-    """Yield what guests may ask of the host. Each host serves its own, under the same address."""
+    """Yield the chains for traffic to the host. Each host serves only its own guests."""
     yield chain(
         "to_the_host",
-        # Switches speak to each other at these; a bridge learns of senders there, forged ones too.
+        # Bridge control addresses: a bridge would learn forged source MACs from such frames.
         "ether daddr & ff:ff:ff:ff:ff:f0 == 01:80:c2:00:00:00 counter drop",
         f"{_TAGGED} counter drop",
         "iifname @trusted iifname != @inner counter drop",
@@ -153,7 +152,7 @@ def _to_the_host() -> Iterator[str]:
 def _forwarding(
     network: Network, guarded: Sequence[Port], parents: Sequence[Port]
 ) -> Iterator[str]:
-    """Yield what passes from port to port."""
+    """Yield the chains that filter traffic between ports."""
     senders = (f'"{tap(port.id)}" : jump {chain_name("out", port)}' for port in guarded)
     receivers = (f'"{tap(port.id)}" : jump {chain_name("in", port)}' for port in guarded)
     groups = {group.id for group in network.groups if not group.is_stateful}
@@ -194,7 +193,7 @@ def _forwarding(
 
 
 def _tags(network: Network, parents: Sequence[Port]) -> Iterator[str]:
-    """Yield what keeps tagged frames out of networks that they are not for."""
+    """Yield the rules that keep VLAN-tagged frames out of other networks."""
     if network.segment is not None and network.segment.kind != "vxlan":
         yield from (f'{side}ifname "{SEGMENT}" {_TAGGED} counter drop' for side in "io")
     for port in parents:
@@ -207,15 +206,15 @@ def _tags(network: Network, parents: Sequence[Port]) -> Iterator[str]:
 
 
 def _quality(network: Network, guests: Sequence[Port]) -> Iterator[str]:
-    """Yield the chains of QoS; a network without any does not pay for them."""
+    """Yield the QoS chains; none if no port has a QoS policy."""
     for name, side, rules_of, where in (
         ("egress", "iifname", qos.egress, hook("prerouting", "accept", "-340")),
         ("ingress", "oifname", qos.ingress, hook("postrouting", "accept")),
     ):
-        found = {tap(port.id): rules for port in guests if (rules := [*rules_of(port.qos)])}
-        if found:
-            yield from (chain(f"{name}_{one}", *rules) for one, rules in found.items())
-            jumps = ", ".join(f'"{one}" : jump {name}_{one}' for one in found)
+        by_tap = {tap(port.id): rules for port in guests if (rules := [*rules_of(port.qos)])}
+        if by_tap:
+            yield from (chain(f"{name}_{one}", *rules) for one, rules in by_tap.items())
+            jumps = ", ".join(f'"{one}" : jump {name}_{one}' for one in by_tap)
             yield chain(name, f"{side} vmap {{ {jumps} }}", hook=where)
     classes = [
         f'oifname "{SEGMENT}" ether saddr {port.mac} meta priority set "1:{number:x}"'

@@ -1,4 +1,4 @@
-"""Quality of service: limits drop what is too much, and marks tell switches what matters."""
+"""QoS rules: bandwidth and packet rate limits, and DSCP marking."""
 
 from __future__ import annotations
 
@@ -25,9 +25,9 @@ def ingress(qos: Qos | None) -> Iterator[str]:
 
 
 def guarantees(network: Network) -> list[tuple[Port, int]]:
-    """Return the ports that are sure of a rate, and that rate.
+    """Return the local ports that have a minimum bandwidth, each with that rate in kbit/s.
 
-    Only a flat network has a physical interface to itself, which can be shared out.
+    Only a flat network has a physical interface to itself, whose capacity can be divided.
     """
     if network.segment is None or network.segment.kind != "flat":
         return []

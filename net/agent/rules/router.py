@@ -1,4 +1,4 @@
-"""The rules of a router: what it forwards, and which addresses stand for which."""
+"""The rules of a router's namespace: forwarding, NAT, QoS and metering."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ from net.protocol.networks import Forwarding, Meter, Router, Traffic
 from net.protocol.values import Address
 
 NOT_ROUTED = ("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3", "fd00:ec2::254")
-"""What no router forwards; the metadata of the machine that we run on is in there."""
+"""Destinations that no router forwards to. They include the host's own metadata service."""
 
 NEW_NEIGHBOURS = "100/second burst 500 packets"
-"""All namespaces share one table of neighbours, which a scan of a large subnet would fill."""
+"""Rate limit for new next hops. A scan of a large subnet would fill the shared neighbour table."""
 
 _UNTRANSLATED = "iifname @gateway meta nfproto ipv4 ct status ! dnat"
 
@@ -36,8 +36,7 @@ def router_rules(router: Router, hosts: Iterable[Address]) -> str:
     """Return the rule set of a router's namespace.
 
     Args:
-        router: what is wanted.
-        hosts: addresses of the cloud's hosts, which guests do not reach.
+        hosts: the addresses of the cloud's hosts, which guests must not reach.
     """
     recent = "flags dynamic,timeout; timeout 5m; size 65535;"
     return table("ip", "translation", *_translation(router)) + table(
@@ -65,12 +64,12 @@ def router_rules(router: Router, hosts: Iterable[Address]) -> str:
 
 
 def meter_name(meter: Meter) -> str:
-    """Return the name of a label's counter and chain."""
+    """Return the name of a metering label's counter and chain."""
     return f"label_{meter.id}"
 
 
 def _opening() -> Iterator[str]:
-    """Yield where no connection may lead, be it a guest's or a load balancer's."""
+    """Yield the rules that block forbidden destinations, for guests and load balancers alike."""
     for version, ip in IP.items():
         yield f"{ip} daddr @not_routed{version} counter drop"
         yield (
@@ -83,10 +82,10 @@ def _opening() -> Iterator[str]:
 
 
 def _passing(router: Router) -> Iterator[str]:
-    if router.helpers:  # guests have a say in what these expect
+    if router.helpers:  # guests influence which connections a helper expects
         yield "ct state related meta l4proto { tcp, udp } jump opening"
     yield "ct state established,related accept"
-    # Where extra routes lead replies another way, the router sees half of a connection.
+    # With asymmetric extra routes, the router sees only one direction of a connection.
     yield "ct state invalid oifname @gateway counter drop"
     if router.hides:
         yield f"{_UNTRANSLATED} counter drop"
@@ -104,7 +103,7 @@ def _input(router: Router) -> Iterator[str]:
     yield f"{NEIGHBOURS} accept"
     for icmp in ("icmp", "icmpv6"):
         yield f"{icmp} type echo-request limit rate 100/second burst 100 packets accept"
-    if router.hides:  # from outside, an address inside is reached by a floating one only
+    if router.hides:  # from outside, a private address is reachable only by a floating IP
         yield f"{_UNTRANSLATED} fib daddr . iif type != local drop"
     for balancer in router.balancers:
         target = f"{IP[balancer.address.version]} daddr {balancer.address}"
@@ -114,7 +113,7 @@ def _input(router: Router) -> Iterator[str]:
 
 
 def _publishing(router: Router) -> Iterator[str]:
-    """Yield what keeps the outside from IPv6 addresses that have no NDP proxy."""
+    """Yield the rules that block inbound traffic to IPv6 addresses without an NDP proxy."""
     if router.published is not None:
         own = (at.ip for one in router.gateways for at in one.addresses)
         yield address_sets("published", (*router.published, *own, ip_network("fe80::/10")))
@@ -123,7 +122,7 @@ def _publishing(router: Router) -> Iterator[str]:
 
 
 def _quality(router: Router) -> Iterator[str]:
-    """Yield the limits of floating addresses and of the gateway; they see addresses inside."""
+    """Yield the QoS chains of floating IPs and of the gateway. They match private addresses."""
     if router.qos is None and not any(one.qos for one in router.floating):
         return
     for name, side, end, rules_of, where in (
@@ -141,7 +140,7 @@ def _quality(router: Router) -> Iterator[str]:
 
 
 def _metering(router: Router) -> Iterator[str]:
-    """Yield what counts the packets that were let through, those of load balancers too."""
+    """Yield the counters and chains that meter accepted packets, including load balancers'."""
     for meter in router.meters:
         name = meter_name(meter)
         yield counter(name)
@@ -172,7 +171,7 @@ def _helping(router: Router) -> Iterator[str]:
 
 
 def _translation(router: Router) -> Iterator[str]:
-    """Yield the maps of floating addresses, and the chains that use them."""
+    """Yield the NAT maps of floating IPs, and the chains that use them."""
     inward = (f"{one.outside} : {one.inside}" for one in router.floating)
     outward = {one.inside: f"{one.inside} : {one.outside}" for one in router.floating}
     yield named_map("inward", "ipv4_addr : ipv4_addr", inward)
@@ -207,7 +206,7 @@ def _leaving(router: Router) -> Iterator[str]:
         return
     name = f'"{leg(router.gateway.id)}"'
     own = next((one.ip for one in router.gateway.addresses if one.version == 4), None)
-    # A guest that calls a neighbour by its floating address has to get the answer from there.
+    # Hairpin NAT: replies to a guest that uses a neighbour's floating IP must come from that IP.
     hairpin = f"iifname != {name} oifname != {name} ct status dnat"
     yield f"{hairpin} snat to ip saddr map @outward"
     yield f"oifname {name} snat to ip saddr map @outward"

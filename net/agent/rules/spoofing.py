@@ -1,4 +1,4 @@
-"""What holds guests to their own addresses, before a bridge learns anything from their frames."""
+"""Anti-spoofing rules: restrict guests to their own addresses before a bridge learns any MAC."""
 
 from __future__ import annotations
 
@@ -12,18 +12,17 @@ from net.protocol.networks import Network, Port
 from net.protocol.values import Address
 
 RARP = "0x8035"
-"""The type of frame by which QEMU tells switches where a guest has moved to."""
+"""The EtherType with which QEMU announces a migrated guest to switches."""
 
 _CLIENT = "@th,288,48"  # the hardware address in a DHCP message, behind UDP's header
-_TARGET = "@th,64,128"  # the address that a neighbour advertisement speaks for
+_TARGET = "@th,64,128"  # the target address of a neighbour advertisement
 
 
 def sender_chains(network: Network, guests: Sequence[Port]) -> Iterator[str]:
-    """Yield the chains `guarded_sender` and `free_sender`, with all that they need.
+    """Yield the chains `guarded_sender` and `free_sender`, and their sets.
 
     Args:
-        network: what is wanted.
-        guests: those of its ports that may send on this host.
+        guests: the network's ports that may send on this host.
     """
     has_v6 = any(subnet.range.version == 6 for subnet in network.subnets)
     yield from _identities(guests, has_v6)
@@ -40,7 +39,7 @@ def _addresses(port: Port, has_v6: bool) -> Iterable[Address]:
 
 
 def _identities(guests: Sequence[Port], has_v6: bool) -> Iterator[str]:
-    """Yield who may send as whom."""
+    """Yield the sets of MACs and addresses from which each port may send."""
     macs, targets = [], []
     owners: dict[int, list[str]] = {4: [], 6: []}
     pairs: dict[int, list[str]] = {4: [], 6: []}
@@ -54,8 +53,8 @@ def _identities(guests: Sequence[Port], has_v6: bool) -> Iterator[str]:
         ranges: dict[tuple[str, int], list[Any]] = {}
         for pair in port.pairs:
             ranges.setdefault((pair.mac, pair.range.version), []).append(pair.range)
-        for (mac, version), found in ranges.items():  # the kernel refuses ranges that overlap
-            pairs[version] += [f"{name} . {mac} . {one}" for one in collapse_addresses(found)]
+        for (mac, version), networks in ranges.items():  # the kernel refuses ranges that overlap
+            pairs[version] += [f"{name} . {mac} . {one}" for one in collapse_addresses(networks)]
     yield named_set("macs", "type ifname . ether_addr", macs)
     for version in IP:
         kind = f"type ifname . ether_addr . ipv{version}_addr"
@@ -78,11 +77,11 @@ def _guarded() -> Iterator[str]:
     )
     yield chain(
         "ip_sender",
-        "udp sport 67 udp dport 68 counter drop",  # a guest is no DHCP server
+        "udp sport 67 udp dport 68 counter drop",  # guests may not act as DHCP servers
         "udp dport 67 jump dhcp_client",
         "iifname . ether saddr . ip saddr @owners4 accept",
         "iifname . ether saddr @macs ip saddr 0.0.0.0 udp sport 68 udp dport 67 accept",
-        "ip daddr @served4 counter drop",  # metadata knows a guest by its address
+        "ip daddr @served4 counter drop",  # metadata identifies a guest by its address
         "iifname . ether saddr . ip saddr @pairs4 accept",
         "counter drop",
     )
@@ -91,7 +90,7 @@ def _guarded() -> Iterator[str]:
         "iifname . arp saddr ether != @macs counter drop",
         "iifname . ether saddr . arp saddr ip @owners4 accept",
         "iifname . ether saddr . arp saddr ip @pairs4 accept",
-        "arp saddr ip 0.0.0.0 accept",  # asks whether an address is free
+        "arp saddr ip 0.0.0.0 accept",  # an ARP probe
         "counter drop",
     )
 
@@ -124,7 +123,7 @@ def _guarded_v6(guests: Sequence[Port]) -> Iterator[str]:
 
 
 def _free(protected: Sequence[Port], has_v6: bool) -> Iterator[str]:
-    """Yield the rules for a guest without port security: it may be a router, but nobody else."""
+    """Yield the rules for ports without port security: they may route, but not impersonate."""
     taken = [address for port in protected for address in _addresses(port, has_v6)]
     of_v6 = [address for address in taken if address.version == 6]
     yield named_set("taken_macs", "type ether_addr", (port.mac for port in protected))
@@ -134,7 +133,7 @@ def _free(protected: Sequence[Port], has_v6: bool) -> Iterator[str]:
     yield chain(
         "free_sender",
         "ether saddr @taken_macs counter drop",
-        "vlan id 0 counter drop",  # receivers take such a frame for an untagged one
+        "vlan id 0 counter drop",  # receivers treat such a frame as untagged
         "ether type 8021ad vlan id 0 counter drop",
         "arp saddr ip @taken4 counter drop",
         f"icmpv6 type nd-neighbor-advert {_TARGET} @taken_targets counter drop",

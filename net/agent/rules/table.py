@@ -1,4 +1,4 @@
-"""How rule sets are written."""
+"""Helpers that build nftables tables, chains and sets as text."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from net.protocol.values import Address, Range
 
 IP = {4: "ip", 6: "ip6"}
-"""Version → what nftables calls its header."""
+"""The nftables name of the IP header, by IP version."""
 NEIGHBOURS = "icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert, nd-router-solicit }"
 
 _STAMP = re.compile(r"e(\d+)_r(\d+)_([0-9a-f]{16})")
@@ -18,7 +18,7 @@ _STAMP = re.compile(r"e(\d+)_r(\d+)_([0-9a-f]{16})")
 
 @dataclass(frozen=True, slots=True, order=True)
 class Stamp:
-    """Which document a rule set was made of; the kernel keeps it as the name of an empty chain."""
+    """Identifies a rule set and its document. The kernel stores it as an empty chain's name."""
 
     epoch: int
     revision: int
@@ -29,47 +29,47 @@ class Stamp:
 
 
 def read_stamp(text: str) -> Stamp | None:
-    """Return the stamp that a chain's name tells, if it is one."""
+    """Parse a chain's name as a stamp; None if it is not one."""
     match = _STAMP.fullmatch(text)
     return Stamp(int(match[1]), int(match[2]), match[3]) if match else None
 
 
 def digest(text: str) -> str:
-    """Return what tells a rule set from others."""
+    """Return a short hash of a text, such as a rule set."""
     return hashlib.blake2b(text.encode(), digest_size=8).hexdigest()
 
 
 def table(family: str, name: str, *parts: str) -> str:
-    """Return the text that puts a table in the place of the one of that name."""
+    """Return the commands that create a table, replacing any of that name."""
     body = "\n".join((f"table {family} {name} {{", *parts, "}", ""))
     return without_table(family, name) + body
 
 
 def without_table(family: str, name: str) -> str:
-    """Return the text that removes a table, which need not be there."""
+    """Return the commands that delete a table, whether or not it exists."""
     return f"table {family} {name}\ndelete table {family} {name}\n"
 
 
 def named_set(name: str, kind: str, members: Iterable[str], options: str = "") -> str:
-    """Return a set, maybe an empty one.
+    """Return a set, which may be empty.
 
     Args:
         kind: `type …` or `typeof …`.
-        members: written out.
+        members: elements in nftables syntax.
         options: further statements, each with its semicolon.
     """
     return f"set {name} {{ {kind}; {options} {_elements(members)} }}"
 
 
 def address_sets(name: str, members: Iterable[Address | Range]) -> str:
-    """Return two sets, whose names end in the version of IP that their members have."""
-    found: dict[int, set[str]] = {version: set() for version in IP}
+    """Return an IPv4 and an IPv6 address set, whose names end in 4 and 6."""
+    by_version: dict[int, set[str]] = {version: set() for version in IP}
     for member in members:
-        found[member.version].add(str(member))
+        by_version[member.version].add(str(member))
     options = "flags interval; auto-merge;"
     return "\n".join(
         named_set(f"{name}{version}", f"type ipv{version}_addr", sorted(texts), options)
-        for version, texts in found.items()
+        for version, texts in by_version.items()
     )
 
 
@@ -79,12 +79,12 @@ def name_set(name: str, interfaces: Iterable[str]) -> str:
 
 
 def counter(name: str) -> str:
-    """Return a counter that goes on counting when its table is replaced."""
+    """Return a named counter. `load_rules` keeps its value when the table is replaced."""
     return f"counter {name} {{ packets 0 bytes 0 }}"
 
 
 def hook(name: str, policy: str, priority: str = "filter", kind: str = "filter") -> str:
-    """Return where packets enter a chain, and what becomes of those that no rule names."""
+    """Return the hook statement of a base chain, with its default policy."""
     return f"type {kind} hook {name} priority {priority}; policy {policy};"
 
 
@@ -94,16 +94,11 @@ def named_map(name: str, kind: str, members: Iterable[str]) -> str:
 
 
 def _elements(members: Iterable[str]) -> str:
-    """Return the elements of a set or map, which has no such statement when it is empty."""
+    """Return the `elements` statement of a set or map; nftables refuses an empty one."""
     inner = ", ".join(members)
     return f"elements = {{ {inner} }};" if inner else ""
 
 
 def chain(name: str, *rules: str, hook: str = "") -> str:
-    """Return a chain.
-
-    Args:
-        rules: one a line.
-        hook: where packets enter it; empty where other chains send them.
-    """
+    """Return a chain with one rule per line. With a `hook` statement, it is a base chain."""
     return "\n".join((f"chain {name} {{", *([hook] if hook else []), *rules, "}"))

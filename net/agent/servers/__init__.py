@@ -1,1 +1,1 @@
-"""The processes that serve networks and routers. They outlive the agent."""
+"""The daemons of networks and routers, such as dnsmasq and HAProxy. They outlive the agent."""

@@ -1,7 +1,7 @@
-"""The health checks that HAProxy does not have: ping, and a datagram that is not refused.
+"""The health checks that HAProxy lacks: PING and UDP-CONNECT.
 
-A probe is sent at one look and judged at a later one, so nothing waits. Of an answer, only its
-arrival counts: the agent is root, and reads nothing that a guest has written.
+A probe is sent in one poll and evaluated in a later one, so nothing waits. Only the arrival of a
+reply counts: the agent is root, and parses nothing that a guest has written.
 """
 
 from __future__ import annotations
@@ -17,15 +17,15 @@ from net.agent.netns import inside
 from net.protocol.load_balancers import Member, Monitor
 
 PROBES_MAX = 256
-"""Under way at once; others wait for their turn."""
+"""The most probes in flight; further ones wait for a later poll."""
 NEIGHBOUR_S = 3.5
-"""The kernel takes so long to tell that nobody has an address."""
+"""How long the kernel takes to report that ARP or NDP found no host at an address."""
 
 _RECEIVE_ERRORS = {4: (socket.IPPROTO_IP, 11), 6: (socket.IPPROTO_IPV6, 25)}
 
 
 class Target(NamedTuple):
-    """A member, the namespace of its balancer, and how it is checked."""
+    """A member to check, with its balancer's namespace and its health monitor."""
 
     namespace: str
     member: Member
@@ -34,52 +34,51 @@ class Target(NamedTuple):
 
 @dataclass(slots=True)
 class Health:
-    """How a member does. As in HAProxy, the first probe decides alone."""
+    """A member's health. As in HAProxy, the first probe alone sets the initial state."""
 
     is_up: bool | None = None
     contrary: int = 0
     sent_s: float = float("-inf")
 
-    def note(self, monitor: Monitor, *, has_passed: bool) -> None:
-        """Take the outcome of a probe."""
+    def record(self, monitor: Monitor, *, has_passed: bool) -> None:
+        """Record the result of a probe."""
         self.contrary = 0 if has_passed == self.is_up else self.contrary + 1
         if self.is_up is None or self.contrary >= (monitor.rise if has_passed else monitor.fall):
             self.is_up, self.contrary = has_passed, 0
 
 
 class Prober:
-    """Checks members."""
+    """Runs the health checks of load balancer members."""
 
     def __init__(self) -> None:
-        """Know none yet."""
         self._health: dict[str, Health] = {}
         self._probes: dict[str, socket.socket] = {}
 
-    def look(self, targets: Iterable[Target], now_s: float) -> set[str]:
-        """Judge the probes that are over and send those that are due; return who is down."""
-        wanted = {one.member.id: one for one in targets}
-        self._health = {id_: self._health.get(id_) or Health() for id_ in wanted}
+    def poll(self, targets: Iterable[Target], now_s: float) -> set[str]:
+        """Evaluate finished probes and send due ones; return the ids of members that are down."""
+        by_member = {one.member.id: one for one in targets}
+        self._health = {id_: self._health.get(id_) or Health() for id_ in by_member}
         for id_, sock in tuple(self._probes.items()):
-            if id_ in wanted:
-                health, monitor = self._health[id_], wanted[id_].monitor
+            if id_ in by_member:
+                health, monitor = self._health[id_], by_member[id_].monitor
                 if (has_passed := _outcome(sock, monitor, now_s - health.sent_s)) is None:
                     continue
-                health.note(monitor, has_passed=has_passed)
+                health.record(monitor, has_passed=has_passed)
             self._probes.pop(id_).close()
         for id_, health in sorted(self._health.items(), key=lambda one: one[1].sent_s):
-            namespace, member, monitor = wanted[id_]
+            namespace, member, monitor = by_member[id_]
             is_due = id_ not in self._probes and now_s - health.sent_s >= monitor.delay_s
             if is_due and len(self._probes) < PROBES_MAX:
                 health.sent_s = now_s
                 try:
                     self._probes[id_] = inside(namespace, partial(_send, member, monitor))
                 except OSError:  # there is no route, or the router's rules forbid it
-                    health.note(monitor, has_passed=False)
+                    health.record(monitor, has_passed=False)
         return {id_ for id_, health in self._health.items() if health.is_up is False}
 
     def close(self) -> None:
-        """Give up the probes that are under way."""
-        self.look((), 0)
+        """Abandon the probes in flight."""
+        self.poll((), 0)
 
 
 def _send(member: Member, monitor: Monitor) -> socket.socket:
@@ -97,7 +96,7 @@ def _send(member: Member, monitor: Monitor) -> socket.socket:
 
 
 def _outcome(sock: socket.socket, monitor: Monitor, waited_s: float) -> bool | None:
-    """Return whether a probe has passed, once that is known. A server of UDP need not answer."""
+    """Return whether a probe passed, or None while it is undecided. Silence passes for UDP."""
     try:
         sock.recv(1)
     except BlockingIOError:

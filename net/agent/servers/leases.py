@@ -1,4 +1,4 @@
-"""The leases that dnsmasq has given, read from its file: no script runs on a guest's word."""
+"""DHCP leases, read from dnsmasq's lease file, so that no guest can trigger a script."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ _SERVER_PORT = 67
 
 @dataclass(frozen=True, slots=True)
 class Lease:
-    """An address that a guest has taken.
+    """A DHCP lease of a guest.
 
     Attributes:
-        client: its MAC; in IPv6, a number that it chose.
+        client: the guest's MAC; for IPv6, the IAID that it chose.
     """
 
     address: Address
@@ -37,12 +37,12 @@ def read_leases(folder: Path) -> list[Lease]:
 
 
 def stale_leases(folder: Path, old_hosts: str, hosts: str) -> list[Lease]:
-    """Return the leases whose address is no longer that guest's: the next would be refused it.
+    """Return the leases whose address now belongs to another port, and would block its guest.
 
     Args:
-        folder: of dnsmasq.
-        old_hosts: what it was told of guests.
-        hosts: what it is told now.
+        folder: dnsmasq's folder.
+        old_hosts: the previous contents of its hosts file.
+        hosts: the new contents.
     """
     before, now = _holders(old_hosts), _holders(hosts)
     return [
@@ -53,22 +53,22 @@ def stale_leases(folder: Path, old_hosts: str, hosts: str) -> list[Lease]:
     ]
 
 
-def strike(folder: Path, leases: Collection[Lease]) -> None:
-    """Remove leases from the file of a dnsmasq that does not run."""
+def delete_leases(folder: Path, leases: Collection[Lease]) -> None:
+    """Delete leases from the lease file. dnsmasq must not be running."""
     if leases:
         kept = [f"{line}\n" for line in _lines(folder) if _lease(line) not in leases]
         (folder / "leases").write_text("".join(kept))
 
 
 def release(mac: str, address: Address) -> None:
-    """Give an address back in the name of a guest that is gone (RFC 2131, 4.4.6)."""
+    """Send a DHCPRELEASE on behalf of a guest that is gone (RFC 2131, 4.4.6)."""
     client = bytes.fromhex(mac.replace(":", ""))
     message = struct.pack(
         ">BBBBIHH4s4s4s4s16s64x128x", 1, 1, 6, 0, 0, 0, 0, address.packed, b"", b"", b"", client
     )
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, LAN.encode())
-        sock.connect((str(address), _SERVER_PORT))  # tells our own address in that subnet
+        sock.connect((str(address), _SERVER_PORT))  # finds our own address in that subnet
         own, _ = sock.getsockname()
         options = _RELEASE + _SERVER_OPTION + IPv4Address(own).packed + _END
         sock.connect((own, _SERVER_PORT))
@@ -87,7 +87,7 @@ def _lines(folder: Path) -> list[str]:
 
 
 def _lease(line: str) -> Lease | None:
-    """Return the lease on a line; one has the server's DUID, and the last may be half written."""
+    """Parse a line of the lease file; None for the server's DUID or a half-written last line."""
     with suppress(ValueError):
         expiry, client, address, _, _ = line.split()
         return Lease(ip_address(address), client, int(expiry))

@@ -1,7 +1,7 @@
-"""Starts, finds and ends daemons.
+"""Starts, finds, reloads and stops daemons.
 
-They are nobody's children. Once one has taken its files, what it was given is noted beside them, so
-a restarted agent knows it; the note counts only while the process lives.
+The daemons are detached from the agent. Once one has loaded its files, its configuration is
+recorded beside them for a restarted agent. The record counts only while the process runs.
 """
 
 from __future__ import annotations
@@ -19,39 +19,39 @@ from net.agent.servers.statistics import carrying_over
 from net.agent.shape import Server
 
 END_DEADLINE_S = 10
-_GIVEN = "given.json"
+_RECORD = "given.json"
 _PROCESSES = Path("/proc")
 
 
 def find_servers(folder: Path) -> tuple[Server, ...]:
-    """Return the servers that run for a folder, and for those in it."""
+    """Return the running daemons of a folder and of its subfolders."""
     folders = (folder, *(path.parent for path in folder.glob("*/pid")))
-    return tuple(_given(one) for one in folders if server_pid(one))
+    return tuple(_recorded(one) for one in folders if server_pid(one))
 
 
-def serve(server: Server) -> None:
-    """Start a server in this thread's namespace, in the place of the one that there may be.
+def start_server(server: Server) -> None:
+    """Start a daemon in this thread's namespace, replacing the running one if there is one.
 
     Raises:
-        OSError: it does not start.
+        OSError: the daemon does not start.
     """
     if server_pid(server.folder):
-        dismiss(server.folder)
-    leases.strike(server.folder, _stale_leases(server))
+        stop_server(server.folder)
+    leases.delete_leases(server.folder, _stale_leases(server))
     _write_files(server)
     run(*server.arguments)  # it goes into the background once it listens
-    _note(server)
+    _record(server)
 
 
-def remind(server: Server) -> None:
-    """Have a server take its new files, without a break for its clients.
+def reload_server(server: Server) -> None:
+    """Make a daemon load its new files, without interrupting its clients.
 
     Raises:
-        OSError: it does not take them, and goes on as it was.
+        OSError: the daemon refused them, and keeps its old configuration.
     """
     pid, stale = server_pid(server.folder), _stale_leases(server)
     if pid is None or any(one.address.version == 6 for one in stale):
-        serve(server)  # only its holder could give a lease of DHCPv6 back
+        start_server(server)  # only its client can release a DHCPv6 lease
         return
     _write_files(server)
     if server.arguments[0] == "haproxy":
@@ -61,11 +61,11 @@ def remind(server: Server) -> None:
         os.kill(pid, signal.SIGHUP)
         for lease in stale:
             leases.release(lease.client, lease.address)
-    _note(server)
+    _record(server)
 
 
-def dismiss(folder: Path) -> None:
-    """End the server of a folder, and its predecessors that still serve their last clients."""
+def stop_server(folder: Path) -> None:
+    """Kill a folder's daemon, and any predecessors that are still draining connections."""
     for pid in (int(path.name) for path in _PROCESSES.iterdir() if path.name.isdigit()):
         if _serves(pid, folder):
             with suppress(ProcessLookupError):
@@ -73,10 +73,10 @@ def dismiss(folder: Path) -> None:
     (folder / "pid").unlink(missing_ok=True)
 
 
-def dismiss_all(folder: Path) -> None:
-    """End all servers of a folder and of those in it, and remove it."""
+def stop_all_servers(folder: Path) -> None:
+    """Kill the daemons of a folder and of its subfolders, and delete the folder."""
     for path in list(folder.rglob("pid")):
-        dismiss(path.parent)
+        stop_server(path.parent)
     for path in (*sorted(folder.rglob("*"), reverse=True), folder):  # folders come last
         if path.is_dir():
             path.rmdir()
@@ -97,43 +97,43 @@ def _end(pid: int) -> None:
 
 
 def server_pid(folder: Path) -> int | None:
-    """Return the process id of the server of a folder, if it runs."""
+    """Return the pid of a folder's daemon, or None if it is not running."""
     with suppress(FileNotFoundError, ValueError):
         pid = int((folder / "pid").read_text())
-        return pid if _serves(pid, folder) else None  # the number may be another's by now
+        return pid if _serves(pid, folder) else None  # the pid may have been reused
     return None
 
 
 def _serves(pid: int, folder: Path) -> bool:
-    """Return whether a process was told to write its id into a folder."""
+    """Return whether a process's command line names the pid file in this folder."""
     with suppress(FileNotFoundError, ProcessLookupError):
         command = (_PROCESSES / f"{pid}/cmdline").read_bytes()
         return any(f"{flag}{folder}/pid\0".encode() in command for flag in ("file=", "-p\0"))
     return False
 
 
-def _given(folder: Path) -> Server:
+def _recorded(folder: Path) -> Server:
     with suppress(FileNotFoundError):
-        told = json.loads((folder / _GIVEN).read_text())
-        if told["version"] == 1:
-            return Server(folder, tuple(told["arguments"]), told["files"])
+        record = json.loads((folder / _RECORD).read_text())
+        if record["version"] == 1:
+            return Server(folder, tuple(record["arguments"]), record["files"])
     return Server(folder, ())
 
 
-def _note(server: Server) -> None:
-    for name in _given(server.folder).files.keys() - server.files.keys():
+def _record(server: Server) -> None:
+    for name in _recorded(server.folder).files.keys() - server.files.keys():
         (server.folder / name).unlink(missing_ok=True)
-    told = {"version": 1, "arguments": server.arguments, "files": server.files}
-    _write(server.folder / _GIVEN, json.dumps(told), 0o600)
+    record = {"version": 1, "arguments": server.arguments, "files": server.files}
+    _write(server.folder / _RECORD, json.dumps(record), 0o600)
 
 
 def _stale_leases(server: Server) -> list[leases.Lease]:
-    old, new = (one.files.get("hosts", "") for one in (_given(server.folder), server))
+    old, new = (one.files.get("hosts", "") for one in (_recorded(server.folder), server))
     return leases.stale_leases(server.folder, old, new)
 
 
 def _write_files(server: Server) -> None:
-    """Write a server's files. dnsmasq reads them as nobody; those of others may hold keys."""
+    """Write a daemon's files. dnsmasq reads its own as `nobody`; the others may contain keys."""
     server.folder.mkdir(parents=True, exist_ok=True)
     for name, text in server.files.items():
         _write(server.folder / name, text, 0o644 if server.arguments[0] == "dnsmasq" else 0o600)

@@ -1,4 +1,4 @@
-"""What a load balancer's HAProxy tells of its members and listeners, in Octavia's terms."""
+"""Reads the status of members and listeners from a load balancer's HAProxy, in Octavia's terms."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ _CARRIED = "carried.json"
 
 
 class Statistics(TypedDict):
-    """How a balancer does.
+    """The runtime state of a load balancer.
 
     Attributes:
-        members: id → operating status.
-        listeners: id → counters.
+        members: the operating status, by member id.
+        listeners: the counters, by listener id.
     """
 
     members: dict[str, str]
@@ -34,33 +34,33 @@ class Statistics(TypedDict):
 
 
 def statistics(folder: Path) -> Statistics | None:
-    """Return how the balancer of a folder does, or nothing if it does not answer."""
+    """Return the statistics of the HAProxy in a folder, or None if it does not respond."""
     try:
         with socket.socket(socket.AF_UNIX) as sock:
             sock.settimeout(DEADLINE_S)
             sock.connect(str(folder / "stats"))
             sock.sendall(b"show stat\n")
-            with sock.makefile() as answer:
-                lines = answer.read(_ANSWER_SIZE_BYTES_MAX).removeprefix("# ").split("\n")[:-1]
+            with sock.makefile() as response:
+                lines = response.read(_ANSWER_SIZE_BYTES_MAX).removeprefix("# ").split("\n")[:-1]
     except OSError:
         return None
     carried = {}
     with suppress(FileNotFoundError, ValueError):
         carried = json.loads((folder / _CARRIED).read_text())
-    found = Statistics(members={}, listeners={})
+    result = Statistics(members={}, listeners={})
     for row in csv.DictReader(lines):
         if row["svname"] == "FRONTEND":
             old = carried.get(row["pxname"], {})
             counted = {name: int(row[key]) + old.get(name, 0) for name, key in _COUNTERS.items()}
-            found["listeners"][row["pxname"]] = counted | {"active_connections": int(row["scur"])}
+            result["listeners"][row["pxname"]] = counted | {"active_connections": int(row["scur"])}
         elif row["svname"] != "BACKEND":
-            found["members"][row["svname"]] = _status(row)
-    return found
+            result["members"][row["svname"]] = _status(row)
+    return result
 
 
 @contextmanager
 def carrying_over(folder: Path) -> Iterator[None]:
-    """Keep a balancer's counters while its process is replaced by one that begins at 0."""
+    """Preserve a balancer's counters across a reload, as the new process starts at 0."""
     before = statistics(folder)
     yield
     if before is not None:

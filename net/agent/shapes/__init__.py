@@ -1,1 +1,1 @@
-"""Which shape a document asks for. All of this is pure."""
+"""Computes the desired shape of a namespace from a document. No I/O."""

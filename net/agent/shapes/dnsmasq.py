@@ -1,8 +1,7 @@
-"""What dnsmasq is told: in a network it gives out addresses and names, in a router prefixes.
+"""Configures dnsmasq: DHCP and DNS in a network, and router advertisements in a router.
 
-Each guest has its address before it asks, so nothing that dnsmasq remembers is missed when it is
-lost. Names that are no guest's are asked for at `DNS_PORT`, behind which the host's own name
-servers are.
+Addresses are assigned statically, so losing dnsmasq's state is harmless. Queries for names other
+than the guests' go to `DNS_PORT`, which forwards them to the host's name servers.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ DOMAIN = "openstacklocal"
 DNS_PORT = 5353
 LEASE_S = 86_400
 LEASE_V6_S = 600
-"""Short, as it belongs to a DUID: a guest that was installed anew waits for its end."""
+"""Short, because a lease belongs to a DUID: a reinstalled guest must wait for it to expire."""
 LEASES_MAX = 100_000
 ADVERTISING_INTERVAL_S = 60
 ROUTER_LIFE_S = 1800
@@ -29,12 +28,7 @@ _MODES = {"slaac": "ra-only", "dhcpv6-stateless": "ra-stateless", "dhcpv6-statef
 
 
 def dhcp_servers(network: Network, folder: Path) -> tuple[Server, ...]:
-    """Return what serves a network, or nothing where no subnet is served.
-
-    Args:
-        network: what is wanted.
-        folder: for the files that dnsmasq reads and writes.
-    """
+    """Return a network's dnsmasq, with its files in `folder`; none if no subnet has DHCP."""
     served = [subnet for subnet in network.subnets if subnet.is_served]
     own = [at for port in network.ports if port.role == "service" for at in port.addresses]
     if not served or not own:
@@ -70,7 +64,7 @@ def dhcp_servers(network: Network, folder: Path) -> tuple[Server, ...]:
 
 
 def advertisers(router: Router, folder: Path) -> tuple[Server, ...]:
-    """Return what sends a router's advertisements, or nothing where it has none to send."""
+    """Return the dnsmasq that sends a router's advertisements; none if it has no prefixes."""
     arguments = []
     for one in router.legs if router.is_up else ():
         name = leg(one.id)
@@ -111,22 +105,23 @@ def _range(subnet: Subnet) -> str:
 
 
 def _length(range_: Range) -> int:
-    """Return the length of a prefix of IPv6; of a larger subnet, dnsmasq serves the first /64."""
+    """Return the IPv6 prefix length to serve. dnsmasq serves the first /64 of a larger subnet."""
     return max(range_.prefixlen, 64)
 
 
 def _hosts(port: Port, served: Sequence[Subnet]) -> Iterator[str]:
-    """Yield what a guest gets when it asks; an address of SLAAC it makes up itself."""
+    """Yield a port's lines for the hosts file. A guest derives a SLAAC address by itself."""
     tag = f",set:{_tag(port.id)}" if port.options else ""
     for at in port.addresses:
         is_stateful = any(at in one.range and one.mode == "dhcpv6-stateful" for one in served)
         if at.version == 4 or is_stateful or tag:
-            # dnsmasq would read a name such as `12h` or `ignore` as a lease time or an order.
+            # The trailing dot keeps dnsmasq from reading a name like `12h` or `ignore` as a
+            # keyword.
             yield f"{port.mac},{_listed([at])},{_name(port, at)}.{tag}"
 
 
 def _options(network: Network, subnet: Subnet, service: Sequence[Address]) -> Iterator[str]:
-    """Yield what guests of a subnet are told, besides their address."""
+    """Yield a subnet's lines for the DHCP options file."""
     tag = f"tag:{_tag(subnet.id)}"
     own = [one for one in service if one in subnet.range][:1]
     servers = [one for one in subnet.name_servers or own if one.version == subnet.range.version]
@@ -141,7 +136,7 @@ def _options(network: Network, subnet: Subnet, service: Sequence[Address]) -> It
         yield f"{tag},option:router"  # else dnsmasq names itself
     else:
         yield f"{tag},option:router,{subnet.gateway}"
-        ways["0.0.0.0/0"] = subnet.gateway  # who takes routes looks at nothing else
+        ways["0.0.0.0/0"] = subnet.gateway  # clients with static routes ignore the router option
     ways |= {str(route.to): route.via for route in subnet.routes}
     if ways:
         listed = ",".join(f"{to},{via}" for to, via in ways.items())

@@ -1,4 +1,4 @@
-"""What HAProxy is told of a load balancer. Each balancer is a process in its router's namespace."""
+"""Configures HAProxy. Each load balancer is one process in its router's namespace."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from net.protocol.load_balancers import (
 )
 
 DRAIN_S = 3600
-"""How long connections may go on under a configuration that was replaced."""
+"""How long existing connections may continue after a reload."""
 
 _ALGORITHMS = {"ROUND_ROBIN": "roundrobin", "LEAST_CONNECTIONS": "leastconn", "SOURCE_IP": "source"}
 _PROXY = {"PROXY": "send-proxy", "PROXYV2": "send-proxy-v2"}
@@ -59,21 +59,20 @@ _HEADERS = {
 
 
 def balancer_folder(router: Path, id_: str) -> Path:
-    """Return the folder of a balancer, given its router's; paths of sockets have little room."""
+    """Return a balancer's folder inside its router's. The name is short, for the socket's sake."""
     return router / of("lb-", id_)
 
 
 def balancer_server(balancer: Balancer, router: Path, failing: Collection[str] = ()) -> Server:
-    """Return the process of a balancer. Of pools of UDP, it only checks the members.
+    """Return the HAProxy of a balancer. For UDP pools it only runs the health checks.
 
     Args:
-        balancer: what is wanted.
-        router: the folder of its router.
-        failing: ids of members that are down.
+        router: the folder of the balancer's router.
+        failing: the ids of members that are down.
     """
     folder = balancer_folder(router, balancer.id)
     pools = {one.id: _as_checked(one, failing) for one in balancer.pools}
-    # By a peer that is itself, HAProxy hands its tables of sessions to its successor.
+    # Through a local peer, HAProxy passes its stick tables to its successor on a reload.
     lines = ["peers successor", f"peer local abns@{balancer.id}"]
     for listener in balancer.tcp_listeners:
         tls = _tls(listener, folder) if listener.protocol == "TERMINATED_HTTPS" else ()
@@ -81,7 +80,7 @@ def balancer_server(balancer: Balancer, router: Path, failing: Collection[str] =
         lines += (f"frontend {listener.id}", bind, *_frontend(listener))
     for listener in balancer.listeners:
         used = {listener.pool, *(policy.pool for policy in listener.policies)}
-        for id_ in sorted(filter(None, used)):  # a pool that is switched off has no members
+        for id_ in sorted(filter(None, used)):  # a disabled pool has no members
             lines += _backend(pools.get(id_, Pool(id=id_)), listener, folder)
     parts: tuple[Listener | Pool, ...] = (*balancer.listeners, *balancer.pools)
     files = {name: pem for one in parts for _, name, pem in _files(one)}
@@ -95,7 +94,7 @@ def haproxy(
     threads: int = 1,
     connections_max: int = CONNECTIONS_MAX,
 ) -> Server:
-    """Return an HAProxy that runs as nobody, and can read no file once it has started."""
+    """Return an HAProxy daemon that runs as `nobody` in a chroot."""
     lines = (
         "global",
         "uid 65534",
@@ -124,7 +123,7 @@ def _as_checked(pool: Pool, failing: Collection[str]) -> Pool:
 
 
 def _files(part: Listener | Pool) -> Iterator[tuple[str, str, str]]:
-    """Yield keyword, name and content of each file that a part has for TLS."""
+    """Yield the keyword, name and contents of each TLS file of a listener or pool."""
     pems = [("crt", pem) for pem in part.certificates]
     others = [("ca-file", part.tls.authority), ("crl-file", part.tls.revoked)]
     for number, (keyword, pem) in enumerate((*pems, *others)):
@@ -133,7 +132,7 @@ def _files(part: Listener | Pool) -> Iterator[tuple[str, str, str]]:
 
 
 def _tls(part: Listener | Pool, folder: Path) -> Iterator[str]:
-    """Yield the options for TLS, which are alike for `bind` and `server`."""
+    """Yield the TLS options, which are the same for `bind` and `server`."""
     tls, versions = part.tls, part.tls.versions or ("TLSv1.2", "TLSv1.3")
     yield f"ssl ssl-min-ver {min(versions)} ssl-max-ver {max(versions)}"
     yield from (f"{keyword} {folder / name}" for keyword, name, _ in _files(part))
@@ -167,7 +166,7 @@ def _frontend(listener: Listener) -> Iterator[str]:
 
 
 def _policy(number: int, policy: Policy, listener: Listener) -> Iterator[str]:
-    """Yield a policy. HAProxy orders rules by their kind, so a variable holds the first match."""
+    """Yield an L7 policy. HAProxy orders rules by type, so a variable holds the first match."""
     terms = []
     for index, condition in enumerate(policy.conditions):
         yield f"acl c{number}_{index} {_condition(condition)}"
@@ -181,7 +180,7 @@ def _policy(number: int, policy: Policy, listener: Listener) -> Iterator[str]:
         yield f"use_backend {policy.pool}:{listener.id} {chosen}"
     elif policy.url:
         kind = "prefix" if policy.action == "REDIRECT_PREFIX" else "location"
-        url = _word(policy.url.replace("%", "%%"))  # it is read as a format
+        url = _word(policy.url.replace("%", "%%"))  # HAProxy reads it as a format string
         yield f"http-request redirect code {policy.status} {kind} {url} {chosen}"
 
 
@@ -191,7 +190,7 @@ def _condition(condition: Condition) -> str:
 
 
 def _backend(pool: Pool, listener: Listener, folder: Path) -> Iterator[str]:
-    """Yield a pool as one listener uses it, whose mode and timeouts it takes."""
+    """Yield the backend for a pool and one listener, which sets its mode and timeouts."""
     yield f"backend {pool.id}:{listener.id}"
     yield f"mode {'http' if _is_http(listener) else 'tcp'}"
     yield f"balance {_ALGORITHMS[pool.algorithm]}"
@@ -242,5 +241,5 @@ def _member(member: Member, pool: Pool) -> Iterator[str]:
 
 
 def _word(text: str) -> str:
-    """Return a user's text as one word of the configuration, whatever is in it."""
+    """Escape a user's text, so that HAProxy reads it as a single word."""
     return re.sub(rb"[^A-Za-z0-9/._:-]", lambda at: b"\\x%02x" % at[0][0], text.encode()).decode()

@@ -1,4 +1,4 @@
-"""The shape of what is ours in the host's own namespace: its cables to networks, and its rules."""
+"""The cloud's part of the host's own namespace: veth pairs to networks, and rules."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ SETTINGS: Mapping[str, str] = {"ipv4/ip_forward": "1"}
 
 
 def host_place(cloud: str) -> Place:
-    """Return where a cloud's things in the host's namespace are."""
+    """Return the folder and table names that a cloud uses in the host's namespace."""
     return Place(
         host_names.HOST,
         host_names.run_folder(cloud) / "host",
@@ -28,13 +28,12 @@ def host_place(cloud: str) -> Place:
 def host_shape(
     cloud: str, networks: Mapping[str, Network], cables: Mapping[str, Link], machine: Shape
 ) -> tuple[Shape, list[str]]:
-    """Return what a cloud has in the host's namespace, and why some of it is left out.
+    """Return the desired shape in the host's namespace, and errors for the parts left out.
 
     Args:
-        cloud: its id.
-        networks: all that are wanted on this host, by id.
-        cables: that the plug-in asks for.
-        machine: all that is there, whoever made it.
+        networks: all desired networks of this host, by id.
+        cables: the veth pairs that the plug-in needs.
+        machine: the observed shape, including other programs' interfaces.
     """
     uplinks = {
         host_names.uplink(cloud, id_): Link(
@@ -50,14 +49,14 @@ def host_shape(
     links: dict[str, Link] = {}
     problems = []
     for name, link in {**uplinks, **cables}.items():
-        # Names have little room. The MAC, which ours have from the start, tells whose one is.
+        # Short names can collide. Our interfaces are recognized by the MAC they are created with.
         if name in machine.links and machine.links[name].mac != link.mac:
             problems.append(f"there is an interface {name} already, and it is not ours")
             continue
         clashes = {
-            ours: f"the range {ours.network} is that of {other} on this machine too"
-            for other, found in {**machine.links, **links}.items()
-            for theirs in found.addresses
+            ours: f"the range {ours.network} overlaps that of {other} on this machine"
+            for other, existing in {**machine.links, **links}.items()
+            for theirs in existing.addresses
             for ours in link.addresses
             if other != name and (ours.ip in theirs.network or theirs.ip in ours.network)
         }
@@ -72,7 +71,7 @@ def host_shape(
     return Shape(links=links, settings=settings, rules=rules, stamp=stamp), problems
 
 
-def our_part(machine: Shape, wanted: Shape) -> Shape:
-    """Return what a plan may touch in a namespace that we share with others."""
-    links = {name: link for name, link in machine.links.items() if name in wanted.links}
+def our_part(machine: Shape, desired: Shape) -> Shape:
+    """Return the part of an observed, shared namespace that a plan may change."""
+    links = {name: link for name, link in machine.links.items() if name in desired.links}
     return replace(machine, links=links, ways=frozenset())

@@ -1,4 +1,4 @@
-"""The shape of a network's namespace: a bridge, with guests, routers and the host plugged in."""
+"""The desired shape of a network's namespace: a bridge for guests, routers and the host."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ STATIC: Mapping[str, str] = MappingProxyType(
         "ipv6/conf/all/disable_ipv6": "0",
     }
 )
-"""Settings by which an interface has the addresses and routes that we give it, and no others."""
+"""Sysctls that keep interfaces from acquiring addresses and routes by themselves."""
 
 SETTINGS: Mapping[str, str] = MappingProxyType(
     {
@@ -41,13 +41,7 @@ SETTINGS: Mapping[str, str] = MappingProxyType(
 
 
 def network_shape(site: Site, id_: str, network: Network, wiring: Mapping[str, Link]) -> Shape:
-    """Return what a network's namespace consists of.
-
-    Args:
-        site: this host.
-        network: what is wanted.
-        wiring: the interfaces that the plug-in asks for.
-    """
+    """Return the desired shape of a network's namespace, given the plug-in's links in `wiring`."""
     links = {host_names.LAN: _bridge(id_, network), **wiring}
     cable = Link(kind="veth", mtu=network.mtu, bridge=host_names.LAN)
     for port in network.ports:
@@ -71,10 +65,10 @@ def network_shape(site: Site, id_: str, network: Network, wiring: Mapping[str, L
 
 
 def check_guarantees(site: Site, network: Network) -> None:
-    """Check that a network's physical interface carries what its ports are sure of.
+    """Check that the physical interface can carry the minimum bandwidths of a network's ports.
 
     Raises:
-        ValueError: it does not, or its speed is not known.
+        ValueError: their sum exceeds its capacity, or its capacity is not configured.
     """
     promised = sum(kbps for _, kbps in guarantees(network))
     if promised and network.segment and promised > (kbps := site.physical(network.segment).kbps):
@@ -85,14 +79,14 @@ def check_guarantees(site: Site, network: Network) -> None:
 
 
 def with_link_local(addresses: set[Interface], mac: str) -> frozenset[Interface]:
-    """Return an interface's addresses, with the link-local one if there is any of IPv6."""
+    """Return an interface's addresses, plus the link-local one if any of them is IPv6."""
     if all(address.version == 4 for address in addresses):
         return frozenset(addresses)
     return frozenset((*addresses, IPv6Interface((host_names.link_local(mac), 64))))
 
 
 def _bridge(id_: str, network: Network) -> Link:
-    """Return the bridge; the host serves a network by its address there."""
+    """Return a network's bridge, with the addresses at which the host serves the network."""
     service = [port for port in network.ports if port.role == "service"]
     addresses = {
         ip_interface(f"{address}/{subnet.range.prefixlen}")

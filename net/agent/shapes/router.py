@@ -1,4 +1,4 @@
-"""The shape of a router's namespace: a leg in each of its networks, and routes between them."""
+"""The desired shape of a router's namespace: an interface per network, routes and rules."""
 
 from __future__ import annotations
 
@@ -34,13 +34,11 @@ SETTINGS: Mapping[str, str] = MappingProxyType(
 def router_shape(
     cloud: str, id_: str, router: Router, hosts: Iterable[Address], failing: Collection[str] = ()
 ) -> Shape:
-    """Return what a router's namespace consists of.
+    """Return the desired shape of a router's namespace.
 
     Args:
-        cloud: its id.
-        router: what is wanted.
-        hosts: addresses of the cloud's hosts.
-        failing: ids of members of load balancers that are down.
+        hosts: the addresses of the cloud's hosts.
+        failing: the ids of load balancer members that are down.
     """
     legs = (*router.legs, *router.gateways)
     folder = place(cloud, id_).folder
@@ -73,13 +71,13 @@ def _link(cloud: str, router: Router, leg: Leg) -> Link:
 
 
 def _is_own(address: Address, own: Interface) -> bool:
-    """Return whether the router takes an address for itself: also broadcast and anycast."""
+    """Return whether an address is local to the router, including broadcast and anycast."""
     shared = own.network[-1 if own.version == 4 else 0]
     return address == own.ip or (address == shared and own.network.num_addresses > 2)
 
 
 def _ways(router: Router, legs: Sequence[Leg]) -> frozenset[Way]:
-    """Return one route to each range; the kernel knows those to the router's own networks."""
+    """Return one usable route per destination. The kernel adds those to connected networks."""
     own = [address for leg in legs for address in leg.addresses]
     ways = [
         Way(EVERYWHERE[hop.version], hop) for hop in (router.next_hop, router.next_hop_v6) if hop

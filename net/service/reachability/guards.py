@@ -5,7 +5,7 @@ from __future__ import annotations
 from ipaddress import ip_network
 
 from net import model
-from net.agent.connection_filter import Flow, Judge
+from net.agent.connection_filter import Flow, GroupFilter
 from net.model.rows import NetworkRow, PortRow, RouterRow
 from net.protocol.networks import Network, Port
 from net.protocol.values import Address
@@ -70,10 +70,13 @@ def check_groups(tx: Transaction, port: PortRow, direction: str, packet: Packet)
         addresses=(address,),
         groups=tuple(groups),
     )
-    judge = Judge(Network(mtu=0, ports=(guest,), groups=tuple(security_groups(tx, list(groups)))))
+    judge = GroupFilter(
+        Network(mtu=0, ports=(guest,), groups=tuple(security_groups(tx, list(groups))))
+    )
     protocol = packet.protocol_number
     if not all(
-        judge.lets(Flow(packet.source, packet.target, protocol, one, 0)) for one in packet.numbers()
+        judge.allows(Flow(packet.source, packet.target, protocol, one, 0))
+        for one in packet.numbers()
     ):
         which = "stateless security group" if packet.is_reply else "security group"
         remedy = remedies.admit(tx, port, list(groups.values()), direction, packet)

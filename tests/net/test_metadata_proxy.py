@@ -7,10 +7,10 @@ import pytest
 import trio
 
 from net.agent import metadata_proxy
-from net.agent.metadata_proxy import Answering
+from net.agent.metadata_proxy import MetadataProxy
 
 
-class Counting(Answering):
+class Counting(MetadataProxy):
     """Counts the processes that it starts."""
 
     started = 0
@@ -29,10 +29,10 @@ async def test_a_process_that_dies_with_unread_messages_is_replaced(
     async def ask(_: Any) -> Any:
         raise AssertionError("nobody asks")
 
-    looked_after = Counting(ask)
-    with socket.socket() as door:
-        looked_after.offer({"network": (door,)})  # type: ignore[dict-item]
-        nursery.start_soon(looked_after.run)
+    proxy = Counting(ask)
+    with socket.socket() as sock:
+        proxy.offer({"network": (sock,)})  # type: ignore[dict-item]
+        nursery.start_soon(proxy.run)
         with trio.fail_after(30):
-            while looked_after.started < 4:
+            while proxy.started < 4:
                 await trio.sleep(0.01)
