@@ -241,7 +241,9 @@ async def test_a_guest_moves_with_all_that_it_was_given(rig: Rig) -> None:
 def test_other_packages_bring_drivers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     package = tmp_path / "mine-1.dist-info"
     package.mkdir()
-    (package / "entry_points.txt").write_text(f"[{ENTRY_POINTS}]\nmine = rigs:guest\nodd = nil:x\n")
+    (package / "entry_points.txt").write_text(
+        f"[{ENTRY_POINTS}]\nmine = tests.compute.rigs:guest\nodd = nil:x\n"
+    )
     monkeypatch.syspath_prepend(tmp_path)
     assert find_driver("mine") is guest
     with pytest.raises(OperatorError, match="odd needs the module nil"):

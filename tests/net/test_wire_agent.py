@@ -126,7 +126,7 @@ async def test_a_tap_has_one_holder_and_no_strangers() -> None:
         with pytest.raises(UnavailableError, match="is not bound to this host"):
             await take_tap(taps_socket(CLOUD), id_(12), deadline_s=0.3)
     async with running_agent({1000}):
-        with pytest.raises(UnavailableError, match="User 0 may have no taps"):
+        with pytest.raises(UnavailableError, match="User 0 is not allowed to request taps"):
             await take_tap(taps_socket(CLOUD), id_(11), deadline_s=1)
 
 

@@ -137,7 +137,7 @@ def test_a_range_that_the_machine_is_in_is_left_alone(wire: Lab) -> None:
     run("ip address add 172.30.0.77/16 dev home")
     wire.host.set_desired(document(9, external()))
     report = wire.host.reconcile()
-    assert "172.30.0.0/24 is that of home on this machine too" in report.problems[UPLINKS]
+    assert "172.30.0.0/24 overlaps that of home on this machine" in report.problems[UPLINKS]
     assert "172.30.0.1/24" not in run("ip address")
     run("ip link delete home")
     assert not wire.host.reconcile().problems
