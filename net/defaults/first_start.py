@@ -33,7 +33,7 @@ _ROUTES = Path("/proc/net/route")
 
 async def begin(net: Net, host: str) -> None:
     """Create the default networks if this machine, `host`, supports networking."""
-    if not net.lack:
+    if not net.unsupported:
         await net.write(SYSTEM, make_first, host, free_range(net.cloud, used_ranges()))
 
 

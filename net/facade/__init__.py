@@ -1,4 +1,4 @@
-"""The networks of a cloud, as its API, its agents and other services use them."""
+"""The running network service, as its API, its agents and other services use it."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ from net.service.hosts.delivery import commit_changes, is_pending
 from net.service.transaction import Transaction
 
 CHANGED = "net.changed"
-PATIENCE_S, LOOK_S = 5.0, 0.05
+SYNC_TIMEOUT_S, POLL_S = 5.0, 0.05
 
 
-class _NotifyingWork(Transaction):
-    """Separate from `Transaction`, which `commit_changes` and all that it uses import."""
+class _NotifyingTransaction(Transaction):
+    """A transaction that notifies agents on commit. A subclass, to avoid an import cycle."""
 
     def finish(self) -> None:
         commit_changes(self)
@@ -35,36 +35,40 @@ class _NotifyingWork(Transaction):
 
 
 class Net(TransactionRunner[Transaction]):
-    """The networks of a cloud.
+    """The running network service.
 
     Attributes:
-        cloud: its id.
-        database: their tables.
-        epoch: of the tables, which is higher after each restore.
-        identity: knows projects and their quotas.
-        bus: leads to the compute service.
-        lack: why there can be no networks here; empty where there can.
-        store: has the certificates that projects give their load balancers.
-        heard: hosts → when this process last heard of each, by trio's clock.
+        cloud: the cloud's id.
+        epoch: increases each time the tables are restored from a backup.
+        identity: supplies the projects' quotas.
+        bus: carries messages to agents and to the compute service.
+        unsupported: why this machine cannot run networks; empty if it can.
+        store: the object store from which load balancers' certificates are read.
+        last_heard_s: host → the time of its agent's last message to this process, on trio's clock.
     """
 
     def __init__(
-        self, cloud: str, secret: bytes, context: ServiceContext, identity: Identity, lack: str
+        self,
+        cloud: str,
+        secret: bytes,
+        context: ServiceContext,
+        identity: Identity,
+        unsupported: str,
     ) -> None:
         super().__init__(context.database)
         self.cloud = cloud
         self.epoch = context.epoch
         self.identity = identity
         self.bus = context.bus
-        self.lack = lack
+        self.unsupported = unsupported
         self.store = context.store
-        self.heard: dict[str, float] = {}
+        self.last_heard_s: dict[str, float] = {}
         self._world = context.world
         self._sealer = Sealer(secret, "atoll load balancer certificates 1", context.world.random)
 
     def new_transaction(self, connection: Connection, caller: Caller) -> Transaction:
         """Return a transaction on a connection."""
-        return _NotifyingWork(
+        return _NotifyingTransaction(
             connection=connection,
             random=self._world.random,
             now_ms=wall_ms(self._world.clock),
@@ -86,6 +90,6 @@ class Net(TransactionRunner[Transaction]):
         return await self.identity.quotas("network", project_id)
 
     async def wait_for_hosts(self, id_: str) -> None:
-        """Wait until hosts have a router or network as it is now, but not for one that is late."""
-        with trio.move_on_after(PATIENCE_S):
-            await self.until(lambda tx: not is_pending(tx, id_), about=id_, poll_s=LOOK_S)
+        """Wait up to `SYNC_TIMEOUT_S` until hosts have applied a router's or network's changes."""
+        with trio.move_on_after(SYNC_TIMEOUT_S):
+            await self.until(lambda tx: not is_pending(tx, id_), about=id_, poll_s=POLL_S)

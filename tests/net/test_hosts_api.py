@@ -95,9 +95,9 @@ async def test_routers_leave_a_host_that_is_silent_and_unreachable(cloud: Neutro
         ["h1"],
     ]
 
-    cloud.net.heard["h1"] = math.inf
+    cloud.net.last_heard_s["h1"] = math.inf
     await second.say(beat={"unreachable": ["192.0.2.1"]})
-    cloud.net.heard["h1"] = trio.current_time() - FAILOVER_S
+    cloud.net.last_heard_s["h1"] = trio.current_time() - FAILOVER_S
     await second.say(beat={"unreachable": []})
     assert await second.follow() == set(), "either sign alone moves nothing"
     await second.say(beat={"unreachable": ["192.0.2.1"]})
@@ -171,11 +171,11 @@ async def test_a_floating_ips_move_is_answered_once_its_router_follows(
             await trio.sleep(0.05)
         await host.follow()
 
-    monkeypatch.setattr("net.facade.PATIENCE_S", 600)
+    monkeypatch.setattr("net.facade.SYNC_TIMEOUT_S", 600)
     with trio.fail_after(60):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(follow_late)
             await alice.put(path, floatingip={"port_id": new["id"]})
             assert str(host.things[router["id"]].floating[0].inside) == address(new)
-        monkeypatch.setattr("net.facade.PATIENCE_S", 0.1)
+        monkeypatch.setattr("net.facade.SYNC_TIMEOUT_S", 0.1)
         await alice.put(path, floatingip={"port_id": None})  # a silent host holds nobody up

@@ -25,7 +25,7 @@ async def answer(net: Net, message: Message) -> Body | None:
     """Handle an agent's message: a metadata request, a heartbeat, a report, or a sync request."""
     body = message.body
     host = str(body["host"])
-    net.heard[host] = trio.current_time()
+    net.last_heard_s[host] = trio.current_time()
     if "metadata" in body:
         return await forward_request(net, body["metadata"])
     if "beat" in body:
@@ -47,6 +47,6 @@ async def _suspect(net: Net, addresses: Sequence[str], witness: str) -> None:
     now_s = trio.current_time()
     for name, host in (await net.read(SYSTEM, scheduling.all_hosts)).items():
         is_suspect = host["address"] in addresses and not host["is_failed"]
-        if is_suspect and now_s - net.heard.setdefault(name, now_s) >= liveness.FAILOVER_S:
+        if is_suspect and now_s - net.last_heard_s.setdefault(name, now_s) >= liveness.FAILOVER_S:
             log.warning("a host has failed; others take its routers", host=name, witness=witness)
             await net.write(SYSTEM, agents.fail, name)
