@@ -56,7 +56,7 @@ folder.
 SERVICES: Mapping[str, tuple[int, str]] = MappingProxyType(
     {
         "identity": (5000, "identity.declaration:SERVICE"),
-        "image": (9292, "image.api:SERVICE"),
+        "image": (9292, "image.declaration:SERVICE"),
         "network": (9696, "net.declaration:SERVICE"),
         "load-balancer": (9876, "net.api.octavia.declaration:SERVICE"),
         "volume": (8776, "volume.declaration:SERVICE"),

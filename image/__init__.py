@@ -1,1 +1,1 @@
-"""Images: what servers start from. Glance's API, with the bytes in the object store."""
+"""The image service: Glance's API, with image data in the object store or in other stores."""

@@ -1,4 +1,4 @@
-"""``atoll image``: what the `openstack` command cannot do with images. All may be repeated."""
+"""``atoll image``: image operations that the `openstack` command lacks. All are idempotent."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
 _visibility_option = click.option(
     "--visibility",
     type=click.Choice(["public", "community", "shared", "private"]),
-    help="Who sees a new image.",
+    help="The visibility of a new image.",
 )
 
 
@@ -39,10 +39,10 @@ def image_group() -> None:
 
 @image_group.command()
 @click.argument("file", type=_FILE)
-@click.option("--name", help="Of the image; by default that of the file.")
+@click.option("--name", help="The image's name; by default the file's name.")
 @_visibility_option
 def upload(file: Path, name: str | None, visibility: str | None) -> None:
-    """Upload FILE in parts, and print the image's id. Run it again to go on after a break."""
+    """Upload FILE in parts and print the image's id. Run it again to resume after a failure."""
     attributes = {"name": name or file.name} | ({"visibility": visibility} if visibility else {})
     try:
         click.echo(trio.run(upload_file, _logged_in(), file, attributes))
@@ -58,12 +58,12 @@ def upload(file: Path, name: str | None, visibility: str | None) -> None:
 def catalog(
     names: tuple[str, ...], file: Path | None, wants_all: bool, visibility: str | None
 ) -> None:
-    """Import the newest builds of NAMES, and hide older ones. Without names, list what there is."""
+    """Import the newest builds of NAMES and hide older ones. Without NAMES, list the catalog."""
     try:
         own = {name: one.model_dump() for name, one in read_catalog(file).items()} if file else {}
     except InvalidError as error:
         raise OperatorError(str(error)) from error
-    listed = [] if file else trio.run(_logged_in().ask, "GET", "/v2/catalog")["entries"]
+    listed = [] if file else trio.run(_logged_in().request, "GET", "/v2/catalog")["entries"]
     entries = own or {one["name"]: one for one in listed}
     if unknown := [name for name in names if name not in entries]:
         raise OperatorError(f"the catalogue has no {unknown[0]}; there are {', '.join(entries)}")
@@ -75,7 +75,7 @@ def catalog(
 
     async def refresh(name: str) -> str:
         body = {"visibility": visibility, "entry": own.get(name)}
-        answer = await glance.ask("POST", f"/v2/catalog/{quote(name, safe='')}", body)
+        answer = await glance.request("POST", f"/v2/catalog/{quote(name, safe='')}", body)
         if not answer["is_current"]:
             await glance.wait_for_import(answer["image_id"])
         return f"{'current' if answer['is_current'] else 'imported'} {answer['image_id']}"
@@ -87,7 +87,7 @@ def catalog(
 @click.argument("names", nargs=-1)
 @click.option("--to", type=_FILE, required=True, help="The other cloud's credentials.env.")
 def replicate_command(names: tuple[str, ...], to: Path) -> None:
-    """Bring the project's images, or those with NAMES or ids, to another cloud."""
+    """Copy the project's images, or those with NAMES or ids, to another cloud."""
     source, target = _logged_in(), _logged_in(to)
     images = [one for one in trio.run(source.own_images) if one["checksum"]]
     if unknown := set(names).difference(*((one["name"], one["id"]) for one in images)):
@@ -108,12 +108,12 @@ def _logged_in(credentials: Path | None = None) -> Glance:
     return glance
 
 
-def _do_each(works: Iterable[tuple[str, Callable[[], Awaitable[str]]]]) -> None:
-    """Print what comes of each. One that fails does not keep the others from being done."""
+def _do_each(operations: Iterable[tuple[str, Callable[[], Awaitable[str]]]]) -> None:
+    """Run each operation and print its result. A failure does not stop the remaining ones."""
     has_failed = False
-    for name, tx in works:
+    for name, operation in operations:
         try:
-            click.echo(f"{name}: {trio.run(tx)}")
+            click.echo(f"{name}: {trio.run(operation)}")
         except CloudError as error:
             click.echo(f"{name}: failed: {error}", err=True)
             has_failed = True

@@ -1,20 +1,14 @@
-"""What the service declares: permissions, routes, quotas and duties."""
+"""The image service's declaration: permissions, routes, quotas and duties."""
 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
-from functools import partial
 from typing import Final
 
-from atoll.cluster import secret_of
-from atoll.control.agents import host_name
-from atoll.jobs.client import Jobs
-from atoll.jobs.job import Site
-from atoll.sealer import Sealer
+from atoll.sql.transaction import SYSTEM
 from atoll.together import together
 from atoll.web import CatalogEntry, Duty, Problem, Service, ServiceContext
-from identity.facade import Identity
 from image.api import (
     cache,
     catalog,
@@ -29,20 +23,15 @@ from image.api import (
 from image.facade import Images
 from image.model import SCHEMA
 from image.service import cache_filler, quotas
-from image.service import imports as importing
 from image.service.images import purge
+from image.service.imports import DUTY as IMPORTS_DUTY
 from image.service.metadefs import load_shipped
-from image.service.parts import Parts
-from image.service.regions import Regions
-from image.service.transfers import Data
-from image.settings import ImageSettings
-from image.stores import object_store
 
 KIND: Final = "image"
 INTERVAL_S: Final = 30.0
 READER, MEMBER = "reader@project or admin", "member@project or admin"
 ANY_READER = "reader or admin"
-"""Public images are also for readers of a domain or of the system."""
+"""Readers of a domain or of the system may see public images too."""
 
 PERMISSIONS = {
     "image:look": "public",
@@ -77,37 +66,22 @@ _SUBJECTS = (discovery, images, transfers, imports, members, catalog, cache, met
 
 async def purge_project(state: Images, project_id: str) -> None:
     """Delete the images of a project."""
-    for image_id in await state.database.write(purge, project_id):
+    for image_id in await state.write(SYSTEM, purge, project_id):
         await state.data.remove(image_id)
 
 
 def error_body(problem: Problem) -> Mapping[str, object]:
-    """Write an error; Glance's clients read the message wherever it stands."""
+    """Return the body of an error response. Glance's clients find `message` in any layout."""
     return {"code": problem.status, "title": problem.title, "message": problem.message}
 
 
 @asynccontextmanager
 async def open_images(context: ServiceContext) -> AsyncIterator[Images]:
-    """Have images. Imports that are under way at the end begin anew after the next start."""
-    database, world, settings = context.database, context.world, context.config[ImageSettings]
-    data = Data(
-        database=database,
-        account=context.store.service(object_store.SERVICE),
-        jobs=Jobs(Site(context.config, context.data, world, context.store)),
-        world=world,
-        settings=settings,
-        host=host_name(context.config),
-        limits=partial(context.service(Identity).quotas, KIND),
-    )
-    await database.write(load_shipped, data.now())
-    sealer = Sealer(secret_of(context.data, world), "atoll tokens of image imports", world.random)
-    places = (one for one in context.catalog if one.type == KIND)
-    own_urls = {url for one in places for url in (one.url, one.public_url, one.admin_url)}
-    regions = Regions(data, context.operations, sealer, own_urls)
+    """Run the image service. Imports that are running at shutdown restart at the next start."""
     async with together() as nursery:
-        importer = importing.Importer(data, regions, context.duties, nursery)
-        cached = cache_filler.Cache(data, context.duties)
-        yield Images(database, world, settings, data, Parts(data), importer, cached, regions)
+        state = Images(context, nursery)
+        await state.write(SYSTEM, load_shipped)
+        yield state
         nursery.cancel_scope.cancel()
 
 
@@ -123,7 +97,7 @@ SERVICE: Service[Images] = Service(
     quotas=quotas.DEFAULTS,
     duties=(
         Duty("clean", lambda state: state.data.clean(), INTERVAL_S),
-        Duty(importing.DUTY, lambda state: state.importer.run_once(), INTERVAL_S),
+        Duty(IMPORTS_DUTY, lambda state: state.importer.run_once(), INTERVAL_S),
         Duty(cache_filler.DUTY, lambda state: state.cache.run_once(), INTERVAL_S),
     ),
 )

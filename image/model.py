@@ -1,6 +1,8 @@
-"""The tables of images."""
+"""The image service's tables."""
 
 from __future__ import annotations
+
+from typing import Any, TypedDict
 
 from sqlalchemy import (
     JSON,
@@ -16,12 +18,104 @@ from sqlalchemy import (
 )
 
 from atoll.sql import Schema
+from atoll.sql.typed_table import TypedTable
 
 METADATA = MetaData()
 _ID = 36
 _TIME = 20
 
-images = Table(
+
+class ImageRow(TypedDict):
+    """An image.
+
+    Attributes:
+        data: the id of the location that a client uploaded or staged the data to.
+        extra: the custom properties.
+    """
+
+    id: str
+    name: str | None
+    owner: str
+    status: str
+    visibility: str
+    protected: bool
+    os_hidden: bool
+    disk_format: str | None
+    container_format: str | None
+    min_disk: int
+    min_ram: int
+    size: int | None
+    virtual_size: int | None
+    checksum: str | None
+    os_hash_algo: str | None
+    os_hash_value: str | None
+    created_at: str
+    updated_at: str
+    data: str | None
+    extra: dict[str, str]
+    os_glance_importing_to_stores: str | None
+    os_glance_failed_import: str | None
+
+
+class MemberRow(TypedDict):
+    """A project that an image is shared with."""
+
+    image_id: str
+    member_id: str
+    status: str
+    created_at: str
+    updated_at: str
+
+
+class LocationRow(TypedDict):
+    """A copy of an image's data. The row exists from before the first write until after deletion.
+
+    Attributes:
+        url: set for data that stays on a web server.
+        upload_id: set for a multipart upload, as is `part_size`.
+        host: set for an entry of that host's cache, as is `hits`.
+    """
+
+    id: str
+    image_id: str
+    store: str
+    state: str
+    size: int
+    created_at: str
+    touched_at: str
+    url: str | None
+    upload_id: str | None
+    part_size: int | None
+    host: str | None
+    hits: int | None
+
+
+class TaskRow(TypedDict):
+    """An import.
+
+    Attributes:
+        number: orders the imports of one image.
+        input: the client's request.
+        plan: an `image.service.tasks.Plan`.
+    """
+
+    id: str
+    image_id: str
+    number: int
+    type: str
+    status: str
+    owner: str
+    user_id: str
+    request_id: str
+    input: dict[str, Any]
+    plan: dict[str, Any]
+    attempts: int
+    message: str
+    created_at: str
+    updated_at: str
+
+
+images = TypedTable[ImageRow](
     "images",
     METADATA,
     Column("id", String(_ID), primary_key=True),
@@ -47,7 +141,6 @@ images = Table(
     Column("os_glance_importing_to_stores", Text),
     Column("os_glance_failed_import", Text),
 )
-"""`data` is the location that a client's bytes came to; `extra` has the properties of users."""
 
 tags = Table(
     "tags",
@@ -56,7 +149,7 @@ tags = Table(
     Column("tag", String(255), primary_key=True),
 )
 
-members = Table(
+members = TypedTable[MemberRow](
     "members",
     METADATA,
     Column("image_id", String(_ID), ForeignKey("images.id", ondelete="CASCADE"), primary_key=True),
@@ -65,9 +158,8 @@ members = Table(
     Column("created_at", String(_TIME), nullable=False),
     Column("updated_at", String(_TIME), nullable=False),
 )
-"""Projects with which a shared image is shared."""
 
-locations = Table(
+locations = TypedTable[LocationRow](
     "locations",
     METADATA,
     Column("id", String(_ID), primary_key=True),
@@ -83,16 +175,16 @@ locations = Table(
     Column("host", String(255)),
     Column("hits", BigInteger),
 )
-"""Copies of an image's bytes. A row is there before the first byte, and until the last is gone."""
 
 deleted_images = Table(
     "deleted_images",
     METADATA,
     Column("id", String(_ID), primary_key=True),
 )
-"""An id is never used again: servers, bases and other clouds take it to mean the same bytes."""
+"""Ids are never reused, because servers, bases and other clouds assume that the data is the same.
+"""
 
-tasks = Table(
+tasks = TypedTable[TaskRow](
     "tasks",
     METADATA,
     Column("id", String(_ID), primary_key=True),
@@ -110,7 +202,6 @@ tasks = Table(
     Column("created_at", String(_TIME), nullable=False),
     Column("updated_at", String(_TIME), nullable=False),
 )
-"""Imports. `input` is what the client said, `plan` what is done; `number` orders an image's."""
 
 namespaces = Table(
     "namespaces",
@@ -123,6 +214,6 @@ namespaces = Table(
     Column("updated_at", String(_TIME), nullable=False),
     Column("extra", JSON, nullable=False),
 )
-"""Of metadata definitions. The id is the name; `extra` has the definitions."""
+"""Namespaces of metadata definitions. `id` is the name, and `extra` holds the definitions."""
 
 SCHEMA = Schema("image", METADATA, "image.migrations")

@@ -1,4 +1,4 @@
-"""What an operator can set about images."""
+"""The image service's settings."""
 
 from __future__ import annotations
 
@@ -12,24 +12,28 @@ from typing import Final
 from atoll.config import setting
 
 OWN_STORE: Final = "store"
-"""The name of the cloud's object store, which is always there."""
+"""The name of the cloud's own object store, which always exists."""
 CACHE: Final = "cache"
-"""The name under which a host's cache is reached like a store."""
+"""The store name that refers to a host's cache."""
 _NEEDS: Final = {"file": "folder", "s3": "url", "rbd": "pool"}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StoreSettings:
-    """A place for the bytes of images."""
+    """A store for image data."""
 
-    kind: str = setting("atoll", "What it is.", choices=("atoll", "file", "s3", "rbd", "http"))
-    description: str = setting("", "What users are told about it.")
-    weight: int = setting(0, "An image is read from its heaviest store that answers.")
-    folder: Path | None = setting(None, "Of a `file` store.")
-    url: str = setting("", "Of an `s3` store: `https://KEY:SECRET@host/bucket?region=name`.")
-    pool: str = setting("", "Of an `rbd` store.")
-    ceph_user: str = setting("admin", "Of an `rbd` store.")
-    ceph_file: Path = setting(Path("/etc/ceph/ceph.conf"), "Of an `rbd` store.")
+    kind: str = setting(
+        "atoll", "The type of store.", choices=("atoll", "file", "s3", "rbd", "http")
+    )
+    description: str = setting("", "The description that users see.")
+    weight: int = setting(0, "An image is read from the available store of highest weight.")
+    folder: Path | None = setting(None, "The folder of a `file` store.")
+    url: str = setting("", "For an `s3` store: `https://KEY:SECRET@host/bucket?region=name`.")
+    pool: str = setting("", "The Ceph pool of an `rbd` store.")
+    ceph_user: str = setting("admin", "The Ceph user of an `rbd` store.")
+    ceph_file: Path = setting(
+        Path("/etc/ceph/ceph.conf"), "The Ceph configuration file of an `rbd` store."
+    )
 
     def __post_init__(self) -> None:
         if self.kind in _NEEDS and not getattr(self, _NEEDS[self.kind]):
@@ -42,7 +46,7 @@ class StoreSettings:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PropertyRule:
-    """Who may do what with some properties. Each list has roles; without it, everybody may."""
+    """The roles that may access some properties. An unset list allows everybody."""
 
     names: str = setting("*", "The properties, as a shell pattern such as `x_billing_*`.")
     create: tuple[str, ...] | None = setting(None, "Roles that may add one.")
@@ -68,15 +72,20 @@ class ImageSettings:
         {}, "Stores by name, besides `store`, the cloud's own; see docs/reference/images.md."
     )
     default_store: str = setting(OWN_STORE, "Where an image goes if its upload names no store.")
-    hash_algorithm: str = setting("sha512", "Of `os_hash_value`.", choices=("sha256", "sha512"))
+    hash_algorithm: str = setting(
+        "sha512", "The algorithm for `os_hash_value`.", choices=("sha256", "sha512")
+    )
     size_bytes_max: int = setting(
-        2**40, "No image may be larger, nor the disk that it stands for.", low=1, high=2**43
+        2**40, "The largest size of an image, and of its virtual disk.", low=1, high=2**43
     )
     unpacked_bytes_max: int = setting(
-        64 * 2**30, "A compressed image, OVA or bundle may unpack to no more.", low=1, high=2**43
+        64 * 2**30,
+        "The largest unpacked size of a compressed image, OVA or bundle.",
+        low=1,
+        high=2**43,
     )
     staged_keep_s: int = setting(
-        7 * 86_400, "How long parts and staged bytes wait for more, or for their import.", low=60
+        7 * 86_400, "How long parts and staged data are kept without activity.", low=60
     )
     imports_max: int = setting(4, "Imports that run at once; others wait.", low=1, high=64)
     cache_bytes_max: int = setting(10 * 2**30, "Size of a host's cache; 0 for none.", low=0)
@@ -93,7 +102,7 @@ class ImageSettings:
         (), "Further networks that images are never fetched from.", check=_check_networks
     )
     property_rules: tuple[PropertyRule, ...] = setting(
-        (), "Roles that may read and change properties; the first rule that names one counts."
+        (), "Roles that may read and change properties; the first matching rule applies."
     )
     catalog_file: Path | None = setting(
         None, "The catalogue of distributions, instead of the one that comes with Atoll."
@@ -111,10 +120,10 @@ class ImageSettings:
     @property
     def all_stores(self) -> Mapping[str, StoreSettings]:
         """The stores by name, the preferred one first."""
-        found = {OWN_STORE: StoreSettings(description="The object store"), **self.stores}
-        return dict(sorted(found.items(), key=lambda one: (-one[1].weight, one[0])))
+        stores = {OWN_STORE: StoreSettings(description="The object store"), **self.stores}
+        return dict(sorted(stores.items(), key=lambda one: (-one[1].weight, one[0])))
 
     @property
     def writable_stores(self) -> list[str]:
-        """The names of the stores that take images."""
+        """The names of the stores that accept uploads."""
         return [name for name, store in self.all_stores.items() if store.kind != "http"]

@@ -1,1 +1,1 @@
-"""Volumes of the cloud: Cinder's API, and on each host an agent that keeps and serves the disks."""
+"""The volume service: Cinder's API, and on each host an agent that stores and exports disks."""

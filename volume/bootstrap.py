@@ -1,4 +1,4 @@
-"""Plans the agent of volumes where this machine can have them."""
+"""Starts the volume agent if this host has the programs that it needs."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ SERVICE = "volume"
 
 
 def prepare(config: Config, _data: Path, _world: World) -> Bootstrap:
-    """Return the agent, or what is missing for one."""
+    """Return the agent's role, or the missing requirements."""
     if not runs_agent(config, SERVICE):
         return Bootstrap()
     if lack := lack_of_programs():

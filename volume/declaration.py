@@ -1,4 +1,4 @@
-"""Volumes as a service of the cloud."""
+"""The volume service's declaration: permissions, routes, agent endpoints, duties and quotas."""
 
 from __future__ import annotations
 
@@ -120,43 +120,43 @@ _SUBJECTS = (
 ROUTES = tuple(chain.from_iterable(subject.ROUTES for subject in _SUBJECTS))
 
 
-async def hear(state: Volumes, message: Message) -> Body:
-    """Hear how a host is, and tell its agent what is wanted there."""
+async def handle_report(state: Volumes, message: Message) -> Body:
+    """Handle an agent's report, and answer with its due tasks."""
     try:
         report = Report.model_validate(message.body)
     except ValueError as error:
-        raise InvalidError(f"This is no report of a host: {error}") from error
-    return (await state.hear(report)).model_dump(mode="json")
+        raise InvalidError(f"Invalid report from a volume agent: {error}") from error
+    return (await state.handle_report(report)).model_dump(mode="json")
 
 
 async def relay_image(state: Volumes, message: Message) -> Body:
-    """Bring some bytes of an image into the store, where an agent can read them."""
-    told = message.body
-    start, stop = int(told["start"]), int(told["stop"])
-    return {"place": await state.images.relay(str(told["image_id"]), start, stop)}
+    """Copy a range of an image to the object store, where an agent can read it."""
+    body = message.body
+    start, stop = int(body["start"]), int(body["stop"])
+    return {"place": await state.images.relay(str(body["image_id"]), start, stop)}
 
 
 async def purge(state: Volumes, project_id: str) -> None:
-    """Delete all that a project has."""
+    """Delete all of a project's resources."""
 
-    def run(transaction: Transaction) -> None:
+    def run(tx: Transaction) -> None:
         for table, delete in (
             (model.backups, backup_service.delete),
             (model.snapshots, snapshot_service.delete),
             (model.volumes, volume_service.delete),
         ):
-            for row in transaction.where(table, project_id=project_id):
-                delete(transaction, row["id"], is_forced=True)
-        for table in (model.group_snapshots, model.groups, model.messages):
-            transaction.connection.execute(table.delete().where(table.c.project_id == project_id))
-        transaction.remove(model.default_types, project_id)
+            for row in tx.where(table, project_id=project_id):
+                delete(tx, row["id"], is_forced=True)
+        for other in (model.group_snapshots, model.groups, model.messages):
+            tx.delete(other, other.c.project_id == project_id)
+        tx.remove(model.default_types, project_id)
 
     await state.write(SYSTEM, run)
 
 
 @asynccontextmanager
 async def open_volumes(context: ServiceContext) -> AsyncIterator[Volumes]:
-    """Have volumes."""
+    """Run the volume service."""
     cluster = read_cluster(context.world.disk, context.data)
     if cluster is None:
         raise RefusedError(f"{context.data}: there is no cloud here")
@@ -179,7 +179,7 @@ SERVICE: Service[Volumes] = Service(
     catalog=(CatalogEntry(quotas.KIND, "cinder", "/v3/$(project_id)s", aliases=("volumev3",)),),
     purge=purge,
     quotas=QUOTAS,
-    agents={REPORTS: hear, BYTES: relay_image},
+    agents={REPORTS: handle_report, BYTES: relay_image},
     duties=(
         Duty("end_states", Volumes.end_states, interval_s=ENDING_INTERVAL_S),
         Duty("keep_bases", Volumes.keep_bases, interval_s=BASES_INTERVAL_S),

@@ -1,28 +1,29 @@
-"""What Cinder says when it does not do what it was asked.
+"""The volume service's errors.
 
-The sentences are the protocol's: clients and people search for them.
+Their messages repeat Cinder's, because clients match them and users search for them.
 """
 
 from __future__ import annotations
 
-from atoll.failures import InvalidError, NotFoundError, TooLargeError, UnavailableError
+from atoll import failures
+from atoll.failures import InvalidError, TooLargeError, UnavailableError
 
 
-class MissingError(NotFoundError):
+class NotFoundError(failures.NotFoundError):
     """A resource was not found, in Cinder's wording."""
 
     template = "{kind} {name} could not be found."
 
 
 class StateError(InvalidError):
-    """A volume or snapshot cannot do that in the state that it is in."""
+    """The operation is not allowed in the resource's current status."""
 
     def __init__(self, kind: str, reason: str) -> None:
         super().__init__(f"Invalid {kind}: {reason}")
 
 
-class TooManyThingsError(TooLargeError):
-    """The project has as many as it may."""
+class CountQuotaError(TooLargeError):
+    """The project has reached its quota of volumes, snapshots, backups or groups."""
 
     def __init__(self, quota: str, limit: int) -> None:
         kind = quota.partition("_")[0].removesuffix("s")
@@ -32,37 +33,37 @@ class TooManyThingsError(TooLargeError):
         )
 
 
-class NoSpaceLeftError(TooLargeError):
-    """The project's volumes and snapshots are as large as they may be."""
+class SizeQuotaError(TooLargeError):
+    """The request would exceed the project's quota of gigabytes."""
 
-    def __init__(self, quota: str, wanted: int, used: int, limit: int) -> None:
+    def __init__(self, quota: str, requested: int, used: int, limit: int) -> None:
         super().__init__(
             "VolumeSizeExceedsAvailableQuota: Requested volume or snapshot exceeds allowed "
-            f"{quota} quota. Requested {wanted}G, quota is {limit}G and {used}G has been "
+            f"{quota} quota. Requested {requested}G, quota is {limit}G and {used}G has been "
             "consumed."
         )
 
 
 class TooLargeVolumeError(TooLargeError):
-    """No single volume may be so large."""
+    """The volume would exceed the project's size limit for a single volume."""
 
-    def __init__(self, wanted: int, limit: int) -> None:
+    def __init__(self, requested: int, limit: int) -> None:
         super().__init__(
-            f"VolumeSizeExceedsLimit: Requested volume size {wanted}G is larger than maximum "
+            f"VolumeSizeExceedsLimit: Requested volume size {requested}G is larger than maximum "
             f"allowed limit {limit}G."
         )
 
 
 class NoHostError(UnavailableError):
-    """No back end can have a disk."""
+    """No back end can take the disk."""
 
     def __init__(self, reason: str) -> None:
         super().__init__(f"No valid backend was found. {reason}")
 
 
-class NoRoomError(TooLargeError, NoHostError):
-    """A disk is larger than the free space. Clients would repeat a request that is answered 503."""
+class NoCapacityError(TooLargeError, NoHostError):
+    """The disk exceeds the free capacity. The status is 413, because clients retry after 503."""
 
 
 class UnfitTypeError(NoHostError):
-    """No back end is what a volume type asks for."""
+    """No back end matches the volume type's extra specs."""

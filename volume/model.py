@@ -1,8 +1,8 @@
-"""The tables of volumes. Columns are called by our own words; `volume.api` has Cinder's."""
+"""The volume service's tables. `volume.api` maps their columns to Cinder's field names."""
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, TypedDict
 
 from sqlalchemy import (
     JSON,
@@ -25,13 +25,224 @@ from atoll.sql.columns import (
     serial,
     text,
 )
+from atoll.sql.typed_table import TypedTable
 
 TIME_LENGTH = 26
 METADATA = new_metadata()
 
 
+class OwnedRow(TypedDict):
+    """The columns of all resources that users create.
+
+    A transitional status expires at `deadline_ms`, unless that is 0.
+    """
+
+    id: str
+    project_id: str
+    user_id: str
+    name: str | None
+    description: str | None
+    status: str
+    created_at: str
+    updated_at: str
+    deadline_ms: int
+
+
+class SizedRow(OwnedRow):
+    """The columns that volumes, snapshots and backups share."""
+
+    size_gib: int
+    metadata: dict[str, str]
+
+
+class DiskRow(SizedRow):
+    """A volume or snapshot. `host` is the back end. Both are empty if creation failed."""
+
+    disk_id: str
+    host: str
+
+
+class VolumeRow(DiskRow):
+    """A volume. A hidden one is a server's root or ephemeral disk, which the API does not show."""
+
+    type_id: str | None
+    zone: str
+    is_bootable: bool
+    is_hidden: bool
+    image_metadata: dict[str, str]
+    snapshot_id: str
+    source_id: str
+    group_id: str
+    migration_status: str
+    is_read_only: bool | None
+
+
+class SnapshotRow(DiskRow):
+    """A snapshot of a volume."""
+
+    volume_id: str
+    group_snapshot_id: str
+    progress: str
+
+
+class BackupRow(SizedRow):
+    """A backup. An imported backup record refers to the archive of the exported backup."""
+
+    volume_id: str
+    snapshot_id: str
+    zone: str
+    is_incremental: bool
+    data_at: str
+    object_count: int
+    problem: str
+    archive_project_id: str
+    archive_id: str
+    is_bootable: bool
+    image_metadata: dict[str, str]
+    volume_metadata: dict[str, str]
+    rehearsal: str
+    rehearsed_at: str
+    rehearsal_problem: str
+
+
+class TypeRow(TypedDict):
+    """A group type, or the columns that a volume type shares with one."""
+
+    id: str
+    name: str
+    description: str | None
+    is_public: bool
+    extra_specs: dict[str, str | None]
+    created_at: str
+
+
+class VolumeTypeRow(TypeRow):
+    """A volume type. `projects` have access to it if it is not public."""
+
+    projects: list[str]
+    qos_id: str
+    encryption: dict[str, str | int | None] | None
+
+
+class QosRow(TypedDict):
+    """A set of QoS specs."""
+
+    id: str
+    name: str
+    consumer: str
+    specs: dict[str, str]
+    created_at: str
+
+
+class GroupRow(OwnedRow):
+    """A group of volumes."""
+
+    type_id: str
+    volume_types: list[str]
+    host: str
+    zone: str
+    source_id: str
+    snapshot_id: str
+
+
+class GroupSnapshotRow(OwnedRow):
+    """A snapshot of a group."""
+
+    type_id: str
+    group_id: str
+
+
+class TransferRow(TypedDict):
+    """An offer of a volume to another project."""
+
+    id: str
+    project_id: str
+    name: str | None
+    volume_id: str
+    key_hash: str
+    no_snapshots: bool
+    created_at: str
+
+
+class AttachmentRow(TypedDict):
+    """An attachment of a volume to a server.
+
+    Attributes:
+        is_served: whether `host` has an NBD export for it, or was asked to open one.
+        is_guarded: whether the compute service created it. Only that service may then delete it.
+        uri: the address of the export, once the agent has opened it.
+        problem: why the agent could not open the export.
+    """
+
+    id: str
+    volume_id: str
+    status: str
+    server_id: str
+    host: str
+    device: str
+    mode: str
+    is_served: bool
+    is_guarded: bool
+    uri: str
+    problem: str
+    attached_at: str
+    deadline_ms: int
+
+
+class BaseRow(TypedDict):
+    """An image converted to a disk, which volumes are cloned from. `id` is the disk's id."""
+
+    id: str
+    image_id: str
+    pool: str
+    status: str
+    problem: str
+    created_at: str
+    size_bytes: int
+    used_ms: int
+
+
+class UploadRow(TypedDict):
+    """An upload of a volume to the image `id`. `size_bytes` is set once the file is written."""
+
+    id: str
+    project_id: str
+    volume_id: str
+    host: str
+    size_bytes: int
+    problem: str
+    deadline_ms: int
+
+
+class TaskRow(TypedDict):
+    """A task that its back end has not reported as finished; see `volume.service.tasks`."""
+
+    number: int
+    id: str
+    host: str
+    body: dict[str, Any]
+    subject_id: str
+    purpose: str
+    changes: dict[str, Any]
+    request_id: str
+    retry_ms: int
+    deadline_ms: int
+
+
+class MessageRow(TypedDict):
+    """A user message: why an asynchronous operation failed."""
+
+    id: str
+    project_id: str
+    request_id: str
+    resource_type: str
+    resource_uuid: str
+    event_id: str
+    text: str
+    created_at: str
+
+
 def _owned() -> tuple[Column[Any], ...]:
-    """Return what all has that a user makes. A state that cannot last ends at `deadline_ms`."""
     return (
         key(),
         text("project_id", 64, index=True),
@@ -46,12 +257,10 @@ def _owned() -> tuple[Column[Any], ...]:
 
 
 def _sized() -> tuple[Column[Any], ...]:
-    """Return what volumes, snapshots and backups have."""
     return (*_owned(), number("size_gib"), json_value("metadata", {}))
 
 
 def _type() -> tuple[Column[Any], ...]:
-    """Return what the types of volumes and of groups have."""
     return (
         key(),
         Column("name", String(255), nullable=False, unique=True),
@@ -62,7 +271,7 @@ def _type() -> tuple[Column[Any], ...]:
     )
 
 
-types = Table(
+types = TypedTable[VolumeTypeRow](
     "volume_type",
     METADATA,
     *_type(),
@@ -70,9 +279,8 @@ types = Table(
     text("qos_id", ID_LENGTH),
     Column("encryption", JSON),
 )
-"""`projects` see a type that is not public."""
 
-group_types = Table("group_type", METADATA, *_type())
+group_types = TypedTable[TypeRow]("group_type", METADATA, *_type())
 
 default_types = Table(
     "default_type",
@@ -80,9 +288,9 @@ default_types = Table(
     Column("id", String(64), primary_key=True),
     text("type_id", ID_LENGTH),
 )
-"""By the id of the project."""
+"""Each project's default volume type; `id` is the project's id."""
 
-qos_specs = Table(
+qos_specs = TypedTable[QosRow](
     "qos_specs",
     METADATA,
     key(),
@@ -92,7 +300,7 @@ qos_specs = Table(
     text("created_at", TIME_LENGTH),
 )
 
-volumes = Table(
+volumes = TypedTable[VolumeRow](
     "volume",
     METADATA,
     *_sized(),
@@ -109,10 +317,8 @@ volumes = Table(
     text("migration_status", 16),
     Column("is_read_only", Boolean),
 )
-"""`host` is the back end that works on the disk; both are empty if it could not be made. What is
-hidden is a server's own."""
 
-snapshots = Table(
+snapshots = TypedTable[SnapshotRow](
     "snapshot",
     METADATA,
     *_sized(),
@@ -123,7 +329,7 @@ snapshots = Table(
     text("progress", 8),
 )
 
-backups = Table(
+backups = TypedTable[BackupRow](
     "backup",
     METADATA,
     *_sized(),
@@ -143,9 +349,8 @@ backups = Table(
     text("rehearsed_at", TIME_LENGTH),
     long_text("rehearsal_problem"),
 )
-"""A backup whose record was imported has the archive of the one that was exported."""
 
-groups = Table(
+groups = TypedTable[GroupRow](
     "volume_group",
     METADATA,
     *_owned(),
@@ -157,7 +362,7 @@ groups = Table(
     text("snapshot_id", ID_LENGTH),
 )
 
-group_snapshots = Table(
+group_snapshots = TypedTable[GroupSnapshotRow](
     "group_snapshot",
     METADATA,
     *_owned(),
@@ -165,7 +370,7 @@ group_snapshots = Table(
     text("group_id", ID_LENGTH, index=True),
 )
 
-transfers = Table(
+transfers = TypedTable[TransferRow](
     "transfer",
     METADATA,
     key(),
@@ -177,7 +382,7 @@ transfers = Table(
     text("created_at", TIME_LENGTH),
 )
 
-attachments = Table(
+attachments = TypedTable[AttachmentRow](
     "attachment",
     METADATA,
     key(),
@@ -200,10 +405,8 @@ attachments = Table(
     text("attached_at", TIME_LENGTH),
     number("deadline_ms"),
 )
-"""Volumes in servers. `uri` and `problem` are what the host's agent told of one that is served. One
-that is guarded was made by the service of servers, which alone may end it."""
 
-bases = Table(
+bases = TypedTable[BaseRow](
     "image_base",
     METADATA,
     key(),
@@ -215,9 +418,8 @@ bases = Table(
     number("size_bytes"),
     number("used_ms"),
 )
-"""Images as disks, by the id of the disk."""
 
-uploads = Table(
+uploads = TypedTable[UploadRow](
     "volume_upload",
     METADATA,
     key(),
@@ -228,9 +430,8 @@ uploads = Table(
     long_text("problem"),
     number("deadline_ms"),
 )
-"""Volumes that become images, by the id of the image. It has a size once its file is packed."""
 
-orders = Table(
+tasks = TypedTable[TaskRow](
     "disk_order",
     METADATA,
     serial(),
@@ -244,7 +445,6 @@ orders = Table(
     number("retry_ms"),
     number("deadline_ms"),
 )
-"""What back ends have not reported as done yet; see `volume.service.tasks`."""
 
 hosts = Table(
     "host",
@@ -261,9 +461,9 @@ hosts = Table(
     flag("is_default"),
     flag("is_frozen"),
 )
-"""The back ends that were heard of; see `volume.service.scheduler.Backend`."""
+"""The back ends that have reported; see `volume.service.scheduler.Backend`."""
 
-messages = Table(
+messages = TypedTable[MessageRow](
     "message",
     METADATA,
     key(),
@@ -275,6 +475,5 @@ messages = Table(
     long_text("text"),
     text("created_at", TIME_LENGTH, index=True),
 )
-"""Why something failed that nobody waited for, in words for its owner."""
 
 SCHEMA = Schema("volume", METADATA, "volume.migrations")

@@ -1,11 +1,11 @@
-"""The orders that control gives to back ends, and what their agents report.
+"""The tasks that the control process sends to volume agents, and the agents' reports.
 
-An agent reports which orders it has finished, and is answered with those that are due. It keeps no
-record: each order may be carried out twice. Volumes, snapshots and the bases of images are disks
-alike. Orders hold ids and numbers only, no text of a user's.
+An agent reports the tasks that it has finished, and the answer lists those that are due. Agents
+keep no record, so every task must be idempotent. Volumes, snapshots and image bases are all disks.
+Tasks contain only ids and numbers, never a user's text. On the wire, a task is called an "order".
 
-Only an order that names a disk or an export ends it. What a back end has beyond that stays:
-control may have been restored from a copy that does not know the newest.
+A disk or export is deleted only by a task that names it. Disks that the tables do not know are
+kept, because the tables may have been restored from an older backup.
 """
 
 from __future__ import annotations
@@ -18,14 +18,14 @@ from pydantic import BaseModel, ConfigDict, Field, TypeAdapter
 from storage.volume.model import Limits
 
 REPORTS, BYTES = "volume.reports", "volume.bytes"
-"""Where control hears agents, and where they read images that are not in the store."""
+"""The bus addresses for agents' reports, and for reading images that are outside the store."""
 CHANGED = "volume.changed"
 """The topic that wakes the agents of the back ends in its `hosts`."""
 EXTENDED = "volume.extended"
-"""The topic that tells of an attached volume that has grown."""
+"""The topic that announces that an attached volume was extended."""
 GIB = 2**30
 UPLOADED: Final = ("qcow2", "bare")
-"""The disk format and the container format of the images that servers' own volumes become."""
+"""The disk format and the container format of images that are made from servers' own disks."""
 
 CloudId = Annotated[str, Field(pattern=r"^[0-9a-f]{32}$")]
 Id = Annotated[str, Field(pattern=r"^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$")]
@@ -35,61 +35,61 @@ DiskFormat = Literal["raw", "qcow2", "vmdk", "vdi", "vhd", "vhdx"]
 
 
 def address_of(backend: str) -> str:
-    """Return where on the bus the agent of a back end, "HOST@DRIVER", answers."""
+    """Return the bus address of the agent of a back end, "HOST@DRIVER"."""
     return f"volume.{backend.replace('@', '.')}"
 
 
 class Record(BaseModel):
-    """A part of a message."""
+    """Base class of all messages and their parts."""
 
     model_config = ConfigDict(extra="forbid", frozen=True, defer_build=True)
 
 
 class Archive(Record):
-    """Where a backup lies. Those of one project share chunks."""
+    """The location of a backup's data. The backups of one project share chunks."""
 
     project_id: ProjectId
     id: Id
 
 
-class _Order(Record):
-    """Something that a back end is to do.
+class _Task(Record):
+    """Base class of tasks.
 
     Attributes:
-        is_cleanup: whether it is repeated until it succeeds. All others fail for good.
+        is_cleanup: whether the task is retried until it succeeds. Other tasks fail permanently.
     """
 
     is_cleanup: ClassVar[bool] = False
 
     @property
-    def makes(self) -> set[str]:
-        """What is missing if this fails."""
+    def creates(self) -> set[str]:
+        """The ids of the objects that do not exist if this task fails."""
         return set()
 
     @property
     def reads(self) -> set[str]:
-        """What must not change meanwhile."""
+        """The ids of the objects that must not change while this task runs."""
         return set()
 
     @property
     def writes(self) -> set[str]:
-        """What no other order may use meanwhile."""
-        return self.makes
+        """The ids of the objects that this task needs exclusively."""
+        return self.creates
 
 
-class Making(_Order):
-    """Makes a disk, whole or not at all."""
+class NewDisk(_Task):
+    """Base class of the tasks that create a disk atomically."""
 
     disk_id: Id
     size_bytes: Count
 
     @property
-    def makes(self) -> set[str]:
+    def creates(self) -> set[str]:
         """The disk."""
         return {self.disk_id}
 
 
-class _Changing(_Order):
+class _DiskChange(_Task):
     disk_id: Id
 
     @property
@@ -97,14 +97,14 @@ class _Changing(_Order):
         return {self.disk_id}
 
 
-class Create(Making):
-    """Make a disk of zeroes."""
+class Create(NewDisk):
+    """Create an empty disk."""
 
     verb: Literal["create"] = "create"
 
 
-class Clone(Making):
-    """Make a disk that begins as another one is now."""
+class Clone(NewDisk):
+    """Create a disk with the current content of another."""
 
     verb: Literal["clone"] = "clone"
     source_id: Id
@@ -115,18 +115,18 @@ class Clone(Making):
         return {self.source_id}
 
 
-class CloneTogether(_Order):
-    """Make scratch disks that are as some others all were at one moment.
+class CloneTogether(_Task):
+    """Clone several disks at the same instant, to temporary disks.
 
     Attributes:
-        sources: of each new disk.
+        sources: maps each new disk to its source.
     """
 
     verb: Literal["clone together"] = "clone together"
     sources: dict[Id, Id]
 
     @property
-    def makes(self) -> set[str]:
+    def creates(self) -> set[str]:
         """The clones."""
         return set(self.sources)
 
@@ -136,13 +136,13 @@ class CloneTogether(_Order):
         return set(self.sources.values())
 
 
-class Import(Making):
-    """Make a disk of an image; it is as large as that needs, and `size_bytes` at most.
+class Import(NewDisk):
+    """Create a disk from an image. It gets the image's virtual size, at most `size_bytes`.
 
     Attributes:
-        place: container and name of the image in the store, if it lies there.
-        digest: the algorithm and value of its hash, which is checked if it lies elsewhere.
-        is_raw: whether its bytes are those of the disk.
+        place: container and name of the image, if it is in the cloud's object store.
+        digest: the algorithm and value of its hash, which is verified if it is stored elsewhere.
+        is_raw: whether the image needs no conversion.
         is_wrapped: whether it is compressed, or in an OVA.
     """
 
@@ -155,8 +155,8 @@ class Import(Making):
     is_wrapped: bool
 
 
-class Restore(Making):
-    """Make a disk of a backup. A rehearsal also reads it back, and compares hashes."""
+class Restore(NewDisk):
+    """Create a disk from a backup. A rehearsal also reads the disk back and compares hashes."""
 
     verb: Literal["restore"] = "restore"
     archive: Archive
@@ -168,25 +168,25 @@ class Restore(Making):
         return {self.archive.id}
 
 
-class Grow(_Changing):
-    """Make a disk larger, also while it is served."""
+class Grow(_DiskChange):
+    """Extend a disk, which may be exported."""
 
     verb: Literal["grow"] = "grow"
     size_bytes: Count
 
 
-class End(_Changing):
-    """Remove a disk."""
+class Delete(_DiskChange):
+    """Delete a disk."""
 
     is_cleanup = True
     verb: Literal["end"] = "end"
 
 
-class Open(_Changing):
-    """Serve a disk on this host.
+class Open(_DiskChange):
+    """Export a disk over NBD on this host.
 
     Attributes:
-        is_beside: whether it may be served for other attachments, too.
+        is_beside: whether other attachments may have exports of it at the same time.
     """
 
     verb: Literal["open"] = "open"
@@ -196,23 +196,23 @@ class Open(_Changing):
     limits: Limits = Field(default_factory=Limits)
 
 
-class Throttle(_Changing):
-    """Change the limits of a disk that is served."""
+class Throttle(_DiskChange):
+    """Change the I/O limits of an exported disk."""
 
     verb: Literal["throttle"] = "throttle"
     limits: Limits
 
 
-class Close(_Changing):
-    """End an export. One on another host is fenced, whether or not that host answers."""
+class Close(_DiskChange):
+    """Close an export. If it is on another host, fence it, whether or not that host responds."""
 
     is_cleanup = True
     verb: Literal["close"] = "close"
     export_id: Id
 
 
-class BackUp(_Order):
-    """Store a backup of a disk that is not served. A full one relies on no stored chunk."""
+class BackUp(_Task):
+    """Back up a disk that is not exported. A full backup reuses no stored chunk."""
 
     verb: Literal["back up"] = "back up"
     disk_id: Id
@@ -222,7 +222,7 @@ class BackUp(_Order):
     volume_id: Id | None = None
 
     @property
-    def makes(self) -> set[str]:
+    def creates(self) -> set[str]:
         """The backup."""
         return {self.archive.id}
 
@@ -232,8 +232,8 @@ class BackUp(_Order):
         return {self.disk_id, self.archive.project_id}
 
 
-class Forget(_Order):
-    """Remove a backup, and the chunks that no other one needs."""
+class DeleteBackup(_Task):
+    """Delete a backup, and the chunks that no other backup needs."""
 
     is_cleanup = True
     verb: Literal["forget"] = "forget"
@@ -245,8 +245,8 @@ class Forget(_Order):
         return {self.archive.id, self.archive.project_id}
 
 
-class Pack(_Order):
-    """Write a disk that is not served to an image file, which is then stored part by part."""
+class Pack(_Task):
+    """Write a disk that is not exported to an image file, for an upload to the image service."""
 
     verb: Literal["pack"] = "pack"
     disk_id: Id
@@ -255,7 +255,7 @@ class Pack(_Order):
     disk_format: DiskFormat
 
     @property
-    def makes(self) -> set[str]:
+    def creates(self) -> set[str]:
         """The file."""
         return {self.image_id}
 
@@ -265,8 +265,8 @@ class Pack(_Order):
         return {self.disk_id}
 
 
-class Discard(_Order):
-    """Remove such a file."""
+class DeletePacked(_Task):
+    """Delete the image file that `Pack` wrote."""
 
     is_cleanup = True
     verb: Literal["discard"] = "discard"
@@ -278,62 +278,60 @@ class Discard(_Order):
         return {self.image_id}
 
 
-DiskOrder = Create | Clone | CloneTogether | Grow | End | Open | Throttle | Close
-DataOrder = Import | Restore | BackUp | Forget | Pack | Discard
-Order = Annotated[DiskOrder | DataOrder, Field(discriminator="verb")]
-ORDER: TypeAdapter[Order] = TypeAdapter(Order, config=ConfigDict(defer_build=True))
+DiskTask = Create | Clone | CloneTogether | Grow | Delete | Open | Throttle | Close
+DataTask = Import | Restore | BackUp | DeleteBackup | Pack | DeletePacked
+Task = Annotated[DiskTask | DataTask, Field(discriminator="verb")]
+TASK: TypeAdapter[Task] = TypeAdapter(Task, config=ConfigDict(defer_build=True))
 
 
-def due(orders: Iterable[tuple[str, Order]]) -> Iterator[str]:
-    """Yield the ids of the orders that no earlier one conflicts with.
+def due(tasks: Iterable[tuple[str, Task]]) -> Iterator[str]:
+    """Yield the ids of the tasks that conflict with no earlier task.
 
-    So an export is closed before the next one opens, also on another host, and a disk ends only
-    after it was cloned.
+    Thus an export is closed before the next one opens, even on another host, and a disk is deleted
+    only after it was cloned.
     """
     read: set[str] = set()
     written: set[str] = set()
-    for id_, order in orders:
-        if not (order.writes & read or (order.writes | order.reads) & written):
+    for id_, task in tasks:
+        if not (task.writes & read or (task.writes | task.reads) & written):
             yield id_
-        read |= order.reads
-        written |= order.writes
+        read |= task.reads
+        written |= task.writes
 
 
 class Outcome(Record):
-    """What came of an order.
+    """The result of a task.
 
     Attributes:
-        order: the order, for control may have withdrawn it meanwhile.
-        problem: why it failed; empty if it did not.
-        uri: of the export that was opened.
-        count: bytes of the file that was packed, or objects of the backup that was stored.
+        order: the task itself, because the control process may have cancelled it meanwhile.
+        problem: why it failed; empty on success.
+        uri: the address of the export that `Open` opened.
+        count: the size in bytes of the file from `Pack`, or the number of chunks from `BackUp`.
     """
 
-    order: Order
+    order: Task
     problem: str = ""
     uri: str = ""
     count: Count = 0
 
 
-class Room(Record):
-    """How much a back end can hold, and how much of that can still be written."""
+class Capacity(Record):
+    """The total and the free capacity of a back end."""
 
     size_bytes: Count
     free_bytes: Count
 
 
 class Report(Record):
-    """How a back end is.
+    """An agent's report about its back end.
 
     Attributes:
-        cloud: that it belongs to.
-        epoch: in which it got the orders that it has finished.
+        cloud: the cloud's id.
+        epoch: the epoch in which the agent received the finished tasks.
         name: "HOST@DRIVER".
-        cluster: the same for all back ends that have the same disks; empty if no other one does.
-        zone: its availability zone.
+        cluster: a name common to all back ends that share disks; empty if this one shares none.
         is_default: whether it takes volumes whose type names no back end.
-        room: what it can hold.
-        outcomes: of the orders that it has finished, by their ids.
+        outcomes: the results of finished tasks, by task id.
     """
 
     cloud: CloudId
@@ -342,21 +340,21 @@ class Report(Record):
     cluster: str
     zone: str
     is_default: bool
-    room: Room
+    room: Capacity
     outcomes: dict[Id, Outcome]
     version: Literal[2] = 2
 
 
 class Answer(Record):
-    """What an agent is answered.
+    """The control process's answer to a report.
 
     Attributes:
-        cloud: that it belongs to.
-        epoch: of control's tables, which is higher after each restore.
-        orders: all that are due, by their ids. Work on any other one is to stop.
+        cloud: the cloud's id.
+        epoch: increases each time that the control database is restored.
+        orders: all due tasks by id. The agent must cancel any other task.
     """
 
     cloud: CloudId
     epoch: Count
-    orders: dict[Id, Order]
+    orders: dict[Id, Task]
     version: Literal[2] = 2

@@ -1,4 +1,4 @@
-"""What an operator can set about volumes."""
+"""The volume service's settings."""
 
 from __future__ import annotations
 
@@ -10,44 +10,44 @@ DRIVERS = ("store", "files")
 ZONE = "nova"
 
 
-def _drivers_complaint(names: tuple[str, ...]) -> str | None:
+def _check_drivers(names: tuple[str, ...]) -> str | None:
     return None if names and set(names) <= set(DRIVERS) else 'must name "store", "files" or both'
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class VolumeSettings:
-    """Volumes (Cinder v3), and the back ends on this host that keep them."""
+    """Volumes (Cinder v3), and this host's storage back ends."""
 
     drivers: tuple[str, ...] = setting(
         DRIVERS,
         "The back ends of this host. The first one takes volumes whose type names none.",
-        check=_drivers_complaint,
+        check=_check_drivers,
     )
     zone: str = setting(ZONE, "The availability zone of this host's back ends.")
     folder: str = setting(
         "",
-        "Where the driver `files` keeps disks, for this host alone; by default below the data "
+        "Where the driver `files` stores disks. One for each host; by default below the data "
         "folder.",
     )
     file_format: str = setting(
-        "raw", "The format of the disks that the driver `files` makes.", choices=("raw", "qcow2")
+        "raw", "The format of the disks that the driver `files` creates.", choices=("raw", "qcow2")
     )
     bases_bytes_max: int = setting(
         256 * 2**30,
-        "The sum of the disk sizes of the images that one pool keeps ready to be cloned.",
+        "The total virtual size of the images that one pool caches for cloning.",
         low=0,
     )
     client_deadline_s: int = setting(
         24,
-        "A client has so long for each step of attaching a volume. Then the volume is available "
-        "again, or in use if something is connected to its export.",
+        "The time that a client has for each step of attaching a volume. Afterwards the volume "
+        "becomes available again, or in use if something is connected to its export.",
         low=1,
         high=3650 * 24 * 3600,
     )
     rehearsal_interval_s: int = setting(
         7 * 24 * 3600,
-        "Each backup is restored to a scratch volume and verified soon after it is made, and again "
-        "after so long. 0 leaves that to users.",
+        "Each backup is restored to a temporary disk and verified soon after it is created, and "
+        "again at this interval. 0 turns automatic rehearsals off.",
         low=0,
         high=3650 * 24 * 3600,
     )

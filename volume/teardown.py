@@ -1,4 +1,4 @@
-"""What `atoll down` takes back: disks are served on when the cloud's processes have ended."""
+"""The volume part of `atoll down`: stops exports, which outlive the cloud's own processes."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from atoll.world import World
 
 
 def remove(data: Path, world: World) -> None:
-    """End what serves the disks of this machine; the disks stay."""
+    """Stop this host's export processes. The disks are kept."""
     folder = data / "volume" / "exports"
     if names := world.disk.entries(folder):
         import trio

@@ -49,7 +49,7 @@ class Glance:
             "min_disk": image.size_gib,
             "min_ram": image.memory_mib_min,
         }
-        return str((await self._images.create(project_id, attributes))["id"])
+        return await self._images.create(project_id, attributes)
 
     async def delete(self, project_id: str, image_id: str) -> None:
         """Delete an image. Idempotent."""

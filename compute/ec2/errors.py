@@ -58,7 +58,7 @@ CODES: Mapping[type[Failure], str] = MappingProxyType(
         compute.errors.QuotaError: "InstanceLimitExceeded",
         compute.errors.NoHostError: "InsufficientInstanceCapacity",
         volume.errors.StateError: "IncorrectState",
-        volume.errors.NoRoomError: "InsufficientVolumeCapacity",
+        volume.errors.NoCapacityError: "InsufficientVolumeCapacity",
         volume.errors.NoHostError: "InsufficientVolumeCapacity",
         net.errors.NetworkNotFound: "InvalidSubnetID.NotFound",
         net.errors.SubnetNotFound: "InvalidSubnetID.NotFound",

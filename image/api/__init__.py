@@ -1,5 +1,1 @@
-"""Glance's API (Images v2): handlers, their routes, and what the service declares."""
-
-from image.declaration import SERVICE
-
-__all__ = ["SERVICE"]
+"""Glance's API (Images v2), with one module for each resource."""

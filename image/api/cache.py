@@ -1,15 +1,17 @@
-"""Operations on the cache of the host that answers."""
+"""The cache API, which acts on the cache of the host that serves the request."""
 
 from __future__ import annotations
 
 from typing import Final
 
 from atoll.failures import InvalidError
+from atoll.sql.transaction import SYSTEM
 from atoll.times import parse_time
 from atoll.web import Call, ResponseBody, Route
 from image.api.calls import own_image
 from image.facade import Images
-from image.service import ACTIVE, cache, locations
+from image.service import cache, locations
+from image.service.images import ACTIVE
 from image.service.locations import State
 
 _QUEUED: Final = (State.WANTED, State.WRITING)
@@ -17,20 +19,20 @@ _TARGETS: Final = {"": (*_QUEUED, State.READY), "queue": _QUEUED, "cache": (Stat
 
 
 async def list_cache(images: Images, _call: Call[None]) -> ResponseBody:
-    """List what is cached, and what is to be."""
-    held = await images.database.read(locations.of_cache, images.data.host)
+    """List the cached and the queued images."""
+    entries = await images.read(SYSTEM, locations.of_cache, images.data.host)
     cached = [
         {
             **{name: one[name] for name in ("image_id", "size", "hits")},
             "last_accessed": parse_time(one["touched_at"]),
             "last_modified": parse_time(one["created_at"]),
         }
-        for one in held
+        for one in entries
         if one["state"] == State.READY
     ]
     return {
         "cached_images": cached,
-        "queued_images": [one["image_id"] for one in held if one["state"] in _QUEUED],
+        "queued_images": [one["image_id"] for one in entries if one["state"] in _QUEUED],
         "host": images.data.host,
         "size_max": images.settings.cache_bytes_max,
     }
@@ -41,7 +43,7 @@ async def queue_image(images: Images, call: Call[None]) -> None:
     image = await own_image(images, call)
     if image["status"] != ACTIVE:
         raise InvalidError("Only an active image can be cached.")
-    if not await images.cache.want(image):
+    if not await images.cache.enqueue(image):
         raise InvalidError("The image is larger than the cache; see image.cache_bytes_max.")
 
 
@@ -55,19 +57,19 @@ async def clear_cache(images: Images, call: Call[None]) -> None:
     states = _TARGETS.get(call.request.headers.get("x-image-cache-clear-target", ""))
     if states is None:
         raise InvalidError("X-Image-Cache-Clear-Target must be cache, queue, or empty for both.")
-    await images.database.write(cache.clear, images.data.host, *states)
+    await images.write(SYSTEM, cache.clear, images.data.host, *states)
     await images.data.remove()
 
 
 async def clean_cache(images: Images, _call: Call[None]) -> ResponseBody:
-    """Remove what transfers that died have left."""
+    """Delete the leftovers of interrupted transfers."""
     return await images.data.clean()
 
 
 async def prune_cache(images: Images, _call: Call[None]) -> ResponseBody:
     """Remove the least recently used images until the cache is within its limit."""
     limit = images.settings.cache_bytes_max
-    gone = await images.database.write(cache.prune, images.data.host, limit)
+    gone = await images.write(SYSTEM, cache.prune, images.data.host, limit)
     await images.data.remove()
     return {"total_files_pruned": len(gone), "total_bytes_pruned": sum(e["size"] for e in gone)}
 

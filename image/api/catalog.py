@@ -1,25 +1,31 @@
-"""Operations on the catalogue of distributions."""
+"""The API of the distribution catalog."""
 
 from __future__ import annotations
 
 from pydantic import BaseModel, ConfigDict
-from sqlalchemy import Connection
 
 from atoll.failures import InvalidError, NotFoundError, UnavailableError
 from atoll.json_types import Json
 from atoll.web import Call, ResponseBody, Route
-from image.api.calls import asker_of, protections_of, stores_of
-from image.api.imports import IMPORT, new_task
-from image.content.checksums import read_checksum
+from image.api.calls import caller_of, protections_of, stores_of
+from image.api.imports import IMPORT
 from image.facade import Images
-from image.service import ACTIVE, IMPORTING, QUEUED, builds, remove, tasks
-from image.service.attributes import Visibility
+from image.protocol import Visibility
+from image.service import builds, tasks
 from image.service.catalog import Entry, read_catalog
+from image.service.checksums import read_checksum
+from image.service.images import ACTIVE, IMPORTING, QUEUED, remove
+from image.service.transaction import Transaction
 from image.stores.downloader import check_url
 
 
 class Refresh(BaseModel):
-    """The visibility of a new build, by default that of the last; and an entry of the caller's."""
+    """A request for a new build.
+
+    Attributes:
+        visibility: by default that of the previous build.
+        entry: the caller's own entry, to use instead of the cloud's.
+    """
 
     model_config = ConfigDict(extra="forbid")
     visibility: Visibility | None = None
@@ -34,7 +40,7 @@ async def list_entries(images: Images, _call: Call[None]) -> ResponseBody:
 
 async def refresh_entry(images: Images, call: Call[Refresh]) -> ResponseBody:
     """Import the newest build of a distribution, unless the project has it; hide older ones."""
-    asker, name = asker_of(call), call.path["name"]
+    caller, name = caller_of(call), call.path["name"]
     entry = call.body.entry or (await _entries(images)).get(name)
     if entry is None:
         raise NotFoundError("entry of the catalogue", name[:64])
@@ -45,26 +51,25 @@ async def refresh_entry(images: Images, call: Call[Refresh]) -> ResponseBody:
     url, checksum = entry.newest(published["text"])
     expected, stores = read_checksum(checksum), stores_of(images, call)
     plan = tasks.Plan(method=tasks.WEB, stores=stores, url=url, expected=expected, is_build=True)
-    limits = await images.data.limits(asker.project_id)
+    limits = await images.data.limits(caller.project_id)
 
-    def run(connection: Connection) -> Json:
-        told: Json = {**entry.properties, "name": name, builds.ENTRY: name}
-        for build in builds.of_entry(connection, asker.project_id, name):
-            if build["status"] == QUEUED:  # it failed
-                remove(connection, asker, build["id"])
-            elif build.get(builds.CHECKSUM) == checksum:
+    def run(tx: Transaction) -> Json:
+        attributes: Json = {**entry.properties, "name": name, builds.ENTRY: name}
+        for build in builds.of_entry(tx, caller.project_id, name):
+            if build["status"] == QUEUED:  # its import failed
+                remove(tx, build["id"])
+            elif build["extra"].get(builds.CHECKSUM) == checksum:
                 if build["status"] == ACTIVE:
-                    builds.promote(connection, build, images.now())
+                    builds.promote(tx, build)
                 return {"image_id": build["id"], "is_current": build["status"] != IMPORTING}
-            elif not build["os_hidden"]:  # it keeps the name to itself until the new one is there
-                told |= {"os_hidden": True, "visibility": build["visibility"]}
-        told |= call.body.model_dump(include={"visibility"}, exclude_none=True)
-        image = images.add(connection, asker, told | {builds.CHECKSUM: checksum}, limits)
-        task = new_task(images, call, image["id"], IMPORT, {"import_from": url})
-        tasks.begin(connection, asker, task, plan, limits)
+            elif not build["os_hidden"]:  # the old build stays listed until the new one is active
+                attributes |= {"os_hidden": True, "visibility": build["visibility"]}
+        attributes |= call.body.model_dump(include={"visibility"}, exclude_none=True)
+        image = images.add(tx, attributes | {builds.CHECKSUM: checksum}, limits)
+        tasks.begin(tx, image["id"], IMPORT, {"import_from": url}, plan, limits)
         return {"image_id": image["id"], "is_current": False}
 
-    answer = await images.database.write(run)
+    answer = await images.write(caller, run)
     images.importer.wake()
     return answer
 

@@ -1,4 +1,4 @@
-"""The bodies of metadata definitions."""
+"""The request bodies of metadata definitions."""
 
 from __future__ import annotations
 
@@ -15,20 +15,20 @@ _ECHOED = ("created_at", "updated_at", "self", "schema", "id", "namespace_name")
 
 
 class Body(BaseModel):
-    """Part of a request."""
+    """Base class of these bodies."""
 
     model_config = ConfigDict(extra="forbid", allow_inf_nan=False)
 
     @model_validator(mode="before")
     @classmethod
-    def _without_echoes(cls, told: object) -> object:
-        """Drop what clients only send back, and what they leave empty."""
-        if not isinstance(told, dict):
-            return told
-        return {name: one for name, one in told.items() if name not in _ECHOED and one is not None}
+    def _without_echoes(cls, body: object) -> object:
+        """Drop the read-only fields that clients send back, and null values."""
+        if not isinstance(body, dict):
+            return body
+        return {name: one for name, one in body.items() if name not in _ECHOED and one is not None}
 
-    def kept(self) -> Json:
-        """Return it as it is stored."""
+    def stored(self) -> Json:
+        """Return the body in its stored form."""
         return self.model_dump(exclude_none=True, by_alias=True)
 
 
@@ -45,7 +45,7 @@ class Tags(Body):
 
 
 class Association(Body):
-    """A type of resource that a namespace is for, and the prefix that its keys have there."""
+    """A resource type that a namespace applies to, and the prefix of its keys for that type."""
 
     name: Name
     prefix: Name | None = None
@@ -53,7 +53,7 @@ class Association(Body):
 
 
 class Values(Body):
-    """What a key may be, in the words of JSON Schema."""
+    """The allowed values of a key, in JSON Schema."""
 
     name: Name | None = None
     title: str
@@ -77,13 +77,13 @@ class Values(Body):
 
 
 class Property(Values):
-    """A key."""
+    """A metadata key."""
 
     name: Name
 
 
 class Object(Body):
-    """Keys that belong together."""
+    """A group of related keys."""
 
     name: Name
     description: str | None = None
@@ -92,7 +92,7 @@ class Object(Body):
 
 
 class Namespace(Body):
-    """Definitions on one subject."""
+    """A namespace of definitions."""
 
     namespace: Name
     display_name: str | None = Field(default=None, max_length=80)

@@ -1,4 +1,4 @@
-"""What clients ask first: versions, ways to import, stores and quotas."""
+"""API discovery: versions, import methods, stores and quotas."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from urllib.parse import urlsplit
 
 from atoll.json_types import Json
 from atoll.quotas import limit_of
+from atoll.sql.transaction import SYSTEM
 from atoll.web import Call, ResponseBody, Route, version_document
 from image.facade import Images
 from image.service import quotas, tasks
@@ -23,39 +24,39 @@ async def list_versions(_images: Images, call: Call[None]) -> ResponseBody:
 
 
 async def list_import_methods(_images: Images, _call: Call[None]) -> ResponseBody:
-    """List the ways to import an image."""
+    """List the import methods."""
     methods = {"description": "Import methods available.", "type": "array", "value": tasks.METHODS}
     return {"import-methods": methods}
 
 
 async def list_stores(images: Images, _call: Call[None]) -> ResponseBody:
-    """List where images can be kept, the preferred store first."""
+    """List the stores, the preferred one first."""
     return {"stores": [_show(images, name) for name in images.settings.all_stores]}
 
 
 async def list_stores_in_full(images: Images, _call: Call[None]) -> ResponseBody:
-    """List the stores with their kinds and places."""
-    shown = []
+    """List the stores with their types and properties."""
+    views = []
     for name, store in images.settings.all_stores.items():
         url = urlsplit(store.url)
-        place = {"data_dir": store.folder, "pool": store.pool, "host": url.hostname}
-        place["bucket"] = url.path.strip("/")
-        properties = {key: value for key, value in place.items() if value}
-        shown.append(_show(images, name) | {"type": store.kind, "properties": properties})
-    return {"stores": shown}
+        location = {"data_dir": store.folder, "pool": store.pool, "host": url.hostname}
+        location["bucket"] = url.path.strip("/")
+        properties = {key: value for key, value in location.items() if value}
+        views.append(_show(images, name) | {"type": store.kind, "properties": properties})
+    return {"stores": views}
 
 
 def _show(images: Images, name: str) -> Json:
     store = images.settings.all_stores[name]
     flags = {"default": name == images.settings.default_store, "read-only": store.kind == "http"}
-    shown = {"id": name, "description": store.description, "weight": store.weight}
-    return shown | {flag: "true" for flag, is_set in flags.items() if is_set}
+    view = {"id": name, "description": store.description, "weight": store.weight}
+    return view | {flag: "true" for flag, is_set in flags.items() if is_set}
 
 
 async def get_usage(images: Images, call: Call[None]) -> ResponseBody:
-    """Show the project's quotas, and what it uses of them."""
+    """Show the project's quotas and usage."""
     limits = await images.data.limits(call.own_project())
-    used = await images.database.read(quotas.usage, call.own_project())
+    used = await images.read(SYSTEM, quotas.usage, call.own_project())
     return {
         "usage": {name: {"limit": limit_of(limits, name), "usage": used[name]} for name in used}
     }

@@ -1,4 +1,4 @@
-"""Operations that have the cloud bring an image to its stores, and the tasks that tell of it."""
+"""The import API, locations, and the tasks that report on imports."""
 
 from __future__ import annotations
 
@@ -7,22 +7,23 @@ from dataclasses import asdict
 from typing import Any, Final, Literal
 
 from pydantic import BaseModel, ConfigDict, Field
-from sqlalchemy import Connection
 
 from atoll.failures import InvalidError
 from atoll.json_types import Json
 from atoll.listing import where
+from atoll.sql.transaction import SYSTEM
 from atoll.times import earlier
 from atoll.web import Call, ResponseBody, Route
-from image.api.calls import IMAGE, asker_of, own_image, page_links, protections_of, stores_of
+from image.api.calls import IMAGE, caller_of, own_image, page_links, protections_of, stores_of
 from image.api.listing import read_page
-from image.content.checksums import read_checksum
 from image.facade import Images
+from image.model import ImageRow, TaskRow
 from image.service import locations, tasks, uploads
 from image.service.attributes import ID_PATTERN
-from image.service.images import owns
+from image.service.checksums import read_checksum
 from image.service.regions import Original
-from image.service.tasks import TASKS, Plan
+from image.service.tasks import Plan
+from image.service.transaction import Transaction
 from image.stores.downloader import check_url
 
 IMAGE_IMPORT, LOCATION_IMPORT, IMPORT = TYPES = ("api_image_import", "location_import", "import")
@@ -36,7 +37,7 @@ _PARAMETERS: Final = {
 
 
 class Method(BaseModel):
-    """Where the bytes come from. `checksum`, such as "sha256:HEX", is what they must have."""
+    """The source of the data. It must match `checksum`, such as "sha256:HEX", if that is set."""
 
     model_config = ConfigDict(extra="forbid")
     name: Literal["glance-direct", "web-download", "copy-image", "glance-download"]
@@ -58,14 +59,14 @@ class Import(BaseModel):
 
 
 class NewLocation(BaseModel):
-    """Bytes that stay on a web server."""
+    """A location on a web server, where the data stays."""
 
     url: str = Field(max_length=4096)
     validation_data: dict[Literal["os_hash_algo", "os_hash_value"], str] | None = None
 
 
 class TaskInput(BaseModel):
-    """An image to create, and the URL of its bytes."""
+    """The image to create, and the URL of its data."""
 
     import_from: str = Field(max_length=4096)
     import_from_format: str | None = None
@@ -79,22 +80,17 @@ class NewTask(BaseModel):
     input: TaskInput
 
 
-def new_task(images: Images, call: Call[Any], image_id: str, kind: str, told: Json) -> Json:
-    """Return who asks for a task, when, and in which words."""
-    who = {"user_id": call.caller.user_id, "request_id": call.request_id}
-    what = {"type": kind, "image_id": image_id, "input": told}
-    return {"id": images.new_id(), "created_at": images.now(), **who, **what}
-
-
 async def import_image(images: Images, call: Call[Import]) -> None:
-    """Import an image: what is staged, what a URL names, or a copy from a store or a region."""
+    """Import an image from staged data, a URL, another store or another region."""
     image, body, method = await own_image(images, call), call.body, call.body.method
     stores = stores_of(images, call, body.stores or ())
     if body.all_stores:
         if body.stores or "x-image-meta-store" in call.request.headers:
             raise InvalidError("Either name stores, or ask for all_stores.")
-        held = {one["store"] for one in await images.database.read(locations.ready, [image["id"]])}
-        stores = [one for one in images.settings.writable_stores if one not in held]
+        present = {
+            one["store"] for one in await images.read(SYSTEM, locations.ready, [image["id"]])
+        }
+        stores = [one for one in images.settings.writable_stores if one not in present]
     if method.name == tasks.WEB:
         check_url(method.uri, images.settings)
     for name, value in method:
@@ -110,8 +106,8 @@ async def import_image(images: Images, call: Call[Import]) -> None:
         expected=read_checksum(method.checksum),
         original=asdict(_original(images, call)) if method.name == tasks.REGION else None,
     )
-    told = {"import_req": body.model_dump(exclude_unset=True), "backend": stores}
-    await _begin(images, call, image, new_task(images, call, image["id"], IMAGE_IMPORT, told), plan)
+    request = {"import_req": body.model_dump(exclude_unset=True), "backend": stores}
+    await _begin(images, call, image, IMAGE_IMPORT, request, plan)
 
 
 def _original(images: Images, call: Call[Import]) -> Original:
@@ -131,7 +127,7 @@ def _original(images: Images, call: Call[Import]) -> Original:
 
 
 async def add_location(images: Images, call: Call[NewLocation]) -> ResponseBody:
-    """Give an image bytes that stay on a web server. They are hashed and inspected first."""
+    """Add a location on a web server to an image. Its data is hashed and inspected first."""
     image, settings = await own_image(images, call), images.settings
     stores = [name for name, store in settings.all_stores.items() if store.kind == "http"]
     if not stores:
@@ -150,83 +146,78 @@ async def add_location(images: Images, call: Call[NewLocation]) -> ResponseBody:
         expected=expected,
         algorithm=algorithm,
     )
-    told = call.body.model_dump(exclude_none=True)
-    task = new_task(images, call, image["id"], LOCATION_IMPORT, told)
-    await _begin(images, call, image, task, plan)
-    return {**told, "metadata": {"store": stores[0]}}
+    request = call.body.model_dump(exclude_none=True)
+    await _begin(images, call, image, LOCATION_IMPORT, request, plan)
+    return {**request, "metadata": {"store": stores[0]}}
 
 
-async def _begin(images: Images, call: Call[Any], image: Json, task: Json, plan: Plan) -> None:
+async def _begin(
+    images: Images, call: Call[Any], image: ImageRow, type_: str, request: Json, plan: Plan
+) -> None:
     limits = await images.data.limits(image["owner"])
-    await images.database.write(tasks.begin, asker_of(call), task, plan, limits)
+    await images.write(caller_of(call), tasks.begin, image["id"], type_, request, plan, limits)
     images.importer.wake()
 
 
 async def list_locations(images: Images, call: Call[None]) -> Any:
-    """List where an image lies, the preferred place first."""
-    found = await images.database.read(locations.ready, [(await own_image(images, call))["id"]])
+    """List an image's locations, the preferred one first."""
+    rows = await images.read(SYSTEM, locations.ready, [(await own_image(images, call))["id"]])
     return [
         {"url": one["url"] or f"{one['store']}://{one['id']}", "metadata": {"store": one["store"]}}
-        for one in images.data.preferred(found)
+        for one in images.data.preferred(rows)
     ]
 
 
 async def delete_copy(images: Images, call: Call[None]) -> None:
     """Remove an image from one of its stores."""
     image_id, store = call.path["image_id"], call.path["store_id"]
-    await images.database.write(uploads.remove_copy, asker_of(call), image_id, store)
+    await images.write(caller_of(call), uploads.remove_copy, image_id, store)
     await images.data.remove(image_id)
 
 
 async def create_task(images: Images, call: Call[NewTask]) -> ResponseBody:
     """Create an image, and import it from a URL."""
-    asker, told = asker_of(call), call.body.input
-    check_url(told.import_from, images.settings)
-    attributes = {"disk_format": told.import_from_format, **told.image_properties}
+    caller, source = caller_of(call), call.body.input
+    check_url(source.import_from, images.settings)
+    attributes = {"disk_format": source.import_from_format, **source.image_properties}
     protections_of(images, call).check_change({}, attributes)
-    plan = Plan(method=tasks.WEB, stores=stores_of(images, call), url=told.import_from)
-    limits = await images.data.limits(str(attributes.get("owner") or asker.project_id))
+    plan = Plan(method=tasks.WEB, stores=stores_of(images, call), url=source.import_from)
+    limits = await images.data.limits(str(attributes.get("owner") or caller.project_id))
 
-    def run(connection: Connection) -> Json:
-        image = images.add(connection, asker, attributes, limits)
-        task = new_task(images, call, image["id"], IMPORT, told.model_dump())
-        return tasks.begin(connection, asker, task, plan, limits)
+    def run(tx: Transaction) -> TaskRow:
+        image = images.add(tx, attributes, limits)
+        return tasks.begin(tx, image["id"], IMPORT, source.model_dump(), plan, limits)
 
-    made = await images.database.write(run)
+    created = await images.write(caller, run)
     images.importer.wake()
-    return _show(made)
+    return _show(created)
 
 
 async def list_tasks(images: Images, call: Call[None]) -> ResponseBody:
     """List the tasks of the caller's project; for administrators, all."""
-    asker, query = asker_of(call), call.query
+    caller, query = caller_of(call), call.query
     filters = {name: query[name] for name in ("type", "status") if name in query}
     for name, value in filters.items():
         if value not in (TYPES if name == "type" else tasks.STATUSES):
             raise InvalidError(f"Invalid {name} value: {value[:64]!r}.")
-    if not asker.is_admin:
-        filters["owner"] = asker.project_id
     page = where(read_page(query, "id", "type", "status"), **filters)
-    found = await images.database.read(TASKS.list, page)
-    links = page_links(call, "/v2/tasks", found, page.limit)
-    return {"tasks": [_show(task) for task in found], "schema": "/v2/schemas/tasks", **links}
+    rows = await images.read(caller, tasks.find, page)
+    links = page_links(call, "/v2/tasks", rows, page.limit)
+    return {"tasks": [_show(task) for task in rows], "schema": "/v2/schemas/tasks", **links}
 
 
 async def get_task(images: Images, call: Call[None]) -> ResponseBody:
     """Show a task."""
-    task = await images.database.read(TASKS.get, call.path["task_id"])
-    if not owns(asker_of(call), task):
-        raise TASKS.missing(task["id"])
-    return _show(task)
+    return _show(await images.read(caller_of(call), tasks.get, call.path["task_id"]))
 
 
 async def list_tasks_of_image(images: Images, call: Call[None]) -> ResponseBody:
-    """List the imports of an image, and why they failed."""
-    found = await images.database.read(tasks.of_image, (await own_image(images, call))["id"])
-    return {"tasks": [_show(task) for task in found]}
+    """List the imports of an image, with the reasons for failures."""
+    rows = await images.read(SYSTEM, tasks.of_image, (await own_image(images, call))["id"])
+    return {"tasks": [_show(task) for task in rows]}
 
 
-def _show(task: Json) -> Json:
+def _show(task: TaskRow) -> Json:
     is_over = task["status"] in (tasks.SUCCESS, tasks.FAILURE)
     return {
         **{name: value for name, value in task.items() if name not in _INTERNAL},

@@ -1,4 +1,4 @@
-"""Reads the query of a listing as Glance does: newest first, and any unknown name is a property."""
+"""Parses listing queries as Glance does: newest first, and unknown names filter by property."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from starlette.datastructures import QueryParams
 from atoll.failures import InvalidError
 from atoll.listing import VALUES_MAX, Filter, Listing, Page
 from atoll.times import parse_datetime
-from image.service import Query
+from image.service.images import Query
 from image.service.members import STATUSES
 
 _WITH_IN: Final = ("id", "name", "status", "disk_format", "container_format")
@@ -26,7 +26,7 @@ _VISIBILITIES: Final = ("", "all", "public", "community", "shared", "private")
 
 
 def read_page(query: QueryParams, *keys: str) -> Page:
-    """Return order, limit and marker, given the keys to sort by besides the times."""
+    """Parse the order, limit and marker. `keys` are the sort keys besides the timestamps."""
     listing = Listing(
         sort=(*_TIMES, *keys), columns={"namespace": "id"}, descending=True, strict_sort=True
     )
@@ -34,12 +34,12 @@ def read_page(query: QueryParams, *keys: str) -> Page:
 
 
 def read_query(query: QueryParams) -> tuple[Page, Query]:
-    """Return what a listing of images asks for; raises InvalidError."""
+    """Parse the query of an image listing; raises InvalidError."""
     filters = [] if "os_hidden" in query else [Filter("os_hidden", "eq", ("false",))]
     properties = {}
     for name, value in query.multi_items():
-        if found := _filter(name, value):
-            filters.append(found)
+        if column_filter := _filter(name, value):
+            filters.append(column_filter)
         elif name not in (*_PAGING, "tag"):
             properties[name] = value
     visibility = properties.pop("visibility", "")
@@ -52,8 +52,10 @@ def read_query(query: QueryParams) -> tuple[Page, Query]:
         raise InvalidError("The name of a filter is empty, or has a quote or a backslash.")
     page = read_page(query, *_WITH_IN, *_NUMBERS, "owner", "visibility")
     tags = query.getlist("tag")
-    asked = Query(visibility=visibility, member_status=status, tags=tags, properties=properties)
-    return replace(page, filters=tuple(filters)), asked
+    image_query = Query(
+        visibility=visibility, member_status=status, tags=tags, properties=properties
+    )
+    return replace(page, filters=tuple(filters)), image_query
 
 
 def _filter(name: str, value: str) -> Filter | None:

@@ -1,4 +1,4 @@
-"""Operations on metadata definitions."""
+"""The API of metadata definitions."""
 
 from __future__ import annotations
 
@@ -7,18 +7,17 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 from urllib.parse import quote
 
-from sqlalchemy import Connection
-
 from atoll.failures import InvalidError
 from atoll.json_types import Json
 from atoll.listing import ALL, where
 from atoll.web import Call, ResponseBody, Route
-from image.api.calls import asker_of, page_links
+from image.api.calls import caller_of, page_links
 from image.api.definitions import Association, Body, Namespace, Object, Property, Tag, Tags
 from image.api.listing import read_page
 from image.facade import Images
 from image.service import metadefs
 from image.service.metadefs import OBJECTS, PROPERTIES, TAGS, TYPES, definition
+from image.service.transaction import Transaction
 
 _ALL: Final = "/v2/metadefs/namespaces"
 _ONE: Final = f"{_ALL}/{{namespace}}"
@@ -32,9 +31,11 @@ def _without(entry: Json, *names: str) -> Json:
 
 
 def _prefix(namespace: Json, call: Call[Any]) -> str:
-    """Return what keys begin with for the type of resource that a query names."""
-    asked = call.query.get("resource_type")
-    return "".join(one.get("prefix", "") for one in namespace[TYPES] if one["name"] == asked)
+    """Return the key prefix for the resource type that the query names."""
+    resource_type = call.query.get("resource_type")
+    return "".join(
+        one.get("prefix", "") for one in namespace[TYPES] if one["name"] == resource_type
+    )
 
 
 def _summary(namespace: Json) -> Json:
@@ -55,7 +56,7 @@ def _show(namespace: Json, prefix: str = "") -> Json:
 
 
 async def _get(images: Images, call: Call[Any]) -> Json:
-    return await images.database.read(metadefs.get, asker_of(call), call.path["namespace"])
+    return await images.read(caller_of(call), metadefs.get, call.path["namespace"])
 
 
 async def list_namespaces(images: Images, call: Call[None]) -> ResponseBody:
@@ -65,48 +66,48 @@ async def list_namespaces(images: Images, call: Call[None]) -> ResponseBody:
     whole = replace(page, limit=ALL.limit)
     if "visibility" in query:
         whole = where(whole, visibility=query["visibility"])
-    found = await images.database.read(metadefs.find, asker_of(call), whole)
+    matches = await images.read(caller_of(call), metadefs.find, whole)
     if types := set(filter(None, query.get("resource_types", "").split(","))):
-        found = [one for one in found if types & {kind["name"] for kind in one[TYPES]}]
-    found = found[: page.limit]
-    links = page_links(call, _ALL, found, page.limit)
-    return {"namespaces": list(map(_summary, found)), "schema": f"{_SCHEMAS}/namespaces", **links}
+        matches = [one for one in matches if types & {kind["name"] for kind in one[TYPES]}]
+    matches = matches[: page.limit]
+    links = page_links(call, _ALL, matches, page.limit)
+    return {"namespaces": list(map(_summary, matches)), "schema": f"{_SCHEMAS}/namespaces", **links}
 
 
 async def create_namespace(images: Images, call: Call[Namespace]) -> ResponseBody:
     """Create a namespace."""
-    told = call.body.kept()
-    return _show(await images.database.write(metadefs.create, asker_of(call), told, images.now()))
+    body = call.body.stored()
+    return _show(await images.write(caller_of(call), metadefs.create, body))
 
 
 async def get_namespace(images: Images, call: Call[None]) -> ResponseBody:
     """Show a namespace with its definitions."""
-    found = await _get(images, call)
-    return _show(found, _prefix(found, call))
+    namespace = await _get(images, call)
+    return _show(namespace, _prefix(namespace, call))
 
 
 async def update_namespace(images: Images, call: Call[Namespace]) -> ResponseBody:
     """Replace the attributes of a namespace."""
-    asker, name, told = asker_of(call), call.path["namespace"], call.body.kept()
-    return _show(await images.database.write(metadefs.change, asker, name, told, images.now()))
+    caller, name, body = caller_of(call), call.path["namespace"], call.body.stored()
+    return _show(await images.write(caller, metadefs.change, name, body))
 
 
 async def delete_namespace(images: Images, call: Call[None]) -> None:
     """Delete a namespace."""
-    await images.database.write(metadefs.remove, asker_of(call), call.path["namespace"])
+    await images.write(caller_of(call), metadefs.remove, call.path["namespace"])
 
 
 async def list_resource_types(images: Images, call: Call[None]) -> ResponseBody:
-    """List the types of resources that namespaces are for."""
-    found = await images.database.read(metadefs.find, asker_of(call), ALL)
-    types = {one["name"]: one for namespace in found for one in namespace[TYPES]}
-    shown = [{key: types[name][key] for key in ("name", *_TIMES)} for name in sorted(types)]
-    return {"resource_types": shown}
+    """List the resource types that namespaces apply to."""
+    matches = await images.read(caller_of(call), metadefs.find, ALL)
+    types = {one["name"]: one for namespace in matches for one in namespace[TYPES]}
+    views = [{key: types[name][key] for key in ("name", *_TIMES)} for name in sorted(types)]
+    return {"resource_types": views}
 
 
 @dataclass(frozen=True, slots=True)
-class _Kind:
-    """The operations on one kind of definition."""
+class _Definitions:
+    """The handlers for one kind of definition: properties, objects, tags or resource types."""
 
     name: str
     path: str
@@ -127,16 +128,16 @@ class _Kind:
         yield Route("DELETE", one, self.delete, _CHANGE, status=204)
 
     async def find(self, images: Images, call: Call[None]) -> ResponseBody:
-        """List these definitions of a namespace."""
+        """List a namespace's definitions of this kind."""
         namespace = await _get(images, call)
         if self.name == PROPERTIES:
             return {PROPERTIES: {one["name"]: self._show(one) for one in namespace[PROPERTIES]}}
-        page, found = read_page(call.query, "name"), namespace[self.name]
+        page, matches = read_page(call.query, "name"), namespace[self.name]
         for key, descends in reversed(page.sort):
-            found = sorted(found, key=lambda one: one[key], reverse=descends)
+            matches = sorted(matches, key=lambda one: one[key], reverse=descends)
         if page.marker:
-            found = found[found.index(definition(namespace, self.name, page.marker)) + 1 :]
-        return {self.name: found[: page.limit] if "limit" in call.query else found}
+            matches = matches[matches.index(definition(namespace, self.name, page.marker)) + 1 :]
+        return {self.name: matches[: page.limit] if "limit" in call.query else matches}
 
     async def get(self, images: Images, call: Call[None]) -> ResponseBody:
         """Show a definition."""
@@ -146,12 +147,14 @@ class _Kind:
 
     async def create(self, images: Images, call: Call[Any]) -> ResponseBody:
         """Add a definition."""
-        return (await self._set(images, call, lambda old: [*old[self.name], call.body.kept()]))[-1]
+        return (await self._set(images, call, lambda old: [*old[self.name], call.body.stored()]))[
+            -1
+        ]
 
     async def create_tag(self, images: Images, call: Call[None]) -> ResponseBody:
         """Add a tag."""
         try:
-            tag = Tag(name=call.path["name"]).kept()
+            tag = Tag(name=call.path["name"]).stored()
         except ValueError as error:
             raise InvalidError("The name of the tag is too long.") from error
         return (await self._set(images, call, lambda old: [*old[TAGS], tag]))[-1]
@@ -159,16 +162,16 @@ class _Kind:
     async def create_tags(self, images: Images, call: Call[Tags]) -> ResponseBody:
         """Replace all tags; with `X-Openstack-Append: true`, add some."""
         appends = call.request.headers.get("x-openstack-append", "").lower() == "true"
-        new = call.body.kept()[TAGS]
+        new = call.body.stored()[TAGS]
         await self._set(images, call, lambda old: old[TAGS] + new if appends else new)
         return {TAGS: new}
 
     async def update(self, images: Images, call: Call[Any]) -> ResponseBody:
-        """Replace a definition, its name too."""
+        """Replace a definition, including its name."""
 
         def change(namespace: Json) -> list[Json]:
             since = definition(namespace, self.name, call.path["name"])["created_at"]
-            return [*self._others(namespace, call), call.body.kept() | {"created_at": since}]
+            return [*self._others(namespace, call), call.body.stored() | {"created_at": since}]
 
         return (await self._set(images, call, change))[-1]
 
@@ -177,7 +180,7 @@ class _Kind:
         await self._set(images, call, lambda old: self._others(old, call))
 
     async def clear(self, images: Images, call: Call[None]) -> None:
-        """Delete all these definitions of a namespace."""
+        """Delete all of a namespace's definitions of this kind."""
         await self._set(images, call, lambda _old: [])
 
     def _others(self, namespace: Json, call: Call[Any]) -> list[Json]:
@@ -190,13 +193,13 @@ class _Kind:
     async def _set(
         self, images: Images, call: Call[Any], change: Callable[[Json], list[Json]]
     ) -> list[Json]:
-        asker, deletes = asker_of(call), call.request.method == "DELETE"
+        deletes = call.request.method == "DELETE"
 
-        def run(connection: Connection) -> list[Json]:
-            old = metadefs.get_own(connection, asker, call.path["namespace"], deletes=deletes)
-            return metadefs.define(connection, old, self.name, change(old), images.now())
+        def run(tx: Transaction) -> list[Json]:
+            old = metadefs.get_own(tx, call.path["namespace"], deletes=deletes)
+            return metadefs.define(tx, old, self.name, change(old))
 
-        return [self._show(one) for one in await images.database.write(run)]
+        return [self._show(one) for one in await images.write(caller_of(call), run)]
 
 
 ROUTES = (
@@ -206,8 +209,8 @@ ROUTES = (
     Route("PUT", _ONE, update_namespace, _CHANGE, body=Namespace),
     Route("DELETE", _ONE, delete_namespace, _CHANGE, status=204),
     Route("GET", "/v2/metadefs/resource_types", list_resource_types, _READ),
-    *_Kind(PROPERTIES, PROPERTIES, Property).routes(),
-    *_Kind(OBJECTS, OBJECTS, Object).routes(),
-    *_Kind(TAGS, TAGS, Tag).routes(),
-    *_Kind(TYPES, "resource_types", Association).routes(),
+    *_Definitions(PROPERTIES, PROPERTIES, Property).routes(),
+    *_Definitions(OBJECTS, OBJECTS, Object).routes(),
+    *_Definitions(TAGS, TAGS, Tag).routes(),
+    *_Definitions(TYPES, "resource_types", Association).routes(),
 )

@@ -1,4 +1,4 @@
-"""The JSON schemas from which Glance's own client builds its objects and its options."""
+"""The JSON schemas from which glanceclient builds its models and command-line options."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ def _plural(name: str) -> str:
 
 
 def _properties(model: type[BaseModel]) -> Json:
-    """Return the properties of a model without references and `anyOf`, which clients lack."""
+    """Return a model's properties without `$ref` and `anyOf`, which clients do not support."""
     root = model.model_json_schema()
 
     def plain(node: Any) -> Any:
@@ -83,7 +83,7 @@ def _properties(model: type[BaseModel]) -> Json:
             first = plain(node["anyOf"][0])
             choices = {"enum": [None, *first["enum"]]} if "enum" in first else {}
             return {**first, **choices, "type": [one["type"] for one in reversed(node["anyOf"])]}
-        is_closed = ("additionalProperties", False)  # answers have more than requests
+        is_closed = ("additionalProperties", False)  # responses have more fields than requests
         return {name: plain(one) for name, one in node.items() if (name, one) != is_closed}
 
     return dict(plain(root["properties"]))

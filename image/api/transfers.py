@@ -1,7 +1,7 @@
-"""Operations that move the bytes of images.
+"""The API that uploads and downloads image data.
 
-The client's connection is lent to a worker. A request from within this process may have none; then
-the bytes are passed on as they come.
+The client's connection is lent to a worker process. An in-process request has no connection, so its
+data is streamed to or from the worker.
 """
 
 from __future__ import annotations
@@ -22,13 +22,13 @@ from atoll.failures import Failure, ForbiddenError, InvalidError
 from atoll.http import ClientDisconnectedError
 from atoll.http.loan import LEND, Loan
 from atoll.jobs.job import Order
-from atoll.json_types import Json
 from atoll.log import get_logger
 from atoll.object_store import BINARY, PART_SIZE_BYTES_MIN
 from atoll.web import Call, HttpError, Limits, ResponseBody, Route
-from image import service
-from image.api.calls import IMAGE, asker_of, check_media_type, own_image, stores_of
+from image.api.calls import IMAGE, caller_of, check_media_type, own_image, stores_of
 from image.facade import Images
+from image.model import ImageRow
+from image.service import images as records
 from image.service.transfers import Carry
 from image.service.uploads import GoneError
 from image.stores.object_store import PART_SIZE_BYTES_MAX
@@ -41,7 +41,7 @@ log = get_logger(part="image")
 
 
 class NewParts(BaseModel):
-    """An upload in parts, all of one size but the last."""
+    """A multipart upload. All parts but the last have the same size."""
 
     model_config = ConfigDict(extra="forbid", strict=True)
     size: int = Field(ge=1)
@@ -49,7 +49,7 @@ class NewParts(BaseModel):
 
 
 async def upload_image(images: Images, call: Call[None]) -> None:
-    """Upload the bytes of an image."""
+    """Upload an image's data."""
     image = await own_image(images, call)
     try:
         await images.data.receive(image, *_incoming(images, call, FORM), stores_of(images, call)[0])
@@ -58,7 +58,7 @@ async def upload_image(images: Images, call: Call[None]) -> None:
 
 
 async def stage_image(images: Images, call: Call[None]) -> None:
-    """Upload the bytes of an image for an import."""
+    """Stage an image's data for an import."""
     try:
         await images.data.stage(await own_image(images, call), *_incoming(images, call))
     except GoneError as error:
@@ -66,14 +66,14 @@ async def stage_image(images: Images, call: Call[None]) -> None:
 
 
 async def begin_parts(images: Images, call: Call[NewParts]) -> ResponseBody:
-    """Begin to stage an image in parts, or go on with it."""
+    """Start to stage an image in parts, or resume that."""
     image = await own_image(images, call)
     await images.parts.begin(image, call.body.size, call.body.part_size)
     return await images.parts.show(image)
 
 
 async def list_parts(images: Images, call: Call[None]) -> ResponseBody:
-    """List the parts that have come, and those that are missing."""
+    """List the uploaded and the missing parts."""
     return await images.parts.show(await own_image(images, call))
 
 
@@ -85,26 +85,29 @@ async def upload_part(images: Images, call: Call[None]) -> None:
 
 
 async def abort_parts(images: Images, call: Call[None]) -> None:
-    """Remove what is staged of an image."""
+    """Delete an image's staged data."""
     await images.parts.abort(await own_image(images, call))
 
 
 async def download_image(images: Images, call: Call[None]) -> Response:
-    """Download the bytes of an image, or a range of them."""
-    asker = asker_of(call)
-    image = await images.database.read(service.get, asker, call.path["image_id"])
-    if image["status"] == service.DEACTIVATED and not asker.is_admin:
+    """Download an image's data, or a range of it."""
+    caller = caller_of(call)
+    image = await images.read(caller, records.get, call.path["image_id"])
+    if image["status"] == records.DEACTIVATED and not caller.is_admin:
         raise ForbiddenError("The requested image has been deactivated. Download is forbidden.")
-    if image["status"] not in (service.ACTIVE, service.DEACTIVATED):
+    if image["status"] not in (records.ACTIVE, records.DEACTIVATED):
         return Response(status_code=204)
-    spans = ranges.select(call.request.headers.get("range", "").encode("latin-1"), image["size"])
+    size_bytes = image["size"] or 0
+    spans = ranges.select(call.request.headers.get("range", "").encode("latin-1"), size_bytes)
     if spans == []:
-        headers = {"content-range": f"bytes */{image['size']}"}
+        headers = {"content-range": f"bytes */{size_bytes}"}
         raise HttpError(416, "The image has no such range.", headers)
     if spans and len(spans) > 1:
         raise InvalidError("An image is read one range at a time.")
-    probe = partial(images.data.jobs.drain, sink=_drop)  # while a failure can still be told
-    await images.cache.send(image, 0, min(1, image["size"]), probe)
+    probe = partial(
+        images.data.jobs.drain, sink=_drop
+    )  # fail while an error status can still be sent
+    await images.cache.send(image, 0, min(1, size_bytes), probe)
     return _Download(images, image, spans[0] if spans else None)
 
 
@@ -113,17 +116,18 @@ async def _drop(_data: bytes | memoryview) -> None:
 
 
 class _Download(Response):
-    """The bytes of an image. If they fail, the connection is reset."""
+    """A response with image data. A failure during the transfer resets the connection."""
 
-    def __init__(self, images: Images, image: Json, span: ranges.Span | None) -> None:
+    def __init__(self, images: Images, image: ImageRow, span: ranges.Span | None) -> None:
         self._images = images
         self._image = image
-        self._start, self._stop = span or (0, int(image["size"]))
+        size_bytes = image["size"] or 0
+        self._start, self._stop = span or (0, size_bytes)
         headers = {"content-length": str(self._stop - self._start), "accept-ranges": "bytes"}
         if span:
-            headers["content-range"] = ranges.content_range(span, image["size"]).decode()
+            headers["content-range"] = ranges.content_range(span, size_bytes).decode()
         else:
-            headers["content-md5"] = image["checksum"]
+            headers["content-md5"] = image["checksum"] or ""
         super().__init__(None, 206 if span else 200, headers, BINARY)
 
     async def __call__(self, scope: Scope, _receive: Receive, send: Send) -> None:
@@ -145,7 +149,7 @@ class _Download(Response):
 
 
 async def _lend(images: Images, scope: Scope, sent_bytes: int, job: str, order: Order) -> Order:
-    """Run a job on the client's connection, which sends so many bytes if it succeeds."""
+    """Run a job on the client's connection. On success it has sent `sent_bytes`."""
     result: dict[str, Any] = {}
 
     async def borrow(loan: Loan) -> int:
@@ -157,17 +161,17 @@ async def _lend(images: Images, scope: Scope, sent_bytes: int, job: str, order: 
 
 
 def _incoming(images: Images, call: Call[None], *media_types: str) -> tuple[Carry, Order]:
-    """Return what brings the body of a request, and what its headers say of it."""
+    """Return the function that delivers a request's body, and job parameters from its headers."""
     check_media_type(call, BINARY, *media_types)
     headers = call.request.headers
     size = headers.get("x-openstack-image-size") or headers.get("content-length")
     expected = {"md5": _md5(headers["content-md5"])} if "content-md5" in headers else {}
-    told: Order = {"size": _number(size, "The size") if size else None, "expected": expected}
+    params: Order = {"size": _number(size, "The size") if size else None, "expected": expected}
     if headers["content-type"].lower().startswith(FORM):
-        told = {"form": headers["content-type"], "expected": expected}
+        params = {"form": headers["content-type"], "expected": expected}
     if LEND in call.request.scope:
-        return partial(_lend, images, call.request.scope, 0), told
-    return partial(images.data.jobs.feed, chunks=_body(call)), told
+        return partial(_lend, images, call.request.scope, 0), params
+    return partial(images.data.jobs.feed, chunks=_body(call)), params
 
 
 async def _body(call: Call[None]) -> AsyncIterator[bytes]:
@@ -181,12 +185,12 @@ async def _body(call: Call[None]) -> AsyncIterator[bytes]:
 
 
 def _md5(text: str) -> str:
-    """Return a Content-MD5 in hexadecimal, as Glance writes it. HTTP writes it in base64."""
+    """Convert a Content-MD5 to hexadecimal, as Glance has it; standard HTTP uses base64."""
     if re.fullmatch(r"[0-9a-fA-F]{32}", text):
         return text.lower()
     if re.fullmatch(r"[0-9a-zA-Z+/]{22}==", text):
         return b64decode(text).hex()
-    raise InvalidError("The Content-MD5 is no MD5, in base64 or in hexadecimal.")
+    raise InvalidError("The Content-MD5 is not an MD5 hash, in base64 or in hexadecimal.")
 
 
 def _number(text: str, what: str) -> int:

@@ -1,1 +1,1 @@
-"""The Images API from outside, for `atoll image`: uploads that go on, and replication."""
+"""The client behind `atoll image`: resumable uploads, and replication between clouds."""

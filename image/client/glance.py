@@ -1,4 +1,4 @@
-"""A cloud's Images API, as one of its users asks it."""
+"""A client of a cloud's Images API."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _PATCH: Final = {"Content-Type": "application/openstack-images-v2.1-json-patch"}
 
 
 class Glance:
-    """One user's view. Methods raise CloudError. On cancel: a request may have been carried out.
+    """One user's session. Methods raise CloudError. On cancel: a request may have been executed.
 
     Attributes:
         project_id: the user's project, known after `log_in`.
@@ -24,13 +24,13 @@ class Glance:
     """
 
     def __init__(self, world: World, variables: Mapping[str, str]) -> None:
-        """Take OpenStack's usual variables; raises OperatorError if they cannot be used."""
+        """Use the `OS_*` variables; raises OperatorError if they are incomplete."""
         self._session = Session(world, variables)
         self.project_id = ""
         self.url = variables.get("OS_IMAGE_ENDPOINT_OVERRIDE", "").rstrip("/")
 
     async def log_in(self) -> None:
-        """Get a token, and find the API."""
+        """Get a token, and look up the API's endpoint."""
         await self._session.log_in()
         self.project_id = self._session.project_id
         self.url = self.url or self._session.endpoint("image")
@@ -41,25 +41,25 @@ class Glance:
         """Send bytes, and return the successful response."""
         return await self._session.send(method, self.url + path, headers, body)
 
-    async def ask(self, method: str, path: str, body: object = None) -> Any:
+    async def request(self, method: str, path: str, body: object = None) -> Any:
         """Send JSON, and return JSON."""
         headers = _PATCH if method == "PATCH" else None
         return await self._session.request(method, self.url + path, body, headers)
 
     async def own_images(self) -> list[dict[str, Any]]:
         """Return the project's images, hidden ones too."""
-        found = []
+        images = []
         for hidden in ("false", "true"):
             page: Any = {"next": f"/v2/images?owner={self.project_id}&os_hidden={hidden}"}
             while "next" in page:
-                page = await self.ask("GET", page["next"])
-                found += page["images"]
-        return found
+                page = await self.request("GET", page["next"])
+                images += page["images"]
+        return images
 
     async def wait_for_import(self, image_id: str) -> None:
-        """Wait until an import has ended, which the cloud sees to; raise its reason if it fails."""
+        """Wait until an import finishes, or raise its error. The cloud enforces the deadline."""
         while True:
-            task = (await self.ask("GET", f"/v2/images/{image_id}/tasks"))["tasks"][-1]
+            task = (await self.request("GET", f"/v2/images/{image_id}/tasks"))["tasks"][-1]
             if task["status"] == "success":
                 return
             if task["status"] == "failure":

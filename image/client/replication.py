@@ -1,4 +1,4 @@
-"""Makes an image in one cloud like one in another, under the same id. Only what differs is sent."""
+"""Replicates an image to another cloud under the same id, sending only the differences."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ Image: TypeAlias = Mapping[str, Any]
 async def replicate(source: Glance, target: Glance, image: Image, copy: Image | None) -> str:
     """Bring the target's copy of an image up to date; return "copied", "changed" or "current".
 
-    On cancel, and after a CloudError: it goes on from there the next time.
+    After a cancellation or a CloudError, the next call resumes.
     """
     path, outcome = image["self"], "current"
 
@@ -24,22 +24,22 @@ async def replicate(source: Glance, target: Glance, image: Image, copy: Image | 
         headers = {"Range": f"bytes={start}-{stop - 1}"}
         return (await source.send("GET", image["file"], headers)).body
 
-    copy = copy or await target.ask("POST", "/v2/images", _attributes(image))
+    copy = copy or await target.request("POST", "/v2/images", _attributes(image))
     if copy["checksum"] is None:
         if image["size"]:
             checksum = f"{image['os_hash_algo']}:{image['os_hash_value']}"
             await send_parts(target, copy, image["size"], checksum, read)
         else:
             await target.send("PUT", copy["file"], {"Content-Type": "application/octet-stream"})
-        copy, outcome = await target.ask("GET", path), "copied"
+        copy, outcome = await target.request("GET", path), "copied"
     hashed = "os_hash_value" if copy["os_hash_algo"] == image["os_hash_algo"] else "checksum"
     if copy[hashed] != image[hashed]:
-        raise CloudError("the target has other bytes under its id", 409)
+        raise CloudError("the target has different data under the same image id", 409)
     if changes := _difference(_attributes(copy), _attributes(image)):
-        await target.ask("PATCH", path, changes)
+        await target.request("PATCH", path, changes)
     if is_switched := copy["status"] != image["status"]:
         action = "reactivate" if image["status"] == "active" else "deactivate"
-        await target.ask("POST", f"{path}/actions/{action}")
+        await target.request("POST", f"{path}/actions/{action}")
     return "changed" if outcome == "current" and (changes or is_switched) else outcome
 
 
@@ -48,7 +48,7 @@ def _attributes(image: Image) -> Image:
 
 
 def _difference(old: Image, new: Image) -> list[dict[str, Any]]:
-    """Return a JSON patch. Formats are left as the target found them in the bytes."""
+    """Return a JSON patch. It omits the formats, which the target detects from the data."""
     changes = []
     for name in sorted((old.keys() | new.keys()) - {"disk_format", "container_format"}):
         path = "/" + name.replace("~", "~0").replace("/", "~1")

@@ -1,4 +1,4 @@
-"""Sends an image in parts. After a break, today or tomorrow, only the missing ones are sent."""
+"""Uploads an image in parts. A later attempt sends only the parts that are missing."""
 
 from __future__ import annotations
 
@@ -15,30 +15,30 @@ from atoll.jobs.job import BROKE_OFF
 from image.client.glance import Glance
 
 FAILURES_MAX: Final = 8
-"""In a row, without a part getting through."""
+"""The most consecutive failures without a successful part."""
 RETRY_S: Final = 0.25  # doubles with each failure
 FILE_HASH: Final = "owner_specified.openstack.sha256"
-"""The property by which an image is known to be of a file. openstacksdk uses it so, too."""
+"""The property that identifies the file an image came from; openstacksdk sets it too."""
 
 Read: TypeAlias = Callable[[int, int], Awaitable[bytes]]
-"""Returns the bytes from a start up to a stop."""
+"""Reads the bytes from a start offset up to a stop offset."""
 
 
 async def send_parts(
     glance: Glance, image: Mapping[str, Any], size_bytes: int, checksum: str, read: Read
 ) -> None:
-    """Bring an image the bytes that it lacks, and wait until it is active.
+    """Upload an image's missing parts, import them, and wait until the image is active.
 
-    On cancel, and after a CloudError: the parts that have arrived stay.
+    On cancel, and after a CloudError: the uploaded parts are kept.
     """
     path, failures = image["self"], 0
     while True:
         try:
-            status = (await glance.ask("GET", path))["status"]
+            status = (await glance.request("GET", path))["status"]
             if status in ("active", "deactivated"):
                 return
             if status != "importing":
-                upload = await glance.ask("POST", f"{path}/parts", {"size": size_bytes})
+                upload = await glance.request("POST", f"{path}/parts", {"size": size_bytes})
                 for number in upload["missing"]:
                     start = (number - 1) * upload["part_size"]
                     data = await read(start, min(size_bytes, start + upload["part_size"]))
@@ -46,7 +46,7 @@ async def send_parts(
                     await glance.send("PUT", f"{path}/parts/{number}", headers, data)
                     failures = 0
                 method = {"name": "glance-direct", "checksum": checksum}
-                await glance.ask("POST", f"{path}/import", {"method": method})
+                await glance.request("POST", f"{path}/import", {"method": method})
             await glance.wait_for_import(image["id"])
         except CloudError as error:
             failures += 1
@@ -57,7 +57,7 @@ async def send_parts(
 
 
 async def upload_file(glance: Glance, path: Path, attributes: Mapping[str, str]) -> str:
-    """Have a file as an image of some name, unless it is one; return its id. See `send_parts`."""
+    """Upload a file as an image, unless it exists; return the image's id. See `send_parts`."""
     with path.open("rb") as file:
         digest = hashlib.file_digest(file, "sha256").hexdigest()
         if not (size_bytes := file.tell()):
@@ -67,13 +67,13 @@ async def upload_file(glance: Glance, path: Path, attributes: Mapping[str, str])
             file.seek(start)
             return await trio.to_thread.run_sync(file.read, stop - start)
 
-        wanted = {**attributes, FILE_HASH: digest}
-        begun = [one for one in await glance.own_images() if wanted.items() <= one.items()]
-        image = begun[0] if begun else await glance.ask("POST", "/v2/images", wanted)
+        fields = {**attributes, FILE_HASH: digest}
+        existing = [one for one in await glance.own_images() if fields.items() <= one.items()]
+        image = existing[0] if existing else await glance.request("POST", "/v2/images", fields)
         try:
             await send_parts(glance, image, size_bytes, f"sha256:{digest}", read)
         except CloudError as error:
-            if error.status and (await glance.ask("GET", image["self"]))["status"] == "queued":
-                await glance.ask("DELETE", image["self"])  # it was refused: nothing to go on with
+            if error.status and (await glance.request("GET", image["self"]))["status"] == "queued":
+                await glance.request("DELETE", image["self"])  # rejected: nothing to resume
             raise
     return str(image["id"])

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from atoll.json_types import Json
+from atoll.disk_images import HEAD_SIZE_BYTES, look_into
 from atoll.listing import ALL
 from atoll.sql.transaction import Caller
-from image.content import HEAD_SIZE_BYTES, look_into
 from image.facade import Images
 from image.jobs.bundle import Bundle
+from image.model import ImageRow
 from image.service import images
 
 __all__ = ["HEAD_SIZE_BYTES", "Bundle", "ProjectImage", "ProjectImages", "disk_format_of"]
@@ -51,12 +51,12 @@ class ProjectImages:
 
     async def images(self) -> list[ProjectImage]:
         """Return the project's own images, the public ones, and those shared with it."""
-        rows = await self._service.database.read(images.find, self._caller, ALL, images.Query())
+        rows = await self._service.read(self._caller, images.find, ALL, images.Query())
         return [_image(row) for row in rows]
 
     async def image(self, image_id: str) -> ProjectImage:
         """Return an image; raises NotFoundError."""
-        return _image(await self._service.database.read(images.get, self._caller, image_id))
+        return _image(await self._service.read(self._caller, images.get, image_id))
 
     async def create(
         self, image_id: str, name: str, description: str, disk_format: str | None
@@ -81,16 +81,16 @@ class ProjectImages:
 
     async def delete(self, image_id: str) -> None:
         """Delete an image and its data; raises NotFoundError or ForbiddenError."""
-        await self._service.database.write(images.remove, self._caller, image_id)
+        await self._service.write(self._caller, images.remove, image_id)
         await self._service.data.remove(image_id)
 
 
-def _image(row: Json) -> ProjectImage:
+def _image(row: ImageRow) -> ProjectImage:
     return ProjectImage(
         id=row["id"],
         name=row["name"] or "",
-        description=row.get("description"),
-        architecture=row.get("architecture"),
+        description=row["extra"].get("description"),
+        architecture=row["extra"].get("architecture"),
         owner=row["owner"],
         status=row["status"],
         is_public=row["visibility"] == "public",

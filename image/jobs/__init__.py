@@ -1,1 +1,1 @@
-"""What the store's workers do with the bytes of images (see `atoll.jobs`). They know no table."""
+"""The jobs that move image data in the store's workers (see `atoll.jobs`). They use no tables."""

@@ -1,4 +1,4 @@
-"""An image that comes as the one file of a form, as browsers without script send it."""
+"""Reads an image from an HTML form with one file, as browsers without JavaScript upload it."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from image.jobs.ingest import Source
 
 @dataclass(slots=True)
 class Form:
-    """A form that is being read.
+    """A multipart form that is being read.
 
     Attributes:
-        content_type: of the request, with the boundary.
-        file_name: on the user's machine, once the file has begun.
+        content_type: the request's header, with the boundary.
+        file_name: the name on the user's machine, known once the file has started.
     """
 
     content_type: str
@@ -24,10 +24,10 @@ class Form:
     file_name: str = ""
 
     async def read(self, sink: Sink) -> None:
-        """Pass the file on. On cancel: an unknown part was read.
+        """Pass the file's content to a sink. On cancel: a part of the body was consumed.
 
         Raises:
-            InvalidError: the form is damaged, or has not exactly one file.
+            InvalidError: the form is malformed, or does not have exactly one file.
         """
         is_in_file = False
 

@@ -1,4 +1,4 @@
-"""The jobs. On cancel, and after an error, `remove` takes away what one has left."""
+"""The image jobs. After a cancellation or an error, `remove` deletes a job's leftovers."""
 
 from __future__ import annotations
 
@@ -13,27 +13,28 @@ from image.jobs.bundle import Bundle, read_bundle
 from image.jobs.form import Form
 from image.jobs.ingest import Consumer, Intake, check_sums
 from image.jobs.reader import read_stored
+from image.protocol import CONTAINER, RELAYED, SERVICE
 from image.stores.interface import Chunks
 from image.stores.loader import open_store, open_web
-from image.stores.object_store import CONTAINER, RELAYED, SERVICE, OwnStore
+from image.stores.object_store import OwnStore
 
 TEXT_SIZE_BYTES_MAX: Final = 2**20
 
 
 async def take(site: Site, order: Order, peer: Peer | None = None) -> Order:
-    """Take in an image; return its `size`, `sums`, `content` and `file_name`.
+    """Receive an image's data; return its `size`, `sums`, `content` and `file_name`.
 
-    The bytes come from the peer, from `url` with `credentials`, from `object` (a project, a bucket
+    The data comes from the peer, from `url` with `credentials`, from `object` (a project, a bucket
     and a name), from `bundle` (a project, a bucket and a `Bundle`), or from `stored` (see
     `read_stored`). The order has `size_max`, and may have: `target`, a store and a name to write
-    to; `size`, as announced; `algorithms` to hash with; `expected` hashes; `unpacked_max`, to have
-    them inspected; and `form`, the Content-Type of a form that they come in.
+    to; `size`, as announced; `algorithms` to hash with; `expected` hashes; `unpacked_max`, to
+    inspect the data; and `form`, the Content-Type of a form that contains it.
     """
     size_bytes, expected = order.get("size"), order.get("expected", {})
     intake = Intake(site.world.threads, order["size_max"], size_bytes)
     algorithms = {*order.get("algorithms", ()), *expected}
     consumers: list[Consumer] = []
-    source = partial(_bring, site, order) if peer is None else peer.receive
+    source = partial(_fetch, site, order) if peer is None else peer.receive
     form = Form(order.get("form", ""), source)
     by_store: set[str] = set()
 
@@ -50,15 +51,15 @@ async def take(site: Site, order: Order, peer: Peer | None = None) -> Order:
         store, name = open_store(site, order["target"][0]), order["target"][1]
         consumers.append(write)
         if isinstance(store, OwnStore):
-            by_store = algorithms & store.may_tell(size_bytes)
+            by_store = algorithms & store.likely_hashes(size_bytes)
     if "unpacked_max" in order:
         consumers.append(partial(intake.inspect, order["unpacked_max"]))
     consumers += [partial(intake.digest, one) for one in algorithms - by_store]
     await intake.run(form.read if "form" in order else source, consumers)
-    if untold := by_store - intake.sums.keys():  # they came slowly, or were many and not announced
+    if missing := by_store - intake.sums.keys():  # it was written in several parts
         again = Intake(site.world.threads, intake.size_bytes, sums=intake.sums)
         written = partial(store.read, name, 0, intake.size_bytes)
-        await again.run(written, [partial(again.digest, one) for one in untold])
+        await again.run(written, [partial(again.digest, one) for one in missing])
     check_sums(intake.sums, expected)
     content = None if intake.content is None else asdict(intake.content)
     return {
@@ -69,7 +70,7 @@ async def take(site: Site, order: Order, peer: Peer | None = None) -> Order:
     }
 
 
-async def _bring(site: Site, order: Order, sink: Sink) -> None:
+async def _fetch(site: Site, order: Order, sink: Sink) -> None:
     if "url" in order:
         await open_web(site).fetch(order["url"], sink, credentials=order.get("credentials", {}))
     elif "object" in order:
@@ -78,15 +79,15 @@ async def _bring(site: Site, order: Order, sink: Sink) -> None:
             async for chunk in opened.chunks:
                 await sink(chunk)
     elif "bundle" in order:
-        project_id, bucket, told = order["bundle"]
+        project_id, bucket, fields = order["bundle"]
         buckets = site.store.project(project_id)
-        await read_bundle(site.world.threads, buckets, bucket, Bundle(**told), sink)
+        await read_bundle(site.world.threads, buckets, bucket, Bundle(**fields), sink)
     else:
         await read_stored(site, order["stored"], 0, order["stored"]["size"], sink)
 
 
 async def take_part(site: Site, order: Order, peer: Peer) -> Order:
-    """Store part `number` of the upload `upload_id` of `name`, if it has `size` and `expected`."""
+    """Store part `number` of upload `upload_id` of `name`; it must match `size` and `expected`."""
     multipart = site.store.service(SERVICE).multipart(CONTAINER, order["name"])
     md5 = order["expected"].get("md5")
 
@@ -104,7 +105,7 @@ async def send(site: Site, order: Order, peer: Peer) -> Order:
 
 
 async def relay(site: Site, order: Order) -> Order:
-    """Do as `send`, but to the object `name`, which any host can read."""
+    """Like `send`, but write to the object `name`, which any host can read."""
     start, stop = order["start"], order["stop"]
     failed: list[str] = []
 
@@ -133,8 +134,8 @@ async def fetch_text(site: Site, order: Order) -> Order:
         if len(data) > TEXT_SIZE_BYTES_MAX:
             raise InvalidError(f"{order['url']} has more than {TEXT_SIZE_BYTES_MAX} bytes.")
 
-    await _bring(site, order, keep)
+    await _fetch(site, order, keep)
     try:
         return {"text": decode_text(bytes(data)).encode(errors="replace").decode()}
     except ValueError as error:
-        raise InvalidError(f"{order['url']} is no text: {error}.") from error
+        raise InvalidError(f"{order['url']} is not text: {error}.") from error

@@ -1,4 +1,4 @@
-"""Takes bytes in: they are stored, hashed and inspected side by side, in one pass."""
+"""Stores, hashes and inspects a stream of image data concurrently, in one pass."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from typing import Final, TypeAlias, cast
 
 import trio
 
+from atoll.disk_images import Content, Sample, examine, is_wrapped, look_into, unwrap
 from atoll.failures import InvalidError, TooLargeError
 from atoll.jobs.job import Sink
 from atoll.together import together
 from atoll.world import Threads
-from image.content import Content, Sample, examine, is_wrapped, look_into, unwrap
 from image.stores.interface import PIECE_SIZE_BYTES, Chunks, Splitter
 
 PIECES_AHEAD_MAX: Final = 4
@@ -26,15 +26,13 @@ Consumer: TypeAlias = Callable[[Chunks], Awaitable[None]]
 
 @dataclass(slots=True)
 class Intake:
-    """One pass over some bytes, and what it finds. `digest` and `inspect` are consumers.
+    """One pass over a stream, and its results. `digest` and `inspect` are consumers.
 
     Attributes:
-        threads: hash and unpack.
-        size_bytes_max: of all bytes.
-        size_bytes_due: how many were announced, if any.
-        size_bytes: how many came.
-        sums: algorithm → hash, in hexadecimal.
-        content: what they are, if they were inspected.
+        size_bytes_due: the announced size, if any.
+        size_bytes: the number of bytes received.
+        sums: hexadecimal hashes, by algorithm.
+        content: the result of `inspect`.
     """
 
     threads: Threads
@@ -45,26 +43,26 @@ class Intake:
     content: Content | None = None
 
     async def run(self, source: Source, consumers: Sequence[Consumer]) -> None:
-        """Give all bytes to all consumers. They see an end only if the source ended as it should.
+        """Feed a source to all consumers. Their streams end only if the source ends correctly.
 
         Raises:
-            TooLargeError: there are too many.
-            InvalidError: there are not as many as announced.
+            TooLargeError: the data exceeds `size_bytes_max`.
+            InvalidError: its size differs from the announced one.
         """
         channels = [trio.open_memory_channel[bytes](PIECES_AHEAD_MAX) for _ in consumers]
-        held: list[bytes] = []
+        pending: list[bytes] = []
         passed_bytes = 0
 
         async def pass_on() -> None:
             nonlocal passed_bytes
-            piece, passed_bytes = b"".join(held), self.size_bytes
-            held.clear()
+            piece, passed_bytes = b"".join(pending), self.size_bytes
+            pending.clear()
             for sender, _ in channels:
                 await sender.send(piece)
 
         async def take(data: bytes | memoryview) -> None:
             self._count(len(data))
-            held.append(bytes(data))
+            pending.append(bytes(data))
             if self.size_bytes - passed_bytes >= PIECE_SIZE_BYTES:
                 await pass_on()
 
@@ -94,14 +92,14 @@ class Intake:
         self.sums[algorithm] = digest.hexdigest()
 
     async def inspect(self, unpacked_bytes_max: int, chunks: Chunks) -> None:
-        """Find out what the bytes are; with a limit of 0, nothing is unpacked. See `unwrap`."""
+        """Detect the data's format. With a limit of 0, nothing is unpacked; see `unwrap`."""
         first = await anext(chunks)
         if unpacked_bytes_max and is_wrapped(first):
-            threads = self.threads.limited(1)  # it is held as long as the bytes come
+            threads = self.threads.limited(1)  # the thread is occupied for the whole stream
             file = Blocking(Splitter(chunks, first))
             self.content = await threads.run(unwrap, file, _drop, unpacked_bytes_max)
             return
-        look_into(first)  # what can be refused at once need not be sent to its end
+        look_into(first)  # reject an unsafe image before the rest is sent
         (sample := Sample()).add(first)
         async for chunk in chunks:
             sample.add(chunk)
@@ -110,12 +108,12 @@ class Intake:
 
 @cache
 def _hashing(threads: Threads, _algorithm: str) -> Threads:
-    """Return the one thread in which a worker hashes so. More would only crowd out the services."""
+    """Return a worker's single thread for an algorithm; more would starve the services."""
     return threads.limited(1)
 
 
 def check_size(size_bytes: int, size_bytes_max: int) -> None:
-    """Raise TooLargeError if an image has no room."""
+    """Raise TooLargeError if an image exceeds a size limit."""
     if size_bytes > size_bytes_max:
         raise TooLargeError(
             f"The image has more than the {size_bytes_max} bytes "
@@ -123,29 +121,25 @@ def check_size(size_bytes: int, size_bytes_max: int) -> None:
         )
 
 
-def check_sums(found: Mapping[str, str], expected: Mapping[str, str]) -> None:
-    """Compare hashes.
-
-    Raises:
-        InvalidError: one differs.
-    """
+def check_sums(computed: Mapping[str, str], expected: Mapping[str, str]) -> None:
+    """Raise InvalidError unless the computed hashes match the expected ones."""
     for name, value in expected.items():
-        if found[name] != value:
-            raise InvalidError(f"The checksum is wrong: {name} is {found[name]}, not {value}.")
+        if computed[name] != value:
+            raise InvalidError(f"The checksum is wrong: {name} is {computed[name]}, not {value}.")
 
 
 class Blocking:
-    """Bytes of the event loop, as a thread reads them."""
+    """Lets a thread read an asynchronous stream."""
 
     def __init__(self, splitter: Splitter) -> None:
         self._splitter = splitter
-        self._held = memoryview(b"")
+        self._buffer = memoryview(b"")
 
     def read(self, size: int, /) -> bytes:
-        """Return at most so many bytes; none at the end."""
-        if not self._held:
-            self._held = memoryview(trio.from_thread.run(self._splitter.read, PIECE_SIZE_BYTES))
-        piece, self._held = self._held[:size], self._held[size:]
+        """Read up to `size` bytes; return b"" at the end."""
+        if not self._buffer:
+            self._buffer = memoryview(trio.from_thread.run(self._splitter.read, PIECE_SIZE_BYTES))
+        piece, self._buffer = self._buffer[:size], self._buffer[size:]
         return bytes(piece)
 
 

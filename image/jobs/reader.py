@@ -1,4 +1,4 @@
-"""Reads an image from the first of its locations that answers; the next one may take over."""
+"""Reads an image from its first working location, and fails over to the next."""
 
 from __future__ import annotations
 
@@ -14,20 +14,16 @@ log = get_logger(part="image")
 
 
 async def read_stored(site: Site, stored: Order, start: int, stop: int, sink: Sink) -> list[str]:
-    """Pass on a range of an image; return the stores that failed. On cancel: a part was passed on.
+    """Pass the range `start:stop` of an image to a sink; return the stores that failed.
 
-    The object store verifies every block. Others do not, so all of an image is compared with its
-    hash before its last bytes are passed on.
+    The object store verifies every block. Other stores do not, so a complete read is checked
+    against the image's hash before its last bytes are passed on. On cancel: a part was passed on.
 
     Args:
-        site: has the stores.
         stored: `locations` as pairs of store and name, `size`, `algorithm` and `hash`.
-        start: the first byte.
-        stop: the one behind the last.
-        sink: takes the bytes.
 
     Raises:
-        UnavailableError: no store has them, or they are not the image's.
+        UnavailableError: no store delivers the data, or its hash is wrong.
     """
     stores = [store for store, _ in stored["locations"]]
     is_checked = stop - start == stored["size"] and stores != [OWN_STORE]
@@ -55,5 +51,5 @@ async def read_stored(site: Site, stored: Order, start: int, stop: int, sink: Si
                 raise UnavailableError(f"The copy in {' or '.join(reasons)} has a wrong checksum.")
             return list(reasons)[:-1]
         log.warning("a store does not deliver an image", store=store, reason=reasons[store])
-    told = " ".join(f"{store}: {reason}" for store, reason in reasons.items())
-    raise UnavailableError(f"No store delivers the image. {told}")
+    details = " ".join(f"{store}: {reason}" for store, reason in reasons.items())
+    raise UnavailableError(f"No store delivers the image. {details}")

@@ -1,1 +1,1 @@
-"""How the tables of images came to be."""
+"""The migrations of the image service's tables."""

@@ -10,7 +10,7 @@ _PROGRESS = ("os_glance_importing_to_stores", "os_glance_failed_import")
 
 
 def upgrade() -> None:
-    """Make the tables. What images have so far lies in the object store."""
+    """Create the tables, with a location in the object store for each image that has data."""
     for name in _PROGRESS:
         op.add_column("images", sa.Column(name, sa.Text))
     op.create_table(
@@ -67,7 +67,7 @@ def upgrade() -> None:
 
 
 def downgrade() -> None:
-    """Drop them."""
+    """Drop the tables."""
     for name in ("namespaces", "tasks", "deleted_images", "locations"):
         op.drop_table(name)
     for name in _PROGRESS:

@@ -1,7 +1,7 @@
-"""What an image has: which attributes there are, who sets them, and what they may be.
+"""An image's attributes: which exist, which a client may set, and their valid values.
 
-After "Image service API v2" (OpenStack): everything stands side by side in one JSON object, the
-service's own attributes and the properties that users add.
+In "Image service API v2" (OpenStack), the service's attributes and the users' custom properties are
+members of the same JSON object.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from pydantic import BaseModel, ConfigDict, Field, StringConstraints, Validation
 
 from atoll.failures import ForbiddenError, InvalidError, TooLargeError
 from atoll.web.errors import explain
+from image.protocol import Visibility
 
 PROPERTIES_MAX: Final = 128
 TAGS_MAX: Final = 128
@@ -25,7 +26,6 @@ DiskFormat: TypeAlias = Literal[
 ContainerFormat: TypeAlias = Literal[
     "ami", "ari", "aki", "bare", "ovf", "ova", "docker", "compressed"
 ]
-Visibility: TypeAlias = Literal["public", "community", "shared", "private"]
 Text: TypeAlias = Annotated[str, StringConstraints(max_length=255)]
 Property: TypeAlias = Annotated[str, StringConstraints(max_length=65_535)]
 
@@ -49,7 +49,7 @@ RESERVED: Final = ("data", "extra", "deleted", "deleted_at")
 
 
 class Attributes(BaseModel):
-    """What a client may say of an image; what has no field here is a property of its own."""
+    """The attributes that a client may set. Any other name is a custom property."""
 
     model_config = ConfigDict(extra="allow", strict=True)
     __pydantic_extra__: dict[str, Property] = Field(init=False)
@@ -68,10 +68,10 @@ class Attributes(BaseModel):
 
 
 def check(values: Mapping[str, Any]) -> dict[str, Any]:
-    """Return attributes as they are kept, with all that a client left out.
+    """Validate attributes, and return them with the defaults filled in.
 
     Raises:
-        InvalidError: one cannot have that value.
+        InvalidError: a value is invalid.
         TooLargeError: there are too many properties or tags.
     """
     try:
@@ -82,39 +82,39 @@ def check(values: Mapping[str, Any]) -> dict[str, Any]:
         raise TooLargeError(f"An image has at most {PROPERTIES_MAX} properties.")
     if len(set(image.tags)) > TAGS_MAX:
         raise TooLargeError(f"An image has at most {TAGS_MAX} tags.")
-    told = image.model_dump()
-    return {**told, "tags": sorted(set(told["tags"]))}
+    fields = image.model_dump()
+    return {**fields, "tags": sorted(set(fields["tags"]))}
 
 
 def properties_of(image: Mapping[str, Any]) -> dict[str, Any]:
-    """Return what users have added to an image."""
+    """Return the custom properties among an image's attributes."""
     return {
         name: value
         for name, value in image.items()
-        if name not in Attributes.model_fields and not _is_the_services(name)
+        if name not in Attributes.model_fields and not _is_reserved(name)
     }
 
 
 def settable_of(image: Mapping[str, Any]) -> dict[str, Any]:
-    """Return all that a client may say of an image."""
-    return {name: value for name, value in image.items() if not _is_the_services(name)}
+    """Return those of an image's attributes that a client may set."""
+    return {name: value for name, value in image.items() if not _is_reserved(name)}
 
 
-def _is_the_services(name: str) -> bool:
+def _is_reserved(name: str) -> bool:
     return name in READ_ONLY or name in RESERVED or name.startswith("os_glance")
 
 
 def check_names(names: Iterable[str]) -> None:
-    """Refuse to set what is not for clients to set.
+    """Check that a client may set attributes with these names.
 
     Raises:
-        ForbiddenError: one of the names is the service's.
-        InvalidError: one is no name.
+        ForbiddenError: a name is read-only or reserved.
+        InvalidError: a name is empty or too long.
     """
     for name in names:
         if name in READ_ONLY:
             raise ForbiddenError(f"Attribute '{name}' is read-only.")
-        if _is_the_services(name):
+        if _is_reserved(name):
             raise ForbiddenError(f"Attribute '{name}' is reserved.")
         if not 0 < len(name) <= 255:
             raise InvalidError("A property's name has 1 to 255 characters.")

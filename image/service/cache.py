@@ -1,58 +1,58 @@
-"""What the cache of a host holds. Its entries are locations that only this host reads."""
+"""The entries of a host's image cache. They are locations that only this host reads."""
 
 from __future__ import annotations
 
-from sqlalchemy import Connection
-
-from atoll.json_types import Json
+from image import model
+from image.model import LocationRow
 from image.service import locations
 from image.service.locations import State
+from image.service.transaction import Transaction
 
 
-def want(connection: Connection, entry: Json, now: str) -> None:
-    """Have a cache fetch an image, unless it has it."""
-    held = locations.of_image(connection, entry["image_id"])
-    if held and not any(one["host"] == entry["host"] for one in held):
-        locations.add(connection, {**entry, "state": State.WANTED, "hits": 0}, now)
+def enqueue(tx: Transaction, entry: LocationRow) -> None:
+    """Queue an image for a cache, unless it is cached or queued."""
+    entries = locations.of_image(tx, entry["image_id"])
+    if entries and not any(one["host"] == entry["host"] for one in entries):
+        locations.add(tx, {**entry, "state": State.WANTED.value, "hits": 0})
 
 
-def hit(connection: Connection, entry_id: str, now: str) -> None:
+def hit(tx: Transaction, entry_id: str) -> None:
     """Count a use of an entry."""
-    if entry := locations.LOCATIONS.find(connection, entry_id):
-        locations.put(connection, entry_id, hits=entry["hits"] + 1, touched_at=now)
+    if entry := tx.find(model.locations, entry_id):
+        locations.put(tx, entry_id, hits=(entry["hits"] or 0) + 1, touched_at=tx.now())
 
 
-def evict(connection: Connection, host: str, image_id: str) -> None:
-    """Have an image in a cache no more."""
-    held = locations.of_image(connection, image_id)
-    locations.discard(connection, [one for one in held if one["host"] == host])
+def evict(tx: Transaction, host: str, image_id: str) -> None:
+    """Remove an image from a host's cache."""
+    entries = locations.of_image(tx, image_id)
+    locations.discard(tx, [one for one in entries if one["host"] == host])
 
 
-def clear(connection: Connection, host: str, *states: State) -> None:
-    """Drop all entries in some states."""
-    held = locations.of_cache(connection, host)
-    locations.discard(connection, [one for one in held if one["state"] in states])
+def clear(tx: Transaction, host: str, *states: State) -> None:
+    """Remove all entries in the given states."""
+    entries = locations.of_cache(tx, host)
+    locations.discard(tx, [one for one in entries if one["state"] in states])
 
 
-def prune(connection: Connection, host: str, size_bytes_max: int) -> list[Json]:
-    """Drop the least recently used entries until the rest fits; return them."""
-    held = [one for one in locations.of_cache(connection, host) if one["state"] == State.READY]
-    size_bytes, going = sum(one["size"] for one in held), []
-    while held and size_bytes > size_bytes_max:
-        going.append(held.pop(0))
-        size_bytes -= going[-1]["size"]
-    locations.discard(connection, going)
-    return going
+def prune(tx: Transaction, host: str, size_bytes_max: int) -> list[LocationRow]:
+    """Evict the least recently used entries until the rest fit; return the evicted ones."""
+    entries = [one for one in locations.of_cache(tx, host) if one["state"] == State.READY]
+    size_bytes, evicted = sum(one["size"] for one in entries), []
+    while entries and size_bytes > size_bytes_max:
+        evicted.append(entries.pop(0))
+        size_bytes -= evicted[-1]["size"]
+    locations.discard(tx, evicted)
+    return evicted
 
 
-def take(connection: Connection, host: str, size_bytes_max: int, now: str) -> Json | None:
-    """Return the next entry to fetch, for which there is room now; the caller is its writer."""
-    for entry in locations.of_cache(connection, host):
+def take(tx: Transaction, host: str, size_bytes_max: int) -> LocationRow | None:
+    """Claim the next queued entry for the caller to write, and evict others to make space."""
+    for entry in locations.of_cache(tx, host):
         if entry["size"] > size_bytes_max:
-            locations.discard(connection, [entry])
+            locations.discard(tx, [entry])
         elif entry["state"] == State.WANTED:
-            locations.move(connection, entry["id"], State.WANTED, State.WRITING, now)
-            prune(connection, host, size_bytes_max - entry["size"])
+            locations.move(tx, entry["id"], State.WANTED, State.WRITING)
+            prune(tx, host, size_bytes_max - entry["size"])
             return entry
-    prune(connection, host, size_bytes_max)
+    prune(tx, host, size_bytes_max)
     return None

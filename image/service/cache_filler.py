@@ -1,7 +1,7 @@
-"""Reads images through this host's cache, and fills it.
+"""Reads images through this host's cache, and fills the cache.
 
-An image that is read from another store than the cloud's own is fetched for the next time. Others
-are fetched only when an administrator asks.
+An image that is read from an external store is cached for the next time. Images in the cloud's own
+store are cached only on an administrator's request.
 """
 
 from __future__ import annotations
@@ -9,16 +9,15 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-from sqlalchemy import Connection
-
 from atoll.failures import Failure, UnavailableError
 from atoll.jobs.job import Order
-from atoll.json_types import Json
 from atoll.log import get_logger
 from atoll.reconciler import Duties, Report
-from image.service import cache, locations, uploads
-from image.service.images import IMAGES
+from atoll.sql.transaction import SYSTEM
+from image.model import ImageRow, LocationRow
+from image.service import cache, images, locations, uploads
 from image.service.locations import State
+from image.service.transaction import Transaction
 from image.service.transfers import Carry, Data
 from image.settings import CACHE, OWN_STORE
 
@@ -34,63 +33,63 @@ class Cache:
     data: Data
     duties: Duties
 
-    async def send(self, image: Json, start: int, stop: int, carry: Carry) -> None:
-        """Have a range of an image sent from its best location. On cancel: a part was sent.
+    async def send(self, image: ImageRow, start: int, stop: int, carry: Carry) -> None:
+        """Send a range of an image from its best location. On cancel: a part may have been sent.
 
         Raises:
-            UnavailableError: no location has it.
+            UnavailableError: no location can deliver it.
         """
         data = self.data
-        found = await data.database.read(locations.of_image, image["id"])
-        found = [one for one in found if one["host"] in (None, data.host)]
-        ready = data.preferred([one for one in found if one["state"] == State.READY])
+        candidates = await data.runner.read(SYSTEM, locations.of_image, image["id"])
+        candidates = [one for one in candidates if one["host"] in (None, data.host)]
+        ready = data.preferred([one for one in candidates if one["state"] == State.READY])
         order = {"stored": data.stored(image, ready), "start": start, "stop": stop}
         try:
             failed = (await carry("image.send", order))["failed"]
         except UnavailableError:
-            await self.evict(image["id"])  # it may be the cache's copy that is wrong
+            await self.evict(image["id"])  # the cached copy may be the damaged one
             raise
         if CACHE in failed:
             await self.evict(image["id"])
         elif ready[0]["store"] == CACHE:
             if stop == image["size"]:  # an image that is read in ranges counts once
-                await data.database.write(cache.hit, ready[0]["id"], data.now())
-        elif ready[0]["store"] != OWN_STORE and not any(one["host"] for one in found):
-            await self.want(image)
+                await data.runner.write(SYSTEM, cache.hit, ready[0]["id"])
+        elif ready[0]["store"] != OWN_STORE and not any(one["host"] for one in candidates):
+            await self.enqueue(image)
 
-    async def want(self, image: Json) -> bool:
-        """Have an image fetched soon; tell whether it fits."""
-        data = self.data
-        if image["size"] > data.settings.cache_bytes_max:
+    async def enqueue(self, image: ImageRow) -> bool:
+        """Queue an image for caching; return False if it is larger than the cache."""
+        data, size_bytes = self.data, image["size"] or 0
+        if size_bytes > data.settings.cache_bytes_max:
             return False
-        entry = data.new_location(image["id"], CACHE) | {"host": data.host, "size": image["size"]}
-        await data.database.write(cache.want, entry, data.now())
+        entry = data.new_location(image["id"], CACHE) | {"host": data.host, "size": size_bytes}
+        await data.runner.write(SYSTEM, cache.enqueue, entry)
         self.duties.trigger(f"image.{DUTY}")
         return True
 
     async def evict(self, image_id: str) -> None:
         """Remove an image from the cache, and from its queue."""
-        await self.data.database.write(cache.evict, self.data.host, image_id)
+        await self.data.runner.write(SYSTEM, cache.evict, self.data.host, image_id)
         await self.data.remove(image_id)
 
     async def run_once(self) -> Report:
-        """Fetch what is wanted, within the cache's limit."""
+        """Fetch the queued images, within the cache's size limit."""
         data, limit = self.data, self.data.settings.cache_bytes_max
-        while entry := await data.database.write(cache.take, data.host, limit, data.now()):
+        while entry := await data.runner.write(SYSTEM, cache.take, data.host, limit):
             try:
                 await self._fetch(entry)
             except Failure as failure:
                 log.warning("an image is not cached", image=entry["image_id"], reason=str(failure))
-        held = await data.database.read(locations.of_cache, data.host)
-        return {"images": len(held), "size_bytes": sum(one["size"] for one in held)}
+        entries = await data.runner.read(SYSTEM, locations.of_cache, data.host)
+        return {"images": len(entries), "size_bytes": sum(one["size"] for one in entries)}
 
-    async def _fetch(self, entry: Json) -> None:
+    async def _fetch(self, entry: LocationRow) -> None:
         data = self.data
 
-        def settle(connection: Connection, taken: Order, now: str) -> None:
-            uploads.written(connection, entry["id"], State.READY, taken["size"], now)
+        def commit(tx: Transaction, result: Order) -> None:
+            uploads.written(tx, entry["id"], State.READY, result["size"])
 
-        await data.remove()  # what has made room
-        image = await data.database.read(IMAGES.get, entry["image_id"])
-        stored = data.stored(image, await data.database.read(locations.ready, [image["id"]]))
-        await data.write(entry, data.jobs.run, {"stored": stored}, entry["size"], settle)
+        await data.remove()  # the entries that were evicted for this one
+        image = await data.runner.read(SYSTEM, images.row, entry["image_id"])
+        stored = data.stored(image, await data.runner.read(SYSTEM, locations.ready, [image["id"]]))
+        await data.write(entry, data.jobs.run, {"stored": stored}, entry["size"], commit)

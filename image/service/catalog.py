@@ -1,4 +1,4 @@
-"""The catalogue of distributions: for each name, where its image and its checksum are published."""
+"""The catalog of distributions: where each one publishes its image and checksums."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from pydantic import BaseModel, ConfigDict, StringConstraints, TypeAdapter, Vali
 
 from atoll.failures import InvalidError
 from atoll.text_files import parse_toml
-from image.content.checksums import read_checksum_file
+from image.service.checksums import read_checksum_file
 
 SHIPPED: Final = Path(__file__).parents[1] / "shipped" / "catalog.toml"
 
@@ -22,7 +22,7 @@ Url = Annotated[
 
 
 class Entry(BaseModel):
-    """A distribution. The file name in `url` may have a `*`, for a version that changes."""
+    """A distribution. A `*` in the file name of `url` stands for a changing version."""
 
     model_config = ConfigDict(extra="forbid", strict=True)
     url: Url
@@ -31,10 +31,10 @@ class Entry(BaseModel):
     properties: dict[str, str] = {}
 
     def newest(self, checksums: str) -> tuple[str, str]:
-        """Return URL and checksum of the newest build, given the text of the checksum file.
+        """Return the URL and checksum of the newest build, given the text of the checksum file.
 
         Raises:
-            InvalidError: it has none.
+            InvalidError: the file lists no matching build.
         """
         parts = urlsplit(self.url)
         folder, _, pattern = parts.path.rpartition("/")
@@ -49,10 +49,10 @@ class Entry(BaseModel):
 
 
 def read_catalog(path: Path | None) -> dict[str, Entry]:
-    """Return the entries of a file by name; by default those that come with Atoll. It blocks.
+    """Read a catalog, by default the one that ships with Atoll. Blocks.
 
     Raises:
-        InvalidError: it cannot be read, or is no catalogue.
+        InvalidError: the file is unreadable or invalid.
     """
     path = path or SHIPPED
     try:

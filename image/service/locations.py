@@ -1,7 +1,7 @@
-"""Where the bytes of images lie, from before the first is written until the last is removed.
+"""The locations of image data, tracked from before the first write until after deletion.
 
-The id of a location names its bytes, and is never used again. So no store is ever listed: what has
-to go is a row that says so, and what else lies in an operator's bucket or pool is left alone.
+A location's id names its data in the store, and is never reused. Stores are therefore never listed:
+a row marks what must be deleted, and other objects in an operator's bucket or pool are left alone.
 """
 
 from __future__ import annotations
@@ -9,94 +9,113 @@ from __future__ import annotations
 from collections.abc import Iterable
 from enum import StrEnum
 
-from sqlalchemy import Connection, delete, update
+from sqlalchemy import ColumnElement
 
-from atoll.json_types import Json
-from atoll.listing import ALL, Page
-from atoll.sql import TableResource
-from image.model import locations
+from image.model import LocationRow, locations
+from image.service.transaction import Transaction
 from image.settings import CACHE
 
 
 class State(StrEnum):
-    """Of a location."""
+    """The state of a location."""
 
     WANTED = "wanted"
-    """A cache is to fetch it."""
+    """It is queued for a cache."""
     WRITING = "writing"
-    """Somebody writes it, and says so every few seconds."""
+    """A writer is filling it, and renews its lease every few seconds."""
     PARTS = "parts"
-    """A client sends parts."""
+    """A client is uploading parts."""
     STAGED = "staged"
-    """It is whole, and waits for an import to end."""
+    """It is complete, and waits for an import to finish."""
     READY = "ready"
     CANCELLED = "cancelled"
-    """It is garbage as soon as its writer has stopped."""
+    """It becomes garbage as soon as its writer has stopped."""
     GARBAGE = "garbage"
 
 
-LOCATIONS = TableResource("location", locations)
 _LIVE = locations.c.state.not_in((State.CANCELLED.value, State.GARBAGE.value))
 
 
-def add(connection: Connection, location: Json, now: str) -> Json:
-    """Have a location, given its id, image and store; by default it is being written."""
-    state = str(location.get("state", State.WRITING))
-    new = {"size": 0, "created_at": now, "touched_at": now, **location, "state": state}
-    return LOCATIONS.create(connection, new)
+def new(location_id: str, image_id: str, store: str) -> LocationRow:
+    """Return a location in the state `WRITING`, which `add` can store."""
+    return LocationRow(
+        id=location_id,
+        image_id=image_id,
+        store=store,
+        state=State.WRITING.value,
+        size=0,
+        created_at="",
+        touched_at="",
+        url=None,
+        upload_id=None,
+        part_size=None,
+        host=None,
+        hits=None,
+    )
 
 
-def of_image(connection: Connection, image_id: str) -> list[Json]:
-    """Return the locations of an image that are not on their way out."""
-    return LOCATIONS.list(connection, ALL, locations.c.image_id == image_id, _LIVE)
+def add(tx: Transaction, location: LocationRow) -> LocationRow:
+    """Insert a location, with the current time."""
+    location = location | {"created_at": tx.now(), "touched_at": tx.now()}
+    tx.insert(locations, **location)
+    return location
 
 
-def of_cache(connection: Connection, host: str) -> list[Json]:
-    """Return what a host's cache has or is to get, the least recently used first."""
-    page = Page(sort=(("touched_at", False),), limit=ALL.limit)
-    return LOCATIONS.list(connection, page, locations.c.host == host, _LIVE)
+def get(tx: Transaction, location_id: str) -> LocationRow:
+    """Return a location; raises NotFoundError."""
+    return tx.get(locations, location_id, "location")
 
 
-def ready(connection: Connection, image_ids: Iterable[str]) -> list[Json]:
-    """Return the locations of some images in stores."""
-    is_ready = (locations.c.state == State.READY.value) & (locations.c.store != CACHE)
-    return LOCATIONS.list(connection, ALL, is_ready, locations.c.image_id.in_(list(image_ids)))
+def of_image(tx: Transaction, image_id: str) -> list[LocationRow]:
+    """Return an image's locations, except those that are being deleted."""
+    return tx.where(locations, _LIVE, image_id=image_id)
 
 
-def untouched(connection: Connection, before: str, *states: State) -> list[Json]:
-    """Return locations that nothing has been heard of since some time."""
+def of_cache(tx: Transaction, host: str) -> list[LocationRow]:
+    """Return a host's cached and queued entries, least recently used first."""
+    return sorted(tx.where(locations, _LIVE, host=host), key=lambda row: row["touched_at"])
+
+
+def ready(tx: Transaction, image_ids: Iterable[str]) -> list[LocationRow]:
+    """Return the complete locations of some images, except cache entries."""
+    of_images = locations.c.image_id.in_(list(image_ids))
+    return tx.where(locations, of_images, locations.c.store != CACHE, state=State.READY.value)
+
+
+def untouched(tx: Transaction, before: str, *states: State) -> list[LocationRow]:
+    """Return the locations in the given states that were last touched before a time."""
     is_in_state = locations.c.state.in_([state.value for state in states])
-    return LOCATIONS.list(connection, ALL, is_in_state, locations.c.touched_at < before)
+    return tx.where(locations, is_in_state, locations.c.touched_at < before)
 
 
-def garbage(connection: Connection, host: str, image_id: str) -> list[Json]:
-    """Return what a host can remove: of one image, or of all if none is named."""
-    is_in_reach = locations.c.host.is_(None) | (locations.c.host == host)
-    conditions = [is_in_reach, locations.c.state == State.GARBAGE.value]
+def garbage(tx: Transaction, host: str, image_id: str) -> list[LocationRow]:
+    """Return the garbage that a host can delete: that of one image, or all if the id is empty."""
+    conditions: list[ColumnElement[bool]] = [
+        locations.c.host.is_(None) | (locations.c.host == host)
+    ]
     if image_id:
         conditions.append(locations.c.image_id == image_id)
-    return LOCATIONS.list(connection, ALL, *conditions)
+    return tx.where(locations, *conditions, state=State.GARBAGE.value)
 
 
-def move(connection: Connection, location_id: str, old: State, new: State, now: str) -> bool:
-    """Change a location's state, or confirm it; tell whether it still had the old one."""
-    is_it = (locations.c.id == location_id) & (locations.c.state == old.value)
-    change = update(locations).where(is_it).values(state=new.value, touched_at=now)
-    return connection.execute(change).rowcount == 1
+def move(tx: Transaction, location_id: str, old: State, new: State) -> bool:
+    """Set a location's state and touch it, if its state is `old`; return whether it was."""
+    matches = (locations.c.id == location_id) & (locations.c.state == old.value)
+    return tx.update(locations, matches, state=new.value, touched_at=tx.now()) == 1
 
 
-def put(connection: Connection, location_id: str, **columns: object) -> None:
+def put(tx: Transaction, location_id: str, **columns: object) -> None:
     """Set columns of a location."""
-    connection.execute(update(locations).where(locations.c.id == location_id).values(columns))
+    tx.change(locations, location_id, **columns)
 
 
-def discard(connection: Connection, found: Iterable[Json]) -> None:
-    """Have locations removed. Whoever writes one stops."""
-    for one in found:
-        state = State.CANCELLED if one["state"] == State.WRITING else State.GARBAGE
-        put(connection, one["id"], state=state.value)
+def discard(tx: Transaction, rows: Iterable[LocationRow]) -> None:
+    """Mark locations for deletion. Their writers stop at their next renewal."""
+    for location in rows:
+        state = State.CANCELLED if location["state"] == State.WRITING else State.GARBAGE
+        put(tx, location["id"], state=state.value)
 
 
-def forget(connection: Connection, location_id: str) -> None:
-    """Forget a location whose bytes are gone."""
-    connection.execute(delete(locations).where(locations.c.id == location_id))
+def forget(tx: Transaction, location_id: str) -> None:
+    """Delete the row of a location whose data was deleted."""
+    tx.remove(locations, location_id)

@@ -1,94 +1,83 @@
-"""Projects that an image is shared with, and whether they accept it."""
+"""Image members: the projects that an image is shared with, and whether they accept it."""
 
 from __future__ import annotations
 
 from typing import Final
 
-from sqlalchemy import Connection, delete, func, insert, select, update
+from sqlalchemy import select
 
 from atoll.failures import ConflictError, ForbiddenError, InvalidError, NotFoundError, TooLargeError
-from atoll.json_types import Json
-from atoll.sql.transaction import Caller
-from image.model import members
+from image.model import MemberRow, members
 from image.service.images import get, owns
+from image.service.transaction import Transaction
 
 STATUSES: Final = ("pending", "accepted", "rejected")
 MEMBERS_MAX: Final = 128
 
 
-def find(connection: Connection, asker: Caller, image_id: str) -> list[Json]:
-    """Return the members of an image: all to its owner, else the asker alone."""
-    image = get(connection, asker, image_id)
+def find(tx: Transaction, image_id: str) -> list[MemberRow]:
+    """Return an image's members: all for its owner, otherwise only the caller's project."""
+    image = get(tx, image_id)
     query = select(members).where(members.c.image_id == image_id).order_by(members.c.member_id)
-    if not owns(asker, image):
-        query = query.where(members.c.member_id == asker.project_id)
-    return [dict(row) for row in connection.execute(query).mappings()]
+    if not owns(tx.caller, image["owner"]):
+        query = query.where(members.c.member_id == tx.caller.project_id)
+    return tx.rows(query, MemberRow)
 
 
-def get_member(connection: Connection, asker: Caller, image_id: str, member_id: str) -> Json:
-    """Return one member.
-
-    Raises:
-        NotFoundError: there is none that the asker may see.
-    """
-    for member in find(connection, asker, image_id):
+def get_member(tx: Transaction, image_id: str, member_id: str) -> MemberRow:
+    """Return a member; raises NotFoundError unless the caller can see it."""
+    for member in find(tx, image_id):
         if member["member_id"] == member_id:
             return member
     raise NotFoundError("image member", member_id)
 
 
-def add(connection: Connection, asker: Caller, image_id: str, member_id: str, now: str) -> Json:
-    """Share an image with a project, which has to accept it.
+def add(tx: Transaction, image_id: str, member_id: str) -> MemberRow:
+    """Share an image with a project, which then has to accept it.
 
     Raises:
-        ForbiddenError: the image is another project's, or not one to be shared.
-        ConflictError: it is shared with that project already.
-        TooLargeError: it has as many members as it may.
+        ForbiddenError: the image belongs to another project, or its visibility is not "shared".
+        ConflictError: the project is a member already.
+        TooLargeError: the image has the maximum number of members.
     """
-    _check_owner(connection, asker, image_id)
-    of_image = members.c.image_id == image_id
-    if connection.scalar(
-        select(members.c.member_id).where(of_image, members.c.member_id == member_id)
-    ):
+    _check_owner(tx, image_id)
+    if tx.count(members, image_id=image_id, member_id=member_id):
         raise ConflictError(f"Image {image_id} is shared with {member_id} already.")
-    count = connection.scalar(select(func.count()).select_from(members).where(of_image)) or 0
-    if count >= MEMBERS_MAX:
+    if tx.count(members, image_id=image_id) >= MEMBERS_MAX:
         raise TooLargeError(f"An image has at most {MEMBERS_MAX} members.")
     row = {"image_id": image_id, "member_id": member_id, "status": STATUSES[0]}
-    connection.execute(insert(members).values(**row, created_at=now, updated_at=now))
-    return get_member(connection, asker, image_id, member_id)
+    tx.insert(members, **row, created_at=tx.now(), updated_at=tx.now())
+    return get_member(tx, image_id, member_id)
 
 
-def answer(
-    connection: Connection, asker: Caller, image_id: str, member_id: str, status: str, now: str
-) -> Json:
-    """Have a project accept an image, or reject it.
+def set_status(tx: Transaction, image_id: str, member_id: str, status: str) -> MemberRow:
+    """Set a member's status, which accepts or rejects the image.
 
     Raises:
-        ForbiddenError: the asker is not that project.
-        InvalidError: there is no such answer.
+        ForbiddenError: the caller is not that project.
+        InvalidError: the status is unknown.
     """
-    member = get_member(connection, asker, image_id, member_id)
-    if not asker.is_admin and asker.project_id != member_id:
+    member = get_member(tx, image_id, member_id)
+    if not tx.caller.is_admin and tx.caller.project_id != member_id:
         raise ForbiddenError("Only the project itself accepts or rejects an image.")
     if status not in STATUSES:
         raise InvalidError(f"The status must be one of {', '.join(STATUSES)}.")
-    is_it = (members.c.image_id == image_id) & (members.c.member_id == member_id)
-    connection.execute(update(members).where(is_it).values(status=status, updated_at=now))
-    return {**member, "status": status, "updated_at": now}
+    matches = (members.c.image_id == image_id) & (members.c.member_id == member_id)
+    tx.update(members, matches, status=status, updated_at=tx.now())
+    return {**member, "status": status, "updated_at": tx.now()}
 
 
-def remove(connection: Connection, asker: Caller, image_id: str, member_id: str) -> None:
-    """Share an image with a project no more."""
-    _check_owner(connection, asker, image_id)
-    get_member(connection, asker, image_id, member_id)
-    is_it = (members.c.image_id == image_id) & (members.c.member_id == member_id)
-    connection.execute(delete(members).where(is_it))
+def remove(tx: Transaction, image_id: str, member_id: str) -> None:
+    """Stop sharing an image with a project."""
+    _check_owner(tx, image_id)
+    get_member(tx, image_id, member_id)
+    matches = (members.c.image_id == image_id) & (members.c.member_id == member_id)
+    tx.delete(members, matches)
 
 
-def _check_owner(connection: Connection, asker: Caller, image_id: str) -> None:
-    image = get(connection, asker, image_id)
-    if not owns(asker, image):
+def _check_owner(tx: Transaction, image_id: str) -> None:
+    image = get(tx, image_id)
+    if not owns(tx.caller, image["owner"]):
         raise ForbiddenError("Only the owner of an image shares it.")
     if image["visibility"] != "shared":
         raise ForbiddenError("Only images with the visibility 'shared' have members.")

@@ -1,4 +1,4 @@
-"""Changes of an image as JSON Patch (RFC 6902), as far as the Images API has it."""
+"""Applies the subset of JSON Patch (RFC 6902) that the Images API supports."""
 
 from __future__ import annotations
 
@@ -19,16 +19,12 @@ _WRONG_TILDE: Final = re.compile(r"~(?![01])")
 
 
 def apply(image: Mapping[str, Any], changes: object) -> dict[str, Any]:
-    """Return what a client may set of an image, after changes.
-
-    Args:
-        image: attributes that clients may set, properties among them.
-        changes: the body of the request.
+    """Return an image's settable attributes, after applying the changes in a request body.
 
     Raises:
-        InvalidError: a change makes no sense.
-        ForbiddenError: it is of something that is not for clients to change.
-        ConflictError: it is of a property that is not there.
+        InvalidError: a change is malformed.
+        ForbiddenError: it targets an attribute that clients may not change.
+        ConflictError: it targets a property that does not exist.
     """
     if not isinstance(changes, list) or len(changes) > CHANGES_MAX:
         raise InvalidError(f"The body must be a list of at most {CHANGES_MAX} changes.")
@@ -66,7 +62,7 @@ def _apply_one(image: dict[str, Any], change: object) -> None:
 def _change_tags(
     image: dict[str, Any], name: str, rest: list[str], operation: str, change: Mapping[str, Any]
 ) -> None:
-    """Add a tag, the only thing that a path of two parts can mean."""
+    """Append a tag, which is the only operation with a path of two segments."""
     if name != "tags" or len(rest) != 1 or operation != "add" or rest[0] != "-":
         raise InvalidError(f"Invalid JSON pointer for this resource: '/{name}/{'/'.join(rest)}'.")
     if not isinstance(image["tags"], list):
@@ -75,14 +71,14 @@ def _change_tags(
 
 
 def _operation(change: Mapping[str, Any]) -> tuple[str, list[str]]:
-    """Return what a change does, and where; the older form names the operation by its key."""
+    """Return a change's operation and path. In version 2.0, the operation is the path's key."""
     if "op" in change:
         operation, pointer = change["op"], change.get("path")
     else:
-        found = [name for name in ("add", "replace", "remove") if name in change]
-        if len(found) != 1:
+        names = [name for name in ("add", "replace", "remove") if name in change]
+        if len(names) != 1:
             raise InvalidError("A change names one operation: add, replace or remove.")
-        operation, pointer = found[0], change[found[0]]
+        operation, pointer = names[0], change[names[0]]
     if operation not in ("add", "replace", "remove"):
         raise InvalidError("Operations must be one of: add, replace, remove.")
     if not isinstance(pointer, str) or not pointer.startswith("/") or pointer.endswith("/"):

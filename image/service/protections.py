@@ -1,4 +1,4 @@
-"""Which roles may read and change which properties, by the operator's rules."""
+"""Property protections: the operator's rules for which roles may read and change properties."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ Operation: TypeAlias = Literal["create", "read", "update", "delete"]
 
 @dataclass(frozen=True, slots=True)
 class Protections:
-    """The rules, for somebody with some roles. Who may not read a property may do nothing to it."""
+    """The rules as they apply to a set of roles. Every operation also requires "read"."""
 
     rules: Sequence[PropertyRule]
     roles: Set[str]
 
     def check(self, operation: Operation, name: str) -> None:
-        """Raise ForbiddenError unless they may do that with a property."""
+        """Raise ForbiddenError unless the roles allow an operation on a property."""
         if not (self._allows("read", name) and self._allows(operation, name)):
             raise ForbiddenError(f"You are not permitted to {operation} the property '{name}'.")
 
     def check_change(self, old: Mapping[str, Any], new: Mapping[str, Any]) -> None:
-        """Raise ForbiddenError unless they may make one image of another."""
+        """Raise ForbiddenError unless the roles allow all changes from `old` to `new`."""
         before, after = properties_of(old), properties_of(new)
         for name in before.keys() - after.keys():
             self.check("delete", name)
@@ -36,7 +36,7 @@ class Protections:
                 self.check("update" if name in before else "create", name)
 
     def split(self, image: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
-        """Return what they see of an image, and what they do not."""
+        """Split an image's attributes into the readable and the unreadable ones."""
         seen, names = dict(image), properties_of(image) if self.rules else ()
         return seen, {name: seen.pop(name) for name in names if not self._allows("read", name)}
 

@@ -1,6 +1,6 @@
-"""Finds the image that `glance-download` copies, in a region of the user's service catalogue.
+"""Finds the image that `glance-download` copies, in a region of the user's service catalog.
 
-Every request has the user's token, so they get what they could download themselves.
+Every request carries the user's token, so users can copy only what they could download.
 """
 
 from __future__ import annotations
@@ -16,26 +16,28 @@ from atoll.failures import InvalidError
 from atoll.jobs.job import Order
 from atoll.json_types import Json
 from atoll.sealer import Sealer
+from atoll.sql.transaction import SYSTEM
 from atoll.web.operations import Operations, Reply
-from image.content.checksums import read_checksum
-from image.service import ACTIVE, locations
-from image.service.attributes import check, check_names, settable_of
+from image.model import ImageRow
+from image.service import images, locations
+from image.service.attributes import check, check_names, properties_of, settable_of
+from image.service.checksums import read_checksum
+from image.service.images import ACTIVE
 from image.service.protections import Protections
 from image.service.transfers import Data
 
 FORMATS: Final = ("disk_format", "container_format")
 COPIED: Final = ("hw_", "trait:", "os_distro", "os_secure_boot", "os_type")
-"""The beginnings of the properties that come along, as in Glance."""
+"""The prefixes of the properties that are copied too, as in Glance."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Original:
-    """An image to copy, and who asks for it.
+    """The image to copy, and the credentials of the user who requested the copy.
 
     Attributes:
-        image_id: in its region.
-        sealed_token: the user's, from `Regions.seal`.
-        knows_administrators: whether administrators had their rights in the request.
+        sealed_token: the user's token, from `Regions.seal`.
+        knows_administrators: whether administrators' rights applied to the original request.
     """
 
     image_id: str
@@ -48,11 +50,11 @@ class Original:
 
 @dataclass(frozen=True, slots=True)
 class Regions:
-    """The services of images that a token leads to.
+    """Access to the image services in a user's catalog.
 
     Attributes:
-        sealer: keeps tokens secret in the table of tasks.
-        own_urls: the endpoints of this service.
+        sealer: encrypts the tokens that are stored with tasks.
+        own_urls: this service's own endpoints.
     """
 
     data: Data
@@ -61,14 +63,14 @@ class Regions:
     own_urls: Set[str]
 
     def seal(self, token: str) -> str:
-        """Return a token as a task keeps it."""
+        """Encrypt a token for storing with a task."""
         return self.sealer.seal(token.encode(), b"").hex()
 
     async def find(self, original: Original) -> tuple[Json, Order]:
-        """Return the attributes that a copy gets, and how a worker gets and checks the bytes.
+        """Return the attributes to copy, and the job parameters that fetch and verify the data.
 
         Raises:
-            InvalidError: there is no such region, or no such image for the user.
+            InvalidError: the region does not exist, or the user cannot see the image.
             UnavailableError: the region does not deliver it.
         """
         url, path, data = (
@@ -78,15 +80,16 @@ class Regions:
         )
         order: Order
         if url in self.own_urls:
-            await self._ask(original, "image", "HEAD", f"{path}/file")
-            image = _read_image((await self._ask(original, "image", "GET", path)).body)
-            found = await data.database.read(locations.ready, [original.image_id])
-            order = {"stored": data.stored(image, found)}
+            await self._request(original, "image", "HEAD", f"{path}/file")
+            image = _read_image((await self._request(original, "image", "GET", path)).body)
+            original_row = await data.runner.read(SYSTEM, images.row, original.image_id)
+            ready = await data.runner.read(SYSTEM, locations.ready, [original.image_id])
+            order = {"stored": data.stored(original_row, ready)}
         else:
             url = url.removesuffix("/v2") + path
             order = {"url": f"{url}/file", "credentials": {"X-Auth-Token": self._token(original)}}
-            told = await data.jobs.run("image.fetch_text", {**order, "url": url})
-            image = _read_image(told["text"])
+            result = await data.jobs.run("image.fetch_text", {**order, "url": url})
+            image = _read_image(result["text"])
         sums = (
             (image.get("os_hash_algo"), image.get("os_hash_value")),
             ("md5", image.get("checksum")),
@@ -95,26 +98,32 @@ class Regions:
         copied = {key: image[key] for key in image if key in FORMATS or key.startswith(COPIED)}
         return copied, {**order, "size": image["size"], "expected": read_checksum(checksum)}
 
-    def merge(self, original: Original, image: Json, copied: Mapping[str, Any]) -> Json:
+    def merge(self, original: Original, image: ImageRow, copied: Mapping[str, Any]) -> ImageRow:
         """Return an image with copied attributes; raises a Failure if the user may not set them."""
         check_names(copied)
-        check({**settable_of(image), **copied})
+        before = images.attributes_of(image)
+        check({**settable_of(before), **copied})
         protections = Protections(self.data.settings.property_rules, set(original.roles))
-        protections.check_change(image, merged := {**image, **copied})
-        return merged
+        protections.check_change(before, after := {**before, **copied})
+        return {
+            **image,
+            "disk_format": after["disk_format"],
+            "container_format": after["container_format"],
+            "extra": properties_of(after),
+        }
 
     async def _endpoint(self, original: Original) -> str:
-        wanted = ("image", original.region, original.interface)
-        reply = await self._ask(original, "identity", "GET", "/v3/auth/catalog")
+        key = ("image", original.region, original.interface)
+        reply = await self._request(original, "identity", "GET", "/v3/auth/catalog")
         for service in reply.json["catalog"]:
             for endpoint in service["endpoints"]:
-                if (service["type"], endpoint["region"], endpoint["interface"]) == wanted:
+                if (service["type"], endpoint["region"], endpoint["interface"]) == key:
                     return str(endpoint["url"]).rstrip("/")
         raise InvalidError(
             f"The catalogue has no {original.interface} endpoint of images in {original.region!r}."
         )
 
-    async def _ask(self, original: Original, service: str, method: str, path: str) -> Reply:
+    async def _request(self, original: Original, service: str, method: str, path: str) -> Reply:
         token = self._token(original)
         client = InternalClient(self.operations, token, original.knows_administrators)
         try:
@@ -130,7 +139,7 @@ def _read_image(text: str | bytes) -> Json:
     try:
         image = from_json(text)
     except ValueError as error:
-        raise InvalidError(f"The region's answer is no JSON: {error}.") from error
+        raise InvalidError(f"The region's answer is not JSON: {error}.") from error
     match image:
         case {"status": str(status), "size": int()} if status == ACTIVE:
             return dict(image)

@@ -1,12 +1,12 @@
-"""The bytes of images, on their way in and out. Workers move them; this orders it and keeps book.
+"""Transfers of image data. Worker processes move the data; this module directs and records it.
 
-An upload is durable in these steps:
+An upload becomes durable in these steps:
 
-1. A location is noted as being written, and its writer renews that every few seconds.
-2. A worker writes the bytes under the location's id, and hashes and inspects them meanwhile.
+1. A location is stored as `WRITING`, and its writer renews it every few seconds.
+2. A worker writes the data under the location's id, and hashes and inspects it on the way.
 3. One transaction makes the location ready and the image active.
 
-After a crash before the third, `clean` finds the silent location and removes it.
+After a crash before step 3, `clean` finds the expired location and deletes it.
 """
 
 from __future__ import annotations
@@ -18,56 +18,52 @@ from functools import partial
 from typing import Final, TypeAlias
 
 import trio
-from sqlalchemy import Connection
 
 from atoll.failures import Failure, TooLargeError, UnavailableError
 from atoll.jobs.client import Jobs
 from atoll.jobs.job import Order
-from atoll.json_types import Json
 from atoll.log import get_logger
 from atoll.object_store import PARTS_MAX, Account
 from atoll.quotas import Limits
 from atoll.reconciler import Report
-from atoll.sql import Database, DatabaseError
-from atoll.sql.transaction import Caller
-from atoll.times import format_time
+from atoll.sql import DatabaseError
+from atoll.sql.runner import TransactionRunner
+from atoll.sql.transaction import SYSTEM, Caller
 from atoll.together import together
 from atoll.world import World, wall_s
 from image.jobs.bundle import Bundle
 from image.jobs.ingest import check_size
+from image.model import ImageRow, LocationRow
+from image.protocol import CONTAINER, RELAYED, Part, StorePart
 from image.service import images, locations, quotas, uploads
-from image.service.images import IMAGES, SAVING, UPLOADING
+from image.service.images import SAVING, UPLOADING
 from image.service.locations import State
+from image.service.transaction import Transaction
 from image.settings import CACHE, OWN_STORE, ImageSettings
-from image.stores.object_store import CONTAINER, RELAYED, Part
 
 CLEANUP_DEADLINE_S: Final = 30.0
 RENEWAL_INTERVAL_S: Final = 5.0
 RELAYED_KEEP_S: Final = 3600.0
 PART_SIZE_BYTES: Final = 32 * 2**20
-"""Unless a client chooses, or the image needs larger ones."""
+"""The part size, unless a client chooses one or the image needs larger parts."""
 
 Carry: TypeAlias = Callable[[str, Order], Awaitable[Order]]
-"""Runs a job on the bytes of a client, and returns its result."""
-StorePart: TypeAlias = Callable[[Part], Awaitable[None]]
+"""Runs a job on a client's data stream, and returns the job's result."""
 
 log = get_logger(part="image")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Data:
-    """What images consist of.
+    """Moves image data between clients and stores.
 
     Attributes:
-        database: of images.
-        account: of the service, in the object store.
-        world: clock and random numbers.
-        settings: the operator's.
+        account: the service's account in the object store.
         host: this machine's name.
-        limits: returns the quotas of a project.
+        limits: returns a project's quotas.
     """
 
-    database: Database
+    runner: TransactionRunner[Transaction]
     account: Account
     jobs: Jobs
     world: World
@@ -75,52 +71,48 @@ class Data:
     host: str
     limits: Callable[[str], Awaitable[Limits]]
 
-    def now(self) -> str:
-        """Return the time as the API shows it."""
-        return format_time(wall_s(self.world.clock))
+    def new_location(self, image_id: str, store: str) -> LocationRow:
+        """Return a location with a new id, which is not stored yet."""
+        return locations.new(self.world.random.randbytes(16).hex(), image_id, store)
 
-    def new_location(self, image_id: str, store: str) -> Json:
-        """Return a location that is in no table yet."""
-        return {"id": self.world.random.randbytes(16).hex(), "image_id": image_id, "store": store}
-
-    def inspection(self, image: Json, algorithm: str) -> Order:
-        """Return the part of an order that has all found out which `uploads.judge` needs."""
+    def inspection(self, image: ImageRow, algorithm: str) -> Order:
+        """Return the job parameters that compute everything that `uploads.validate` needs."""
         unpacked_max = self.settings.unpacked_bytes_max if uploads.is_disk(image) else 0
         return {"algorithms": ["md5", algorithm], "unpacked_max": unpacked_max}
 
-    def preferred(self, found: Sequence[Json]) -> list[Json]:
-        """Return locations in the order in which they are read."""
+    def preferred(self, rows: Sequence[LocationRow]) -> list[LocationRow]:
+        """Sort locations into the order in which they are tried for reading."""
         ranks = {name: rank for rank, name in enumerate((CACHE, *self.settings.all_stores))}
-        return sorted(found, key=lambda one: ranks.get(one["store"], len(ranks)))
+        return sorted(rows, key=lambda one: ranks.get(one["store"], len(ranks)))
 
-    def stored(self, image: Json, found: Sequence[Json]) -> Order:
-        """Return what a worker needs to read an image from some locations."""
-        names = [(one["store"], one.get("url") or one["id"]) for one in self.preferred(found)]
+    def stored(self, image: ImageRow, rows: Sequence[LocationRow]) -> Order:
+        """Return the job parameters for reading an image from some locations."""
+        names = [(one["store"], one["url"] or one["id"]) for one in self.preferred(rows)]
         hashed = {"algorithm": image["os_hash_algo"], "hash": image["os_hash_value"]}
         return {"locations": names, "size": image["size"], **hashed}
 
-    async def upload(self, asker: Caller, image_id: str, chunks: AsyncIterable[bytes]) -> None:
-        """Take in a small disk that this process has; see `receive`."""
-        await self._receive_disk(asker, image_id, partial(self.jobs.feed, chunks=chunks))
+    async def upload(self, caller: Caller, image_id: str, chunks: AsyncIterable[bytes]) -> None:
+        """Upload a small disk from this process; see `receive`."""
+        await self._receive_disk(caller, image_id, partial(self.jobs.feed, chunks=chunks))
 
-    async def copy_object(self, asker: Caller, image_id: str, bucket: str, name: str) -> None:
-        """Take in a disk from a bucket of the asker's project; see `receive`."""
-        path = (asker.project_id, bucket, name)
-        await self._receive_disk(asker, image_id, self.jobs.run, object=path)
+    async def copy_object(self, caller: Caller, image_id: str, bucket: str, name: str) -> None:
+        """Upload a disk from a bucket of the caller's project; see `receive`."""
+        path = (caller.project_id, bucket, name)
+        await self._receive_disk(caller, image_id, self.jobs.run, object=path)
 
-    async def copy_bundle(self, asker: Caller, image_id: str, bucket: str, bundle: Bundle) -> None:
-        """Take in a disk from a bundle in a bucket of the asker's project; see `receive`."""
+    async def copy_bundle(self, caller: Caller, image_id: str, bucket: str, bundle: Bundle) -> None:
+        """Upload a disk from an EC2 bundle in a bucket of the caller's project; see `receive`."""
         if bundle.size_bytes > (size_bytes_max := self.settings.unpacked_bytes_max):
             raise TooLargeError(f"The bundle unpacks to more than {size_bytes_max} bytes.")
-        told = {"bundle": (asker.project_id, bucket, asdict(bundle)), "size": bundle.size_bytes}
-        await self._receive_disk(asker, image_id, self.jobs.run, **told)
+        params = {"bundle": (caller.project_id, bucket, asdict(bundle)), "size": bundle.size_bytes}
+        await self._receive_disk(caller, image_id, self.jobs.run, **params)
 
     async def assemble(
-        self, asker: Caller, image_id: str, size_bytes: int, store_part: StorePart
+        self, caller: Caller, image_id: str, size_bytes: int, store_part: StorePart
     ) -> None:
-        """Take in a disk whose host writes it to the object store; see `receive`.
+        """Upload a disk whose host writes it to the object store in parts; see `receive`.
 
-        A part that comes late is refused there, because the upload has ended.
+        The object store rejects a part that arrives late, because the upload has ended.
         """
 
         async def join(name: str, job: str, order: Order) -> Order:
@@ -141,119 +133,115 @@ class Data:
             async with self._scratch(image_id) as name:
                 return await join(name, job, order)
 
-        await self._receive_disk(asker, image_id, carry, size=size_bytes)
+        await self._receive_disk(caller, image_id, carry, size=size_bytes)
 
     async def _receive_disk(
-        self, asker: Caller, image_id: str, carry: Carry, **told: object
+        self, caller: Caller, image_id: str, carry: Carry, **params: object
     ) -> None:
-        """It is never taken for an archive, whatever a guest has written to its first sector."""
-        image = await self.database.read(images.get_own, asker, image_id)
-        await self.receive(image, carry, {**told, "unpacked_max": 0}, self.settings.default_store)
+        """Upload a disk without unpacking it, even if a guest made it look like an archive."""
+        image = await self.runner.read(caller, images.get_own, image_id)
+        await self.receive(image, carry, {**params, "unpacked_max": 0}, self.settings.default_store)
 
     @asynccontextmanager
     async def _scratch(self, image_id: str) -> AsyncIterator[str]:
-        """Yield a name in the object store, whose bytes are removed afterwards."""
+        """Yield a temporary name in the object store, and delete its data afterwards."""
         location = self.new_location(image_id, OWN_STORE)
-        await self.database.write(locations.add, location, self.now())
+        await self.runner.write(SYSTEM, locations.add, location)
         try:
             async with self._writing(location):
                 yield location["id"]
         finally:
             await self._abandon(location)
 
-    async def receive(self, image: Json, carry: Carry, told: Order, store: str) -> None:
-        """Take in the bytes of an image. On cancel: it is queued again, and its bytes are removed.
+    async def receive(self, image: ImageRow, carry: Carry, params: Order, store: str) -> None:
+        """Upload a queued image's data to a store. On cancel: the image is queued again.
 
         Args:
-            image: a queued one.
-            carry: brings the bytes.
-            told: more for the order, such as the size that was announced.
-            store: that they go to.
+            carry: delivers the data.
+            params: further job parameters, such as the announced size.
 
         Raises:
-            ConflictError: it has bytes, somebody else brings them, or it was deleted meanwhile.
-            InvalidError: they broke off, are not what they are said to be, or are unsafe.
-            TooLargeError: they are over a limit or a quota.
+            ConflictError: the image has data, another upload is running, or it was deleted.
+            InvalidError: the data is truncated or unsafe, or does not match its format or hash.
+            TooLargeError: it exceeds a limit or a quota.
         """
         location, algorithm = self.new_location(image["id"], store), self.settings.hash_algorithm
         limits = await self.limits(image["owner"])
 
-        def settle(connection: Connection, taken: Order, now: str) -> None:
-            uploads.written(connection, location["id"], State.READY, taken["size"], now)
-            quotas.check(connection, limits, image["owner"], quotas.SIZE)
-            present = IMAGES.get(connection, image["id"])
-            columns = uploads.judge(present, taken, algorithm, self.settings.size_bytes_max)
-            uploads.activate(connection, image["id"], columns, now)
+        def commit(tx: Transaction, result: Order) -> None:
+            uploads.written(tx, location["id"], State.READY, result["size"])
+            quotas.check(tx, limits, image["owner"], quotas.SIZE)
+            present = images.row(tx, image["id"])
+            columns = uploads.validate(present, result, algorithm, self.settings.size_bytes_max)
+            uploads.activate(tx, image["id"], columns)
 
-        room = await self.database.write(uploads.claim, location, SAVING, limits, self.now())
-        order = {**self.inspection(image, algorithm), **told}
-        await self.write(location, carry, order, room, settle)
+        remaining = await self.runner.write(SYSTEM, uploads.claim, location, SAVING, limits)
+        order = {**self.inspection(image, algorithm), **params}
+        await self.write(location, carry, order, remaining, commit)
 
-    async def stage(self, image: Json, carry: Carry, told: Order) -> None:
-        """Keep the bytes of an image for an import, which inspects them; see `receive`."""
+    async def stage(self, image: ImageRow, carry: Carry, params: Order) -> None:
+        """Stage an image's data for an import, which will inspect it; see `receive`."""
         location = self.new_location(image["id"], OWN_STORE)
         limits = await self.limits(image["owner"])
 
-        def settle(connection: Connection, taken: Order, now: str) -> None:
-            uploads.written(connection, location["id"], State.STAGED, taken["size"], now)
-            quotas.check(connection, limits, image["owner"], quotas.STAGE)
+        def commit(tx: Transaction, result: Order) -> None:
+            uploads.written(tx, location["id"], State.STAGED, result["size"])
+            quotas.check(tx, limits, image["owner"], quotas.STAGE)
 
-        room = await self.database.write(uploads.claim, location, UPLOADING, limits, self.now())
-        await self.write(location, carry, told, room, settle)
+        remaining = await self.runner.write(SYSTEM, uploads.claim, location, UPLOADING, limits)
+        await self.write(location, carry, params, remaining, commit)
 
     async def write(
         self,
-        location: Json,
+        location: LocationRow,
         carry: Carry,
         order: Order,
-        room_bytes: int,
-        settle: Callable[[Connection, Order, str], None],
+        quota_bytes: int,
+        commit: Callable[[Transaction, Order], None],
     ) -> Order:
-        """Fill a location that is noted as being written, and commit what `settle` makes of that.
+        """Fill a location in the state `WRITING`, then run `commit` in a transaction.
 
-        On cancel, and after an error: the location is removed.
+        On cancel, and after an error: the location is deleted.
         """
         target = (location["store"], location["id"])
-        size_max = min(room_bytes, self.settings.size_bytes_max)
+        size_max = min(quota_bytes, self.settings.size_bytes_max)
         async with self.undoing(location):
             async with self._writing(location):
-                taken = await carry("image.take", {**order, "target": target, "size_max": size_max})
-            await self.database.write(settle, taken, self.now())
-        return taken
+                result = await carry(
+                    "image.take", {**order, "target": target, "size_max": size_max}
+                )
+            await self.runner.write(SYSTEM, commit, result)
+        return result
 
     @asynccontextmanager
-    async def undoing(self, location: Json) -> AsyncIterator[None]:
-        """Remove a location, unless the block ends well."""
+    async def undoing(self, location: LocationRow) -> AsyncIterator[None]:
+        """Delete a location if the block fails or is cancelled."""
         try:
             yield
         except BaseException:
             await self._abandon(location)
             raise
 
-    async def _abandon(self, location: Json) -> None:
+    async def _abandon(self, location: LocationRow) -> None:
         with trio.move_on_after(CLEANUP_DEADLINE_S, shield=True), suppress(DatabaseError):
-            await self.database.write(uploads.abandon, location, self.now())
+            await self.runner.write(SYSTEM, uploads.abandon, location)
             await self.remove(location["image_id"])
 
-    def _writing(self, location: Json) -> AbstractAsyncContextManager[None]:
-        def renew(connection: Connection, now: str) -> bool:
-            return locations.move(connection, location["id"], State.WRITING, State.WRITING, now)
+    def _writing(self, location: LocationRow) -> AbstractAsyncContextManager[None]:
+        def renew(tx: Transaction) -> bool:
+            return locations.move(tx, location["id"], State.WRITING, State.WRITING)
 
         return self.holding(renew)
 
     @asynccontextmanager
-    async def holding(self, renew: Callable[[Connection, str], bool]) -> AsyncIterator[None]:
-        """Renew a claim while the block runs.
-
-        Raises:
-            GoneError: the claim is lost; the block is cancelled.
-        """
+    async def holding(self, renew: Callable[[Transaction], bool]) -> AsyncIterator[None]:
+        """Renew a lease while the block runs. If it is lost, cancel and raise GoneError."""
 
         async def keep() -> None:
             while True:
                 await trio.sleep(RENEWAL_INTERVAL_S)
-                with suppress(DatabaseError):  # the claim outlasts a short outage
-                    if not await self.database.write(renew, self.now()):
+                with suppress(DatabaseError):  # the lease outlasts a short outage
+                    if not await self.runner.write(SYSTEM, renew):
                         raise uploads.GoneError
 
         async with together() as nursery:
@@ -262,34 +250,34 @@ class Data:
             nursery.cancel_scope.cancel()
 
     async def remove(self, image_id: str = "") -> int:
-        """Remove discarded bytes, of one image or of all; return how many locations are left.
+        """Delete the garbage of one image, or of all; return how many locations remain.
 
-        What a store does not remove now is left to `clean`. On cancel: so is the rest.
+        `clean` retries what a store fails to delete, and what a cancellation leaves.
         """
-        found = await self.database.read(locations.garbage, self.host, image_id)
-        left, silent = len(found), set()
-        for one in found:
-            if one["store"] in silent:
+        garbage = await self.runner.read(SYSTEM, locations.garbage, self.host, image_id)
+        left, failed_stores = len(garbage), set()
+        for location in garbage:
+            if location["store"] in failed_stores:
                 continue
             try:
-                await self._remove(one)
+                await self._remove(location)
                 left -= 1
             except Failure as failure:
-                silent.add(one["store"])
-                log.warning("bytes wait for removal", store=one["store"], reason=str(failure))
+                failed_stores.add(location["store"])
+                log.warning("bytes wait for removal", store=location["store"], reason=str(failure))
         return left
 
-    async def _remove(self, location: Json) -> None:
-        with trio.move_on_after(CLEANUP_DEADLINE_S) as patience:
+    async def _remove(self, location: LocationRow) -> None:
+        with trio.move_on_after(CLEANUP_DEADLINE_S) as scope:
             order = {"store": location["store"], "name": location["id"]}
             await self.jobs.run("image.remove", order)
-        if patience.cancelled_caught:
-            raise UnavailableError("It does not answer.")
-        await self.database.write(locations.forget, location["id"])
+        if scope.cancelled_caught:
+            raise UnavailableError("The store does not respond.")
+        await self.runner.write(SYSTEM, locations.forget, location["id"])
 
     async def clean(self) -> Report:
-        """Give up uploads that died with their process or were forgotten, and remove garbage."""
-        lost = await self.database.write(uploads.expire, self.settings.staged_keep_s, self.now())
+        """Abandon the uploads of dead processes and expired staged data, and delete garbage."""
+        lost = await self.runner.write(SYSTEM, uploads.expire, self.settings.staged_keep_s)
         waiting = await self.remove()
         for piece in await self.account.list(RELAYED) if self.settings.stores else ():
             if piece.modified_s < wall_s(self.world.clock) - RELAYED_KEEP_S:  # its host died

@@ -1,1 +1,1 @@
-"""Where the bytes of images lie. All stores have one interface, and pass the same tests."""
+"""The stores for image data. All implement one interface and pass the same tests."""

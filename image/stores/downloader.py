@@ -1,7 +1,7 @@
-"""Fetches what users name by URL, and reaches only what the operator's rules allow.
+"""Downloads users' URLs, and connects only to addresses that the operator's rules allow.
 
-A name is resolved once, all its addresses are judged, and the connection goes to one of these. So a
-name that changes its answer gains nothing. Every redirect is judged like the first URL.
+A host name is resolved once, all its addresses are checked, and the connection goes to one of them,
+so DNS rebinding has no effect. Every redirect is checked like the first URL.
 """
 
 from __future__ import annotations
@@ -35,18 +35,14 @@ _PROTOCOL_ASSIGNMENTS: Final = ip_network("192.0.0.0/24")
 
 
 class RefusedAddressError(InvalidError):
-    """No rule allows it."""
+    """The rules forbid a URL or an address."""
 
     def __init__(self, what: object, reason: str) -> None:
         super().__init__(f"{str(what)[:200]} does not pass filtering: {reason}.")
 
 
 def check_url(url: str, rules: ImageSettings) -> None:
-    """Judge what can be judged of a URL without asking anybody.
-
-    Raises:
-        RefusedAddressError: it is not to be fetched.
-    """
+    """Apply the rules that need no DNS lookup to a URL; raises RefusedAddressError."""
     try:
         parts = urlsplit(url)
         host, port = parts.hostname or "", parts.port
@@ -61,17 +57,13 @@ def check_url(url: str, rules: ImageSettings) -> None:
         raise RefusedAddressError(host, "it is not in image.web_hosts_allowed")
     if (port := port or _PORTS[parts.scheme]) not in rules.web_ports_allowed:
         raise RefusedAddressError(f"Port {port}", "it is not in image.web_ports_allowed")
-    with suppress(ValueError):  # a name
+    with suppress(ValueError):  # a host name, not an address
         check_address(ip_address(host), rules)
 
 
 def check_address(address: Address, rules: ImageSettings, *, is_own: bool = False) -> None:
-    """Judge an address, which may be one of the cloud's own.
-
-    Raises:
-        RefusedAddressError: it is not to be reached.
-    """
-    address = _meant(address)
+    """Apply the rules to an address, which may be the cloud's own; raises RefusedAddressError."""
+    address = _unmapped(address)
     if any(address in ip_network(one) for one in rules.web_networks_refused):
         raise RefusedAddressError(address, "it is in image.web_networks_refused")
     if any(address in ip_network(one) for one in rules.web_networks_allowed):
@@ -83,8 +75,8 @@ def check_address(address: Address, rules: ImageSettings, *, is_own: bool = Fals
         raise RefusedAddressError(address, f"it is {what}, and not in image.web_networks_allowed")
 
 
-def _meant(address: Address) -> Address:
-    """Return the IPv4 address that an IPv6 address stands for, or else the address itself."""
+def _unmapped(address: Address) -> Address:
+    """Return the IPv4 address that an IPv6 address embeds, or else the address itself."""
     if isinstance(address, IPv4Address):
         return address
     if address in _NAT64:
@@ -94,12 +86,12 @@ def _meant(address: Address) -> Address:
 
 async def resolve(host: str) -> Sequence[Address]:
     """Return the addresses of a host; raises OSError."""
-    found = await trio.socket.getaddrinfo(host, None, type=trio.socket.SOCK_STREAM)
-    return list(dict.fromkeys(ip_address(one[4][0]) for one in found))
+    addresses = await trio.socket.getaddrinfo(host, None, type=trio.socket.SOCK_STREAM)
+    return list(dict.fromkeys(ip_address(one[4][0]) for one in addresses))
 
 
 async def is_local(address: Address) -> bool:
-    """Tell whether this machine has an address. Nothing is sent."""
+    """Return whether an address belongs to this machine. Sends no packet."""
     family = trio.socket.AF_INET if address.version == 4 else trio.socket.AF_INET6
     with suppress(OSError), trio.socket.socket(family, trio.socket.SOCK_DGRAM) as probe:
         await probe.connect((str(address), 9))  # only selects the route
@@ -112,11 +104,7 @@ class GuardedNetwork:
     """A network that connects only where the rules allow.
 
     Attributes:
-        network: makes the connections.
-        rules: the operator's.
-        own_hosts: names and addresses of the cloud.
-        resolve: returns the addresses of a host.
-        is_local: tells whether this machine has an address.
+        own_hosts: the cloud's own names and addresses.
     """
 
     network: Network
@@ -128,16 +116,16 @@ class GuardedNetwork:
     async def connect(self, address: str) -> Stream:
         """Connect to "host:port"; raises RefusedAddressError or OSError."""
         host, _, port = address.rpartition(":")
-        found = await self.resolve(host.strip("[]"))
+        addresses = await self.resolve(host.strip("[]"))
         own: set[Address] = set()
         for name in self.own_hosts:
-            with suppress(OSError):  # a name that only clients know
+            with suppress(OSError):  # a name that only clients can resolve
                 own.update(await self.resolve(name))
-        for one in map(_meant, found):
+        for one in map(_unmapped, addresses):
             check_address(one, self.rules, is_own=one in own)
             check_address(one, self.rules, is_own=await self.is_local(one))
         failure = ConnectionError("no address answers")
-        for one in found:
+        for one in addresses:
             try:
                 with trio.move_on_after(CONNECT_TIMEOUT_S):
                     return await self.network.connect(f"[{one}]:{port}")
@@ -146,12 +134,12 @@ class GuardedNetwork:
         raise failure
 
     async def listen(self, address: str) -> Listener:
-        """Listen, which needs no guard."""
+        """Listen without restrictions."""
         return await self.network.listen(address)
 
 
 class Web:
-    """The servers that the rules allow."""
+    """Downloads from the web servers that the rules allow."""
 
     def __init__(self, world: World, network: GuardedNetwork) -> None:
         self._world = replace(world, network=network)
@@ -166,13 +154,14 @@ class Web:
         *,
         credentials: Mapping[str, str] | None = None,
     ) -> None:
-        """Pass on what a URL names, or a range of it; go on where a connection breaks.
+        """Pass a URL's content, or a range of it, to a sink; resume after a broken connection.
 
-        The credentials are headers, which follow no redirect. On cancel: a part was passed on.
+        `credentials` are headers, which are not sent after a redirect. On cancel: a part was passed
+        on.
 
         Raises:
-            RefusedAddressError: the URL, or one that it leads to, is not allowed.
-            UnavailableError: the server does not deliver it.
+            RefusedAddressError: the URL or a redirect is not allowed.
+            UnavailableError: the server does not deliver the content.
         """
         download = _Download(sink, start, stop)
         redirects = resumptions = 0
@@ -213,11 +202,11 @@ def _follow(url: str, location: str) -> str:
 
 
 class _EnoughError(Exception):
-    """The range is complete, and the server goes on."""
+    """The requested range is complete, although the server sends more."""
 
 
 class _Download:
-    """How far a download is, over several requests to a server that may ignore ranges."""
+    """The progress of a download over several requests, to a server that may ignore ranges."""
 
     def __init__(self, sink: Sink, start: int, stop: int | None) -> None:
         self._sink = sink
@@ -227,7 +216,7 @@ class _Download:
         self.version = ""
 
     def begin(self) -> list[tuple[str, str]]:
-        """Return the headers of a request for what is left."""
+        """Return the headers of a request for the remaining bytes."""
         self._skip = None
         headers = [("User-Agent", "atoll"), ("Accept-Encoding", "identity")]
         if self.position or self._stop:
@@ -236,7 +225,7 @@ class _Download:
         return headers
 
     async def take(self, piece: HttpAnswer) -> None:
-        """Pass on what is new in a piece of the answer."""
+        """Pass on the part of a response chunk that was not received before."""
         if self._skip is None:
             self._skip = self._known_bytes(piece)
         data = piece.body[self._skip :]

@@ -1,4 +1,4 @@
-"""Images as files in a folder. A file has no name until it is whole."""
+"""Stores images as files in a folder. A file gets its name only once it is complete."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class FolderStore:
         self._folder = folder
 
     async def write(self, name: str, chunks: Chunks, _size_bytes: int | None) -> None:
-        """Keep bytes."""
+        """Write an image's data."""
         await self._run(self._disk.make_folder, self._folder)
         with closing(await self._run(self._disk.create, self._folder)) as file:
             async for chunk in chunks:
@@ -34,7 +34,7 @@ class FolderStore:
         await self._run(self._disk.sync_folder, self._folder)
 
     async def read(self, name: str, start: int, stop: int, sink: Sink) -> None:
-        """Pass on a range."""
+        """Pass a range to a sink."""
         buffer = memoryview(bytearray(PIECE_SIZE_BYTES))
         with closing(await self._run(self._disk.open, self._folder / name)) as file:
             while size := await self._run(file.read_into, buffer[: stop - start], start):
@@ -45,9 +45,9 @@ class FolderStore:
         """Remove a file."""
         await self._run(self._disk.unlink, self._folder / name)
 
-    async def _run(self, work: Callable[..., T], *arguments: object) -> T:
+    async def _run(self, function: Callable[..., T], *arguments: object) -> T:
         try:
-            return await self._threads.run(work, *arguments)
+            return await self._threads.run(function, *arguments)
         except FileNotFoundError as error:
             raise NotFoundError("file", str(error.filename)) from error
         except (DiskError, OSError) as error:

@@ -1,4 +1,4 @@
-"""Images that stay on somebody's web server. Their names are URLs."""
+"""A read-only store for images that stay on a web server. Their names are URLs."""
 
 from __future__ import annotations
 
@@ -17,16 +17,16 @@ class HttpStore:
         self._web = web
 
     async def write(self, _name: str, _chunks: Chunks, _size_bytes: int | None) -> None:
-        """Refuse."""
+        """Raise ForbiddenError."""
         raise ForbiddenError("A web server is read-only.")
 
     async def read(self, name: str, start: int, stop: int, sink: Sink) -> None:
-        """Pass on a range."""
+        """Pass a range to a sink."""
         try:
             await self._web.fetch(name, sink, start, stop)
-        except RefusedAddressError as error:  # the rules have changed, or the name's addresses
+        except RefusedAddressError as error:  # the rules or the host's addresses have changed
             raise UnavailableError(str(error)) from error
 
     async def delete(self, _name: str) -> None:
-        """Leave the file to its owner."""
+        """Do nothing: the file belongs to the web server."""
         await trio.lowlevel.checkpoint()

@@ -1,4 +1,4 @@
-"""What every store of images does."""
+"""The interface of image stores."""
 
 from __future__ import annotations
 
@@ -13,48 +13,48 @@ Chunks: TypeAlias = AsyncIterator[bytes]
 
 
 class Store(Protocol):
-    """Keeps bytes under names. A name is written once, and read only after that has succeeded.
+    """Stores data by name. A name is written once, and read only after the write has succeeded.
 
-    Every method raises UnavailableError if the store cannot do it now.
+    Every method raises UnavailableError if the store fails.
     """
 
     async def write(self, name: str, chunks: Chunks, size_bytes: int | None) -> None:
-        """Keep bytes durably, whose number may be known.
+        """Write data durably. `size_bytes` is None if the size is unknown.
 
-        On cancel, and after an error: `delete` removes what is left.
+        On cancel, and after an error: `delete` removes the leftovers.
 
         Raises:
             ForbiddenError: the store is read-only.
         """
 
     async def read(self, name: str, start: int, stop: int, sink: Sink) -> None:
-        """Pass on the bytes of a range that is not empty; fewer if the store has lost some.
+        """Pass a non-empty range to a sink, or less of it if the stored data is truncated.
 
         Raises:
-            NotFoundError: the store knows that it has no such name.
+            NotFoundError: the name does not exist.
         """
 
     async def delete(self, name: str) -> None:
-        """Remove all that there is of a name. It is no error if there is nothing."""
+        """Delete a name's data, complete or partial; idempotent."""
 
 
 class Splitter:
-    """Cuts bytes into parts while they come."""
+    """Splits a stream into parts."""
 
     def __init__(self, chunks: Chunks, first: bytes = b"") -> None:
         self._chunks = chunks
-        self._held = first
+        self._buffer = first
 
     async def has_more(self) -> bool:
-        """Tell whether another byte follows."""
-        while not self._held and (chunk := await anext(self._chunks, None)) is not None:
-            self._held = chunk
-        return bool(self._held)
+        """Return whether the stream has more data."""
+        while not self._buffer and (chunk := await anext(self._chunks, None)) is not None:
+            self._buffer = chunk
+        return bool(self._buffer)
 
     async def part(self, size_bytes: int) -> AsyncGenerator[bytes]:
-        """Yield the next so many bytes, or all that are left."""
+        """Yield the next `size_bytes` bytes, or the rest of the stream."""
         while size_bytes and await self.has_more():
-            piece, self._held = self._held[:size_bytes], self._held[size_bytes:]
+            piece, self._buffer = self._buffer[:size_bytes], self._buffer[size_bytes:]
             size_bytes -= len(piece)
             yield piece
 

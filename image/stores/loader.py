@@ -1,4 +1,4 @@
-"""Finds a store by its name in the settings, and the web as the settings allow it."""
+"""Opens the image stores and the downloader that the settings describe."""
 
 from __future__ import annotations
 
@@ -8,12 +8,13 @@ from urllib.parse import urlsplit
 from atoll.control.settings import ControlSettings
 from atoll.failures import UnavailableError
 from atoll.jobs.job import Site
+from image.protocol import SERVICE
 from image.settings import CACHE, ImageSettings, StoreSettings
 from image.stores.downloader import GuardedNetwork, Web
 from image.stores.folder import FolderStore
 from image.stores.http import HttpStore
 from image.stores.interface import Store
-from image.stores.object_store import SERVICE, OwnStore
+from image.stores.object_store import OwnStore
 from image.stores.s3 import S3Store
 from storage.data_folder import StorageFolder
 from storage.placement.first_rings import is_complete
@@ -22,14 +23,14 @@ from storage.services.declaration import public_url
 from storage.settings import StorageSettings
 
 CACHE_FOLDER: Final = "image-cache"
-"""Below the data folder."""
+"""Relative to the data folder."""
 
 
 def open_store(site: Site, name: str) -> Store:
     """Return a store.
 
     Raises:
-        UnavailableError: the settings have it no more.
+        UnavailableError: it is no longer in the settings.
     """
     if name == CACHE:
         return FolderStore(site.world, site.data / CACHE_FOLDER)
@@ -41,7 +42,7 @@ def open_store(site: Site, name: str) -> Store:
         case StoreSettings(kind="s3", url=url):
             return S3Store(site.world, url)
         case StoreSettings(kind="rbd") as settings:
-            from image.stores.rbd import RbdStore  # it brings a parser for C
+            from image.stores.rbd import RbdStore  # importing cffi loads a C parser
 
             return RbdStore(site.world, settings)
         case StoreSettings(kind="http"):
@@ -50,7 +51,7 @@ def open_store(site: Site, name: str) -> Store:
 
 
 def open_web(site: Site) -> Web:
-    """Return the web without the cloud itself: its public names, and its nodes."""
+    """Return a downloader that refuses the cloud's own public names and nodes."""
     world, config, rings = site.world, site.config, StorageFolder(site.data).rings
     urls = (config[ControlSettings].public_url, public_url(config))
     own = {urlsplit(url).hostname or "" for url in urls}

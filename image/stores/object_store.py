@@ -1,34 +1,21 @@
-"""Images in the cloud's object store: one object each, of as few parts as can be."""
+"""Stores images in the cloud's object store: one object each, in as few parts as possible."""
 
 from __future__ import annotations
 
 from contextlib import aclosing
-from typing import Final, NamedTuple
+from typing import Final
 
 import trio
 
 from atoll.jobs.job import Sink
 from atoll.object_store import PART_SIZE_BYTES_MIN, Account, StoredObject
+from image.protocol import CONTAINER
 from image.stores.interface import Chunks, Splitter
 from storage.settings import StorageSettings
 from storage.volume import loans
 
-SERVICE: Final = "image"
-CONTAINER: Final = "data"
-RELAYED: Final = "relayed"
-"""The container through which hosts get pieces of images that lie in other stores."""
 PART_SIZE_BYTES_MAX: Final = 2**30
-"""So much is expected to come within the store's deadline for one request."""
-
-
-class Part(NamedTuple):
-    """A range of an image that a host is to store, as a part of an object in `CONTAINER`."""
-
-    name: str
-    upload_id: str
-    number: int
-    start: int
-    stop: int
+"""This much is expected to arrive within the store's deadline for one request."""
 
 
 class OwnStore:
@@ -39,18 +26,18 @@ class OwnStore:
         self._part_size_bytes = limits.object_size_bytes_max
         self._part_s = limits.request_deadline_s / 2
 
-    def may_tell(self, size_bytes: int | None) -> set[str]:
-        """Return the hashes that `write_hashing` is likely to tell of so many bytes."""
+    def likely_hashes(self, size_bytes: int | None) -> set[str]:
+        """Return the hashes that `write_hashing` will probably return for a size."""
         return {"md5", "sha256"} if (size_bytes or 0) <= self._part_size_bytes else set()
 
     async def write(self, name: str, chunks: Chunks, size_bytes: int | None) -> None:
-        """Keep bytes."""
+        """Write an image's data."""
         await self.write_hashing(name, chunks, size_bytes, with_sha256=False)
 
     async def write_hashing(
         self, name: str, chunks: Chunks, size_bytes: int | None, *, with_sha256: bool
     ) -> dict[str, str]:
-        """Keep bytes; if they fit one part, return the hashes that the store has computed."""
+        """Write data; if it fits one part, return the hashes that the store has computed."""
         if size_bytes is not None and size_bytes <= min(PART_SIZE_BYTES_MAX, self._part_size_bytes):
             return _sums(
                 await self._account.write(CONTAINER, name, chunks, with_sha256=with_sha256)
@@ -75,13 +62,13 @@ class OwnStore:
                     return
 
     async def read(self, name: str, start: int, stop: int, sink: Sink) -> None:
-        """Pass on a range."""
+        """Pass a range to a sink."""
         async with self._account.read(CONTAINER, name, start, stop) as opened:
             async for chunk in opened.chunks:
                 await sink(chunk)
 
     async def delete(self, name: str) -> None:
-        """Remove an object, and parts that were to become it. A base may keep it a while."""
+        """Delete an object and its incomplete uploads. It stays while a volume base reads it."""
         await self._account.multipart(CONTAINER, name).abort()
         await loans.discard(self._account, CONTAINER, name)
 

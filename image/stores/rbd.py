@@ -1,6 +1,6 @@
-"""Images as RADOS block devices in a pool of Ceph, through the machine's librbd.
+"""Stores images as RADOS block devices in a Ceph pool, through the host's librbd.
 
-Ceph's own binding for Python is on no package index.
+Ceph's own Python binding is not available on any package index.
 """
 
 from __future__ import annotations
@@ -49,19 +49,19 @@ class RbdStore:
     """See `image.stores.interface.Store`."""
 
     def __init__(self, world: World, settings: StoreSettings) -> None:
-        self._run = world.threads.limited(1).run  # a silent Ceph holds no thread of the engine
+        self._run = world.threads.limited(1).run  # a hung Ceph must not occupy the engine's threads
         self._settings = settings
 
     async def write(self, name: str, chunks: Chunks, size_bytes: int | None) -> None:
-        """Keep bytes. Objects that would hold only zeroes are not written."""
-        splitter, offset, room = Splitter(chunks), 0, size_bytes or 0
+        """Write an image's data, skipping RADOS objects that would contain only zeroes."""
+        splitter, offset, allocated = Splitter(chunks), 0, size_bytes or 0
         async with self._pool() as (pool, stack):
-            await self._run(_call, "rbd_create", pool, name.encode(), room, [0])
+            await self._run(_call, "rbd_create", pool, name.encode(), allocated, [0])
             device = await self._run(_open, "rbd_open", pool, name, stack)
             while data := await splitter.read(OBJECT_SIZE_BYTES):
-                if offset + len(data) > room:
-                    room += GROWTH_BYTES
-                    await self._run(_call, "rbd_resize", device, room)
+                if offset + len(data) > allocated:
+                    allocated += GROWTH_BYTES
+                    await self._run(_call, "rbd_resize", device, allocated)
                 if data != bytes(len(data)):
                     await self._run(_call, "rbd_write", device, offset, len(data), data)
                 offset += len(data)
@@ -69,14 +69,14 @@ class RbdStore:
             await self._run(_call, "rbd_resize", device, offset)
 
     async def read(self, name: str, start: int, stop: int, sink: Sink) -> None:
-        """Pass on a range."""
+        """Pass a range to a sink."""
         buffer = bytearray(OBJECT_SIZE_BYTES)
         async with self._pool() as (pool, stack):
             device = await self._run(_open, "rbd_open_read_only", pool, name, stack)
             pointer = _library()[0].from_buffer(buffer)
             for offset in range(start, stop, len(buffer)):
-                wanted = min(len(buffer), stop - offset)
-                size = await self._run(_call, "rbd_read", device, offset, wanted, pointer)
+                length = min(len(buffer), stop - offset)
+                size = await self._run(_call, "rbd_read", device, offset, length, pointer)
                 await sink(memoryview(buffer)[:size])
 
     async def delete(self, name: str) -> None:

@@ -1,4 +1,4 @@
-"""Images as objects in a bucket of any S3 endpoint."""
+"""Stores images as objects in a bucket of any S3 endpoint."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from storage.s3.replication.remote import RemoteBucket
 TIMEOUT_S: Final = 60.0
 PART_SIZE_BYTES: Final = 8 * 2**20
 _PARTS_PER_STEP: Final = 250
-"""Parts grow after so many, so that S3's 10,000 hold 1.5 TiB."""
+"""The part size grows after this many parts, so that S3's 10,000 parts hold 1.5 TiB."""
 
 
 class S3Store:
@@ -29,10 +29,10 @@ class S3Store:
         self._url = url
 
     async def write(self, name: str, chunks: Chunks, _size_bytes: int | None) -> None:
-        """Keep bytes. Each part is sent with its MD5."""
+        """Write an image's data. Each part is sent with its MD5."""
         splitter = Splitter(chunks)
         async with self._bucket() as bucket:
-            begun = _taken(await bucket.ask("POST", name, {"uploads": ""}))
+            begun = _checked(await bucket.ask("POST", name, {"uploads": ""}))
             upload_id = xml.parse(begun.body, "InitiateMultipartUploadResult").value("UploadId")
             upload = {"uploadId": upload_id or ""}
             etags: dict[str, str] = {}
@@ -40,14 +40,14 @@ class S3Store:
                 data = await splitter.read(PART_SIZE_BYTES * (1 + len(etags) // _PARTS_PER_STEP))
                 number = str(len(etags) + 1)
                 sent = await bucket.ask("PUT", name, {**upload, "partNumber": number}, body=data)
-                etags[number] = xml.escape(_taken(sent).headers.get("etag", ""))
+                etags[number] = xml.escape(_checked(sent).headers.get("etag", ""))
             parts = xml.rows("Part", {"PartNumber": list(etags), "ETag": list(etags.values())})
             body = xml.document("CompleteMultipartUpload", parts)
-            done = _taken(await bucket.ask("POST", name, upload, body=body))
+            done = _checked(await bucket.ask("POST", name, upload, body=body))
             xml.parse(done.body, "CompleteMultipartUploadResult")  # an error may come with 200
 
     async def read(self, name: str, start: int, stop: int, sink: Sink) -> None:
-        """Pass on a range."""
+        """Pass a range to a sink."""
 
         async def take(piece: HttpAnswer) -> None:
             if piece.status != 206 and piece.headers.get("content-length") != str(stop - start):
@@ -60,7 +60,7 @@ class S3Store:
                 raise NotFoundError("object", name)
 
     async def delete(self, name: str) -> None:
-        """Remove an object, and parts that were to become it."""
+        """Delete an object and its incomplete uploads."""
         async with self._bucket() as bucket:
             listed = await bucket.ask("GET", "", {"uploads": "", "prefix": name})
             if listed.status == 200:
@@ -77,7 +77,7 @@ class S3Store:
             raise UnavailableError(f"The S3 endpoint failed: {error}.") from error
 
 
-def _taken(answer: HttpAnswer) -> HttpAnswer:
+def _checked(answer: HttpAnswer) -> HttpAnswer:
     if answer.status != 200:
         raise UnavailableError(f"The S3 endpoint answered {answer.status}; is the bucket there?")
     return answer

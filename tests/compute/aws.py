@@ -25,7 +25,7 @@ from compute.agent.agent import Agent
 from compute.agent.sync import DesiredState
 from compute.declaration import SERVICE as COMPUTE
 from compute.ec2.declaration import SERVICE as EC2
-from image.api import SERVICE as IMAGE
+from image.declaration import SERVICE as IMAGE
 from net.declaration import SERVICE as NETWORK
 from net.facade import Net
 from tests.chassis.asgi_client import ask

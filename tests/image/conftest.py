@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from image.api import SERVICE
+from image.declaration import SERVICE
 from tests.identity.identity_cloud import IdentityCloud, Person, open_cloud
 from tests.image.web_server import WebServer
 

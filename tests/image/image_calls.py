@@ -5,7 +5,8 @@ from typing import Any
 
 import trio
 
-from image.service.locations import LOCATIONS
+from atoll.sql.transaction import SYSTEM
+from image.model import locations
 from storage.model.reserved import parts_of
 from tests.chassis.asgi_client import Answer
 from tests.identity.identity_cloud import IdentityCloud, Person
@@ -60,7 +61,7 @@ async def bring(person: Person, image: Any, method: dict[str, str], **more: obje
 async def nothing_is_left(cloud: IdentityCloud, *, of_parts: bool = True) -> None:
     data = cloud.apps["image"].state.data
     with trio.fail_after(20):  # sooner than the duty that cleans
-        while await data.database.read(LOCATIONS.list):
+        while await data.runner.read(SYSTEM, lambda tx: tx.where(locations)):
             await trio.sleep(0.02)
     assert await data.account.list("data") == []
     assert not of_parts or await data.account.list(parts_of("data")) == []

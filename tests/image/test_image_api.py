@@ -2,7 +2,7 @@
 
 import hashlib
 
-from image.stores.object_store import CONTAINER
+from image.protocol import CONTAINER
 from tests.identity.identity_cloud import IdentityCloud, Person
 from tests.image.image_calls import DATA, PATCH, RAW, change, create, names, upload
 

@@ -14,9 +14,9 @@ from pathlib import Path
 import pytest
 from backports import zstd
 
+from atoll.disk_images import Content, Sample, examine, examine_file, look_into, unwrap
+from atoll.disk_images.ovf import read_description
 from atoll.failures import InvalidError, TooLargeError
-from image.content import Content, Sample, examine, examine_file, look_into, unwrap
-from image.content.ovf import read_description
 from tests.image.disk_images import DESCRIPTION, DISK, archive, converted, ova
 
 VHD = ("vpc", "-o", "force_size=on")
@@ -70,12 +70,14 @@ def test_what_qemu_makes_is_understood(name: str, how: tuple[str], tmp_path: Pat
     assert look_into(image[: 2**16]).disk_format == ("" if image.startswith(DISK) else name)
 
 
+@pytest.mark.process
 def test_what_others_make_is_understood() -> None:
     assert look(iso(1024)) == Content("iso", len(DISK))
     assert look(vmdk_with_footer()) == Content("vmdk", len(DISK))
 
 
 @pytest.mark.parametrize("pack", PACKERS)
+@pytest.mark.process
 def test_compression_is_taken_off(pack: Callable[[bytes], bytes]) -> None:
     disk = converted("qcow2")
     for image in (pack(disk[:100]) + pack(disk[100:]), pack(archive({"disk": disk}))):
@@ -160,6 +162,7 @@ def test_refusals(reason: str, make: Callable[[], bytes]) -> None:
 
 
 @pytest.mark.parametrize("how", [("qcow2",), ("vmdk",), VHD, ("vdi",)])
+@pytest.mark.process
 def test_a_damaged_header_causes_no_other_error(how: tuple[str]) -> None:
     chance = random.Random(2)
     for at in range(0, 600, 4):

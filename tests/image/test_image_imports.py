@@ -11,11 +11,11 @@ import pytest
 from atoll.failures import ConflictError, InvalidError, UnavailableError
 from atoll.sql.transaction import SYSTEM
 from atoll.world import wall_s
-from image.api import SERVICE
+from image.declaration import SERVICE
+from image.protocol import CONTAINER, Part
 from image.service.catalog import Entry, read_catalog
 from image.settings import ImageSettings
 from image.stores.downloader import check_url
-from image.stores.object_store import CONTAINER, Part
 from tests.identity.identity_cloud import IdentityCloud, Person, open_cloud
 from tests.image.disk_images import converted
 from tests.image.image_calls import DATA, bring, create, ended, nothing_is_left, until, upload

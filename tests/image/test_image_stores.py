@@ -11,11 +11,12 @@ from atoll.failures import ForbiddenError
 from atoll.jobs.job import Site
 from atoll.world import real_world
 from image.jobs.handlers import take
+from image.protocol import CONTAINER
 from image.settings import ImageSettings
 from image.stores.downloader import GuardedNetwork, Web
 from image.stores.folder import FolderStore
 from image.stores.http import HttpStore
-from image.stores.object_store import CONTAINER, OwnStore
+from image.stores.object_store import OwnStore
 from storage.settings import StorageSettings
 from tests.identity.identity_cloud import accounts_of, engine_in_memory
 from tests.image.store_contract import DATA, pieces, try_reading, try_store

@@ -10,7 +10,7 @@ from atoll.sql import DatabaseSettings
 from atoll.sql.migration import upgrade
 from atoll.sql.opening import open_engines
 from atoll.world import real_world
-from image.api import SERVICE
+from image.declaration import SERVICE
 from image.model import SCHEMA, images
 from image.service.attributes import check
 from tests.identity.identity_cloud import open_cloud

@@ -10,9 +10,11 @@ import pytest
 import trio
 from starlette.requests import ClientDisconnect
 
+from atoll.sql.transaction import SYSTEM
 from atoll.web.operations import Operations
 from identity.service.limits import set_of_project
-from image.service import SAVING, uploads
+from image.service import uploads
+from image.service.images import SAVING
 from tests.identity.identity_cloud import IdentityCloud, Person
 from tests.image.disk_images import DISK, converted, ova
 from tests.image.image_calls import BINARY, DATA, bring, create, nothing_is_left, upload
@@ -30,6 +32,7 @@ async def stream(person: Person, image: Any, body: AsyncGenerator[bytes]) -> int
     return answer.status
 
 
+@pytest.mark.process
 async def test_a_refused_upload_leaves_nothing(cloud: IdentityCloud, guest: Person) -> None:
     image, good = await create(guest, disk_format="qcow2"), converted("qcow2")
     for data, headers, status, reason in (
@@ -122,7 +125,7 @@ async def test_an_upload_whose_process_died(cloud: IdentityCloud, guest: Person)
 
     image, data = await create(guest), cloud.apps["image"].state.data
     location = data.new_location(image["id"], "store")
-    await data.database.write(uploads.claim, location, SAVING, {}, data.now())
+    await data.runner.write(SYSTEM, uploads.claim, location, SAVING, {})
     await data.account.write("data", location["id"], chunks())
     await data.clean()
     assert (await upload(guest, image)).status == 409

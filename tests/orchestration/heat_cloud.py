@@ -14,7 +14,7 @@ from atoll.world import real_world
 from compute.agent.agent import Agent as GuestAgent
 from compute.agent.sync import DesiredState
 from compute.declaration import SERVICE as COMPUTE
-from image.api import SERVICE as IMAGE
+from image.declaration import SERVICE as IMAGE
 from net.declaration import SERVICE as NETWORK
 from orchestration.declaration import SERVICE as ORCHESTRATION
 from orchestration.facade import Orchestration

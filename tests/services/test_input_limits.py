@@ -11,6 +11,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from sqlalchemy import literal, select
 from starlette.requests import Request
 
+from atoll.disk_images.ovf import read_description
 from atoll.failures import Failure, InvalidError, TooLargeError
 from atoll.json_input import parse_json
 from atoll.sql.engines import sqlite_engines
@@ -27,7 +28,6 @@ from dashboard.routing import read_form
 from identity.api.bodies import NewApplicationCredential
 from identity.rbac import access_rules
 from identity.service.access_keys import _read_key
-from image.content.ovf import read_description
 from image.service import patch
 from net.service import ip
 from net.service.balancers import certificates, pem

@@ -12,7 +12,7 @@ from atoll.cluster import read_cluster
 from atoll.sql.transaction import SYSTEM
 from atoll.web import ServiceContext
 from atoll.world import real_world
-from image.api import SERVICE as IMAGES
+from image.declaration import SERVICE as IMAGES
 from tests.chassis.asgi_client import Answer
 from tests.identity.identity_cloud import IdentityCloud, Person, open_cloud
 from tests.volume.disk_rigs import new_id
@@ -34,7 +34,7 @@ async def pieces(*data: bytes) -> AsyncIterator[bytes]:
 
 
 @dataclass
-class Place:
+class Attachment:
     """A volume in a server."""
 
     volume_id: str
@@ -45,7 +45,7 @@ class Place:
 
 
 @dataclass
-class Beginning:
+class Source:
     image_id: str = ""
     snapshot_id: str = ""
     volume_id: str = ""
@@ -79,9 +79,9 @@ class User:
         made = await self.do("POST", f"{kind}s", {kind: attributes}, 202)
         return await self.until(f"{kind}s/{made['id']}", lambda one: one["status"] != "creating")
 
-    async def act(self, volume: Any, action: str, status: int = 202, /, **told: object) -> Any:
+    async def act(self, volume: Any, action: str, status: int = 202, /, **body: object) -> Any:
         """Do something with a volume."""
-        return await self.do("POST", f"volumes/{volume['id']}/action", {action: told}, status)
+        return await self.do("POST", f"volumes/{volume['id']}/action", {action: body}, status)
 
     async def until(self, path: str, is_so: Callable[[Any], bool]) -> Any:
         """Return something once it is so."""
@@ -102,9 +102,9 @@ class User:
         """See that something is refused, and return the sentence."""
         answer = await self.ask(method, path, body)
         assert answer.status == status, answer
-        (told,) = answer.json.values()
-        assert told["code"] == status
-        return str(told["message"])
+        (body,) = answer.json.values()
+        assert body["code"] == status
+        return str(body["message"])
 
 
 @dataclass
@@ -134,21 +134,21 @@ class Cinder:
 
         self.nursery.start_soon(run)
         with trio.fail_after(PATIENCE_S):
-            await self.volumes.until(lambda tx: backends.known(tx).get(name))
+            await self.volumes.until(lambda tx: backends.by_name(tx).get(name))
 
-    async def bury(self, name: str) -> None:
+    async def mark_down(self, name: str) -> None:
         """Do what control does once a back end whose agent was stopped has been silent for long."""
 
         def run(transaction: Transaction) -> None:
             backends.change(transaction, name, heard_ms=0)
-            reconcile.end_orders(transaction)
+            reconcile.expire_tasks(transaction)
 
         await self.volumes.write(SYSTEM, run)
 
     async def rest(self) -> None:
         """Wait until the back ends have done everything."""
         with trio.fail_after(PATIENCE_S):
-            await self.volumes.until(lambda tx: not tasks.waiting(tx) or None)
+            await self.volumes.until(lambda tx: not tasks.queued(tx) or None)
 
     async def look(self, volume: Any) -> Any:
         """Return a volume once nothing is under way."""

@@ -17,7 +17,7 @@ from storage.volume.export import Extent
 from storage.volume.model import Limits
 from volume.driver.blocks import Blocks
 from volume.driver.interface import DriverError, check_fit
-from volume.protocol import Open, Room
+from volume.protocol import Capacity, Open
 
 ROOM_BYTES = 2**40
 
@@ -68,10 +68,10 @@ class SimulatedDriver:
         other.disks = self.disks
         return other
 
-    async def room(self) -> Room:
+    async def capacity(self) -> Capacity:
         """Return how much there can be."""
         used = sum((await self.find()).values())
-        return Room(size_bytes=ROOM_BYTES, free_bytes=max(0, ROOM_BYTES - used))
+        return Capacity(size_bytes=ROOM_BYTES, free_bytes=max(0, ROOM_BYTES - used))
 
     async def find(self) -> Mapping[str, int]:
         """Return the sizes of all disks."""
@@ -80,7 +80,7 @@ class SimulatedDriver:
 
     async def create(self, disk_id: str, size_bytes: int) -> None:
         """Have a disk of zeroes."""
-        await self._work()
+        await self._tx()
         self.disks.setdefault(disk_id, _Disk(size_bytes))
 
     async def clone(self, disk_id: str, size_bytes: int, source_id: str) -> None:
@@ -105,7 +105,7 @@ class SimulatedDriver:
     @asynccontextmanager
     async def filling(self, disk_id: str, size_bytes: int) -> AsyncIterator[Blocks]:
         """Yield zeroes that become a disk."""
-        await self._work()
+        await self._tx()
         yield (disk := _Disk(size_bytes))
         self.disks.setdefault(disk_id, disk)
 
@@ -121,7 +121,7 @@ class SimulatedDriver:
 
     async def delete(self, disk_id: str) -> None:
         """Have no such disk."""
-        await self._work()
+        await self._tx()
         self.disks.pop(disk_id, None)
 
     async def export(self, order: Open) -> str:
@@ -151,13 +151,13 @@ class SimulatedDriver:
         """Do nothing: there are no processes."""
         await trio.lowlevel.checkpoint()
 
-    async def _work(self) -> None:
+    async def _tx(self) -> None:
         await trio.lowlevel.checkpoint()
         if self.failure:
             raise DriverError(self.failure)
 
     async def _of(self, disk_id: str) -> _Disk:
-        await self._work()
+        await self._tx()
         if disk_id not in self.disks:
             raise DriverError(f"There is no disk {disk_id}.")
         return self.disks[disk_id]

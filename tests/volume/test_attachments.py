@@ -6,11 +6,11 @@ from sqlalchemy import select
 from atoll.failures import Failure, InvalidError
 from atoll.sql.transaction import SYSTEM
 from storage.volume.model import Limits, Rate
-from tests.volume.cinder import HOST, Beginning, Cinder, Place
+from tests.volume.cinder import HOST, Attachment, Cinder, Source
 from tests.volume.disk_rigs import CLOUD, new_id
 from volume import model
 from volume.errors import StateError
-from volume.protocol import Open, Outcome, Report, Room
+from volume.protocol import Capacity, Open, Outcome, Report
 from volume.service import backends, reconcile
 from volume.service.transaction import Transaction
 
@@ -18,9 +18,9 @@ from volume.service.transaction import Transaction
 async def test_servers_have_volumes(cloud: Cinder) -> None:
     alice, volumes, volume_id = cloud.admin, cloud.volumes, new_id()
     for _ in range(2):
-        await volumes.create(volume_id, alice.project_id, Beginning(), 2, name="root")
+        await volumes.create(volume_id, alice.project_id, Source(), 2, name="root")
     assert (await volumes.get(alice.project_id, volume_id)).status == "available"
-    first, second = Place(volume_id), Place(volume_id)
+    first, second = Attachment(volume_id), Attachment(volume_id)
     uri = await volumes.attach(first)
     assert uri == await volumes.attach(first)
     assert uri.startswith(f"nbd+unix:///{first.id}?socket=/")
@@ -31,8 +31,8 @@ async def test_servers_have_volumes(cloud: Cinder) -> None:
     assert shown["status"] == "in-use"
     assert shown["attachments"][0]["server_id"] == first.server_id
     assert (await alice.get(f"attachments/{first.id}"))["connection_info"] == {}
-    told = await alice.refused(409, "DELETE", f"attachments/{first.id}")
-    assert told == f"Detach volume from instance {first.server_id} using the Compute API"
+    body = await alice.refused(409, "DELETE", f"attachments/{first.id}")
+    assert body == f"Detach volume from instance {first.server_id} using the Compute API"
     await alice.act(shown, "os-reset_status", status="error")
     await alice.act(shown, "os-force_detach", 409, attachment_id=first.id, connector=None)
     await alice.act(shown, "os-terminate_connection", 409, connector={})
@@ -50,23 +50,23 @@ async def test_servers_have_volumes(cloud: Cinder) -> None:
 async def test_what_cannot_be_attached_stays_available(cloud: Cinder) -> None:
     alice, volumes = cloud.admin, cloud.volumes
     volume = await alice.make("volume", size=1)
-    with pytest.raises(InvalidError, match="elsewhere serves no volumes"):
-        await volumes.attach(Place(volume["id"], host="elsewhere"))
+    with pytest.raises(InvalidError, match="elsewhere does not run"):
+        await volumes.attach(Attachment(volume["id"], host="elsewhere"))
     cloud.driver.failure = "no socket"
-    with pytest.raises(Failure, match="cannot be served: no socket"):
-        await volumes.attach(Place(volume["id"]))
+    with pytest.raises(Failure, match="cannot be exported: no socket"):
+        await volumes.attach(Attachment(volume["id"]))
     cloud.driver.failure = ""
     assert (await alice.get(f"volumes/{volume['id']}"))["status"] == "available"
 
 
 async def test_disks_of_servers_are_theirs_alone(cloud: Cinder) -> None:
     alice, volume_id = cloud.admin, new_id()
-    await cloud.volumes.create(volume_id, alice.project_id, Beginning(), 1, is_hidden=True)
+    await cloud.volumes.create(volume_id, alice.project_id, Source(), 1, is_hidden=True)
     assert await alice.get("volumes") == []
     assert (await alice.get("limits"))["absolute"]["totalVolumesUsed"] == 0
     await alice.refused(404, "GET", f"volumes/{volume_id}")
     await alice.refused(404, "DELETE", f"volumes/{volume_id}")
-    uri = await cloud.volumes.attach(Place(volume_id))
+    uri = await cloud.volumes.attach(Attachment(volume_id))
     assert uri
 
 
@@ -89,8 +89,8 @@ async def test_the_old_way(cloud: Cinder) -> None:
     assert (await alice.get(path))["status"] == "detaching"
     await alice.act(volume, "os-roll_detaching")
     assert (await alice.get(path))["status"] == "in-use"
-    told = await alice.refused(400, "POST", f"{path}/action", {"os-extend": {"new_size": 5}})
-    assert "status must be available to extend" in told
+    body = await alice.refused(400, "POST", f"{path}/action", {"os-extend": {"new_size": 5}})
+    assert "status must be available to extend" in body
     await alice.act(volume, "os-detach", attachment_id=attachment["attachment_id"])
     shown = await alice.get(path)
     assert (shown["status"], shown["attachments"]) == ("available", [])
@@ -125,7 +125,7 @@ async def test_no_state_lasts_that_nobody_finishes(cloud: Cinder) -> None:
     cloud.cloud.clock.ahead_s = 25
     await cloud.volumes.end_states()
     assert (await alice.get(f"volumes/{lost['id']}"))["status"] == "error"
-    assert (await alice.reason(lost)).endswith("The back end host1@simulated does not answer.")
+    assert (await alice.reason(lost)).endswith("The back end host1@simulated does not respond.")
     await alice.do("DELETE", f"volumes/{lost['id']}", status=202)
     states = await cloud.volumes.read(SYSTEM, _states)
     assert states[one["id"]] == states[other["id"]] == "available"
@@ -148,7 +148,7 @@ async def test_an_abandoned_attachment_lasts_only_if_a_guest_is_connected(cloud:
 
     cloud.cloud.clock.ahead_s, cloud.driver.failure = 25, "too busy to tell"
     assert await states() == ["error", "error"]
-    assert "does not tell whether" in await alice.reason(used)
+    assert "does not report whether" in await alice.reason(used)
     await alice.do("DELETE", f"volumes/{deleted['id']}", status=202)
     cloud.driver.failure = ""
     while "error" in (found := await states()):
@@ -165,8 +165,8 @@ def _states(tx: Transaction) -> dict[str, str]:
     return {row["id"]: row["status"] for row in tx.rows(select(model.volumes))}
 
 
-async def in_use(cloud: Cinder, **attributes: object) -> Place:
-    place = Place((await cloud.admin.make("volume", size=1, **attributes))["id"])
+async def in_use(cloud: Cinder, **attributes: object) -> Attachment:
+    place = Attachment((await cloud.admin.make("volume", size=1, **attributes))["id"])
     await cloud.volumes.attach(place)
     await cloud.volumes.complete(place.id)
     return place
@@ -179,8 +179,8 @@ async def test_a_volume_follows_its_server(cloud: Cinder) -> None:
     assert await volumes.host_of(first.volume_id) == ""
     for attach in (volumes.attach_beside, volumes.take_over):
         with pytest.raises(StateError):  # for another server
-            await attach(Place(first.volume_id, host="host2"))
-    second = Place(first.volume_id, server_id=first.server_id, host="host2")
+            await attach(Attachment(first.volume_id, host="host2"))
+    second = Attachment(first.volume_id, server_id=first.server_id, host="host2")
     await volumes.attach_beside(second)
     assert disk.exports == {first.id, second.id}
     await volumes.complete(second.id)
@@ -192,7 +192,7 @@ async def test_a_volume_follows_its_server(cloud: Cinder) -> None:
     )
 
     cloud.agents["host2@simulated"].cancel()
-    third = Place(first.volume_id, server_id=first.server_id)
+    third = Attachment(first.volume_id, server_id=first.server_id)
     await volumes.take_over(third)
     assert disk.exports == {third.id}
 
@@ -204,7 +204,7 @@ async def test_another_host_finishes_what_a_dead_one_was_to_end(cloud: Cinder) -
     await cloud.volumes.detach(place.id)
     await cloud.volumes.delete(place.volume_id)
     assert cloud.driver.disks
-    await cloud.bury("host1@simulated")
+    await cloud.mark_down("host1@simulated")
     await cloud.rest()
     assert not cloud.driver.disks
 
@@ -214,7 +214,7 @@ async def test_a_late_export_is_closed_unless_the_tables_were_restored(
     cloud: Cinder, epoch: int, verbs: list[str]
 ) -> None:
     late = {new_id(): Outcome(order=Open(disk_id=new_id(), export_id=new_id()), uri="nbd")}
-    room = Room(size_bytes=1, free_bytes=1)
+    room = Capacity(size_bytes=1, free_bytes=1)
     report = Report(
         cloud=CLOUD,
         epoch=7,
@@ -225,7 +225,7 @@ async def test_a_late_export_is_closed_unless_the_tables_were_restored(
         room=room,
         outcomes=late,
     )
-    due = await cloud.volumes.write(SYSTEM, reconcile.hear, report, epoch)
+    due = await cloud.volumes.write(SYSTEM, reconcile.handle_report, report, epoch)
     assert [one.verb for one in due.values()] == verbs
 
 
@@ -251,7 +251,7 @@ async def test_a_volume_in_use_grows_and_gets_another_image(cloud: Cinder) -> No
 async def test_servers_share_a_volume_of_such_a_type(cloud: Cinder) -> None:
     await cloud.admin.kind("shared", multiattach="<is> True")
     first = await in_use(cloud, volume_type="shared")
-    await cloud.volumes.attach(second := Place(first.volume_id))
+    await cloud.volumes.attach(second := Attachment(first.volume_id))
     await cloud.volumes.detach(first.id)
     await cloud.volumes.delete(first.volume_id)
     assert (await cloud.disk({"id": first.volume_id})).exports == {second.id}

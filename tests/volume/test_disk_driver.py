@@ -54,7 +54,7 @@ async def test_disks_come_and_grow_and_go(driver: Driver) -> None:
     await driver.grow(disk, 9 * MIB)
     await driver.grow(disk, 7 * MIB)
     assert await driver.find() == {disk: 9 * MIB}
-    room = await driver.room()
+    room = await driver.capacity()
     assert 0 < room.free_bytes <= room.size_bytes
     for _ in range(2):
         await driver.delete(disk)

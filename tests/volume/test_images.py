@@ -12,10 +12,10 @@ import trio
 from atoll.failures import Failure
 from atoll.sql.transaction import SYSTEM
 from atoll.world import real_world
-from tests.volume.cinder import HOST, Beginning, Cinder, Place, pieces
+from tests.volume.cinder import HOST, Attachment, Cinder, Source, pieces
 from tests.volume.disk_rigs import MIB, new_id
 from volume import model
-from volume.agent.images import Imaging
+from volume.agent.images import ImageTransfers
 from volume.agent.qemu_img import UnconfinedError, run_confined, to_raw
 from volume.driver.interface import DriverError
 from volume.protocol import Import
@@ -38,7 +38,7 @@ async def test_an_image_is_converted_once_and_its_base_goes_with_it(cloud: Cinde
     assert [one.begins for one in disks.values()] == [b"early"]
     async with trio.open_nursery() as nursery:
         for _ in range(3):
-            nursery.start_soon(cloud.volumes.create, new_id(), alice.project_id, Beginning(late), 1)
+            nursery.start_soon(cloud.volumes.create, new_id(), alice.project_id, Source(late), 1)
     assert len(disks) == 5
     for image_id in (late, early):
         await cloud.cloud.admin_of("image").ask("DELETE", f"/v2/images/{image_id}")
@@ -82,29 +82,29 @@ async def test_a_volume_becomes_an_image_and_a_volume_again(cloud: Cinder) -> No
     alice = cloud.admin
     volume = await alice.make("volume", size=1, imageRef=await cloud.image(STORY, os_distro="a"))
     for disk_format in ("qcow2", "vmdk", "vdi", "vhd", "vhdx"):
-        told = await alice.act(
+        body = await alice.act(
             volume, "os-volume_upload_image", image_name="a", disk_format=disk_format
         )
         await uploaded(cloud)
-        volume = await alice.make("volume", size=1, imageRef=told["image_id"])
+        volume = await alice.make("volume", size=1, imageRef=body["image_id"])
         assert (await cloud.disk(volume)).begins == STORY
     assert volume["volume_image_metadata"]["os_distro"] == "a"
     cloud.driver.failure = "the disk burns"
-    told = await alice.act(volume, "os-volume_upload_image", image_name="lost")
+    body = await alice.act(volume, "os-volume_upload_image", image_name="lost")
     await uploaded(cloud)
     assert await alice.reason(volume) == "copy volume to image: the disk burns"
     assert (await cloud.look(volume))["status"] == "available"
-    assert not await cloud.volumes.images.existing([told["image_id"]])
+    assert not await cloud.volumes.images.existing([body["image_id"]])
     assert not list(cloud.context.data.glob("*.scratch/*"))
 
 
 async def test_a_copy_of_a_servers_own_volume_becomes_an_image(cloud: Cinder) -> None:
     project_id, volumes, root, copy = cloud.admin.project_id, cloud.volumes, new_id(), new_id()
-    await volumes.create(root, project_id, Beginning(), 1, is_hidden=True)
+    await volumes.create(root, project_id, Source(), 1, is_hidden=True)
     cloud.driver.disks[root].begins = STORY
-    await volumes.attach(place := Place(root))
+    await volumes.attach(place := Attachment(root))
     await volumes.complete(place.id)
-    await volumes.create(copy, project_id, Beginning(volume_id=root), 1, is_hidden=True)
+    await volumes.create(copy, project_id, Source(volume_id=root), 1, is_hidden=True)
     formats = {"disk_format": "qcow2", "container_format": "bare"}
     image_id, orphan_id = [await volumes.images.create(project_id, formats) for _ in range(2)]
     for _ in range(2):
@@ -123,21 +123,21 @@ async def test_a_copy_of_a_servers_own_volume_becomes_an_image(cloud: Cinder) ->
 
 async def test_the_agent_takes_nobodys_word_for_an_image(cloud: Cinder, tmp_path: Path) -> None:
     context, scratch = cloud.context, tmp_path / "scratch"
-    imaging = Imaging(cloud.driver, context.bus, context.store, scratch, real_world())
+    imaging = ImageTransfers(cloud.driver, context.bus, context.store, scratch, real_world())
 
     async def made(name: str, command: str) -> bytes:
         await trio.run_process(["qemu-img", *command.split()], cwd=tmp_path)
         return (tmp_path / name).read_bytes()
 
-    async def take(content: bytes, **told: Any) -> None:
+    async def take(content: bytes, **body: Any) -> None:
         await context.store.service("image").write("any", "one", pieces(content))
         sizes = {"size_bytes": 4 * MIB, "image_size_bytes": len(content)}
-        told = {"is_raw": False, "is_wrapped": False, **sizes, **told}
-        await imaging.take(Import(disk_id=new_id(), image_id="", place=("any", "one"), **told))
+        body = {"is_raw": False, "is_wrapped": False, **sizes, **body}
+        await imaging.take(Import(disk_id=new_id(), image_id="", place=("any", "one"), **body))
 
     (tmp_path / "raw").write_bytes(STORY * 32)
     good = await made("good", "convert -f raw -O qcow2 raw good")
-    for content, told, reason in (
+    for content, body, reason in (
         (await made("a", "create -q -f qcow2 -F raw -b raw a"), {}, "backing file"),
         (await made("a", "create -q -f qcow2 -o data_file=b a 1M"), {}, "another file"),
         (await made("a", "create -q -f vmdk -o subformat=monolithicFlat a 1M"), {}, "other files"),
@@ -147,7 +147,7 @@ async def test_the_agent_takes_nobodys_word_for_an_image(cloud: Cinder, tmp_path
         (gzip.compress(bytes(9 * MIB)), {"is_wrapped": True}, "bytes"),
     ):
         with pytest.raises((DriverError, Failure), match=reason):
-            await take(content, **told)
+            await take(content, **body)
     await take(gzip.compress(good), is_wrapped=True)
     assert [one.begins for one in cloud.driver.disks.values()] == [STORY * 32]
     assert not list(scratch.iterdir())

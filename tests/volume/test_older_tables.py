@@ -51,6 +51,6 @@ def test_disks_and_tombstones_are_carried_over(database_url: str, tmp_path: Path
         assert usage.used(tx, "p")["gigabytes"] == 1
         (backend,) = backends.measured(tx)
         assert (backend.name, backend.provisioned_bytes) == ("one@files", 2**30)
-        queue = [(row["order"].verb, row["order"].disk_id) for row in tasks.waiting(tx)]
+        queue = [(row["task"].verb, row["task"].disk_id) for row in tasks.queued(tx)]
         assert queue == [("close", kept), ("grow", kept), ("end", ended)]
     engines.dispose()

@@ -60,7 +60,7 @@ async def test_a_folder_that_fails_is_told_and_tried_again(tmp_path: Path) -> No
     (disks := tmp_path / "disks").touch()
     driver = files_driver(tmp_path)  # it must not end the process, which has `store` too
     with pytest.raises(DriverError, match="disks"):
-        await driver.room()
+        await driver.capacity()
     disks.unlink()
     disks.mkdir()
     for name in ("half.part", ".nfs0001"):

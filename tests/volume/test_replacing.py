@@ -6,7 +6,7 @@ import pytest
 
 from atoll.failures import InvalidError
 from storage.volume.backups import CHUNK_BYTES, CONTAINER
-from tests.volume.cinder import Cinder, Place, pieces
+from tests.volume.cinder import Attachment, Cinder, pieces
 from tests.volume.simulated_driver import SimulatedDriver
 
 
@@ -111,8 +111,8 @@ async def test_a_volume_moves_between_back_ends(cloud: Cinder) -> None:
     assert (moved["volume_type"], moved["migration_status"]) == ("local", "success")
     assert local.disks[moved["provider_id"]].begins == b"monday"
     assert not cloud.driver.disks
-    with pytest.raises(InvalidError, match="lies on the host host2"):
-        await cloud.volumes.attach(Place(volume["id"]))
+    with pytest.raises(InvalidError, match="is stored on host host2"):
+        await cloud.volumes.attach(Attachment(volume["id"]))
     await alice.act(volume, "os-retype", new_type="__DEFAULT__")
     local.failure = "the disk burns"
     await alice.act(volume, "os-migrate_volume", host="host1@simulated#pool")

@@ -8,7 +8,7 @@ import pytest
 
 from tests.volume.disk_rigs import new_id
 from volume.errors import NoHostError
-from volume.protocol import GIB, Clone, Close, End, Order, due
+from volume.protocol import GIB, Clone, Close, Delete, Task, due
 from volume.service.scheduler import Backend, Request, choose, matches
 
 ONE = Backend(name="a@files", zone="z", size_bytes=10 * GIB, free_bytes=5 * GIB)
@@ -29,7 +29,7 @@ def test_the_most_room_wins_among_those_that_fit() -> None:
 @pytest.mark.parametrize(
     ("state", "asked", "reason"),
     [
-        ({"is_up": False}, {}, "does not answer"),
+        ({"is_up": False}, {}, "does not respond"),
         ({"is_frozen": True}, {}, "is frozen"),
         ({"provisioned_bytes": 200 * GIB}, {"size_bytes": 1}, "would have volumes of more than 20"),
         ({}, {"size_bytes": 6 * GIB}, "has 5 GiB left, and 6 are needed"),
@@ -54,12 +54,12 @@ def test_the_operators_of_extra_specs() -> None:
 
 def test_orders_wait_only_for_earlier_ones_that_conflict() -> None:
     disk = new_id()
-    orders: dict[str, Order] = {
+    orders: dict[str, Task] = {
         "a": Clone(disk_id=new_id(), size_bytes=1, source_id=disk),
         "b": Clone(disk_id=new_id(), size_bytes=1, source_id=disk),
         "c": Close(disk_id=disk, export_id=new_id()),
-        "e": End(disk_id=disk),
-        "x": End(disk_id=new_id()),
+        "e": Delete(disk_id=disk),
+        "x": Delete(disk_id=new_id()),
     }
     for queue, ready in {"abex": "abx", "acb": "a", "cabx": "cx", "ce": "c"}.items():
         assert "".join(due((id_, orders[id_]) for id_ in queue)) == ready

@@ -6,6 +6,7 @@ import pytest
 import trio.testing
 
 from atoll.failures import InvalidError, TooLargeError
+from atoll.policy import parse_rule
 from atoll.sql.transaction import Caller
 from tests.volume.cinder import HOST, Cinder
 from volume.declaration import purge
@@ -53,10 +54,10 @@ async def test_a_volume_from_first_to_last(cloud: Cinder) -> None:
 async def test_a_volume_begins_as_something(cloud: Cinder) -> None:
     alice = cloud.admin
     image_id = await cloud.image(b"once upon a time" * 2**19, min_disk=2)
-    told = await alice.refused(
+    body = await alice.refused(
         400, "POST", "volumes", {"volume": {"size": 1, "imageRef": image_id}}
     )
-    assert "larger than the volume size 1 GB" in told
+    assert "larger than the volume size 1 GB" in body
     first = await alice.make("volume", size=2, imageRef=image_id)
     assert (first["bootable"], first["status"]) == ("true", "available")
     snapshot = await alice.make("snapshot", volume_id=first["id"], name="s")
@@ -65,8 +66,8 @@ async def test_a_volume_begins_as_something(cloud: Cinder) -> None:
     assert (second["size"], third["size"], third["bootable"]) == (2, 5, "true")
     assert {one.begins[:4] for one in cloud.driver.disks.values()} == {b"once"}
     assert len(cloud.driver.disks) == 5, "with the image's base"
-    told = await alice.refused(400, "DELETE", f"volumes/{first['id']}")
-    assert "must not be migrating, attached, belong to a group, have snapshots" in told
+    body = await alice.refused(400, "DELETE", f"volumes/{first['id']}")
+    assert "must not be migrating, attached, belong to a group, have snapshots" in body
     await alice.do("DELETE", f"snapshots/{snapshot['id']}", status=202)
     await alice.do("DELETE", f"volumes/{first['id']}", status=202)
     assert len(await alice.get("volumes/detail")) == 2
@@ -106,10 +107,10 @@ async def test_what_cannot_be_is_refused(cloud: Cinder) -> None:
     volume = await alice.make("volume", size=2)
     action = f"volumes/{volume['id']}/action"
     for size in (1, 2):
-        told = await alice.refused(400, "POST", action, {"os-extend": {"new_size": size}})
-        assert "must be greater than current size" in told
-    told = await alice.refused(400, "POST", action, {"os-melt": {}})
-    assert told == "There is no such action: os-melt."
+        body = await alice.refused(400, "POST", action, {"os-extend": {"new_size": size}})
+        assert "must be greater than current size" in body
+    body = await alice.refused(400, "POST", action, {"os-melt": {}})
+    assert body == "There is no such action: os-melt."
     assert await alice.get("volumes/summary") == {"total_size": 2, "total_count": 1, "metadata": {}}
 
 
@@ -119,8 +120,8 @@ async def test_quotas_hold_and_tell_what_is_used(cloud: Cinder) -> None:
     assert (await alice.get(f"{path}/defaults"))["volumes"] == 10
     assert (await alice.do("PUT", path, {"quota_set": {"volumes": 1}}))["volumes"] == 1
     await alice.make("volume", size=3)
-    told = await alice.refused(413, "POST", "volumes", {"volume": {"size": 1}})
-    assert told.startswith("VolumeLimitExceeded: Maximum number of volumes allowed (1) exceeded")
+    body = await alice.refused(413, "POST", "volumes", {"volume": {"size": 1}})
+    assert body.startswith("VolumeLimitExceeded: Maximum number of volumes allowed (1) exceeded")
     used = await alice.get(f"{path}?usage=true")
     assert (used["volumes"]["in_use"], used["gigabytes"]["in_use"]) == (1, 3)
     limits = await alice.get("limits")
@@ -289,8 +290,21 @@ async def test_administrators_stop_back_ends(cloud: Cinder) -> None:
 
 async def test_the_first_volume_waits_for_the_first_report(cloud: Cinder) -> None:
     cloud.agents["host1@simulated"].cancel()
-    await cloud.bury("host1@simulated")
+    await cloud.mark_down("host1@simulated")
     async with trio.open_nursery() as nursery:
         nursery.start_soon(cloud.admin.do, "POST", "volumes", {"volume": {"size": 1}}, 202)
         await trio.testing.wait_all_tasks_blocked(0.05)
         await cloud.start("host2", cloud.driver)
+
+
+async def test_restoring_to_a_new_volume_needs_the_permission_to_create_one(cloud, monkeypatch):
+    user = cloud.admin
+    volume = await user.make("volume", size=1)
+    backup = await user.make("backup", volume_id=volume["id"])
+    rules = cloud.cloud.apps["volume"]._rules
+    monkeypatch.setitem(rules, "volume:create_volume", parse_rule("admin@system"))
+    path = f"backups/{backup['id']}/restore"
+
+    assert "volume:create_volume" in await user.refused(403, "POST", path, {"restore": {}})
+    assert [one["id"] for one in await user.get("volumes")] == [volume["id"]]
+    await user.do("POST", path, {"restore": {"volume_id": volume["id"]}}, 202)

@@ -23,14 +23,14 @@ class VolumeCloud(RunningCloud):
     """Asks by plain HTTP."""
 
     def log_in(self) -> None:
-        told, admin = self.credentials(), {"name": "admin", "domain": {"id": "default"}}
-        password = {"user": {**admin, "password": told["OS_PASSWORD"]}}
+        body, admin = self.credentials(), {"name": "admin", "domain": {"id": "default"}}
+        password = {"user": {**admin, "password": body["OS_PASSWORD"]}}
         auth = {
             "identity": {"methods": ["password"], "password": password},
             "scope": {"project": {**admin, "name": "demo"}},
         }
         self._headers = {"content-type": "application/json", "openstack-api-version": "volume 3.66"}
-        url, body = f"{told['OS_AUTH_URL']}/auth/tokens", json.dumps({"auth": auth}).encode()
+        url, body = f"{body['OS_AUTH_URL']}/auth/tokens", json.dumps({"auth": auth}).encode()
         with urlopen(Request(url, body, self._headers), timeout=PATIENCE_S) as answer:
             self._headers["x-auth-token"] = answer.headers["x-subject-token"]
             catalog = json.load(answer)["token"]["catalog"]
@@ -44,8 +44,8 @@ class VolumeCloud(RunningCloud):
         data = body if isinstance(body, bytes | None) else json.dumps(body).encode()
         request = Request(f"{self._urls[kind]}/{path}", data, headers, method=method)
         with urlopen(request, timeout=PATIENCE_S) as answer:
-            told = json.loads(answer.read() or "{}")
-        return next(iter(told.values())) if len(told) == 1 else told
+            body = json.loads(answer.read() or "{}")
+        return next(iter(body.values())) if len(body) == 1 else body
 
     def image(self, content: bytes) -> str:
         asked = {

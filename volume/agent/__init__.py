@@ -1,1 +1,1 @@
-"""The agent of a host that has disks: it makes them as control wants them, and serves them."""
+"""The volume agent, which creates and exports a host's disks on the control process's request."""

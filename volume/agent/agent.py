@@ -1,7 +1,7 @@
-"""Carries out the orders of one back end.
+"""Runs the tasks of one back end.
 
-It reports what it has finished, and begins what the answer asks for. What it forgets when it dies
-is ordered again.
+The agent reports the tasks that it has finished and starts those in the answer. It stores no
+progress: after a crash, the control process sends the unfinished tasks again.
 """
 
 from __future__ import annotations
@@ -22,26 +22,36 @@ from atoll.log import get_logger, log_level
 from atoll.object_store import ObjectStore
 from atoll.world import Disk as Files
 from atoll.world import DiskError, World, real_world
-from image.stores.object_store import Part
+from image.protocol import Part
 from volume import protocol
-from volume.agent.backups import Archives
-from volume.agent.images import Imaging
+from volume.agent.backups import BackupTransfers
+from volume.agent.images import ImageTransfers
 from volume.driver.interface import Driver, DriverError
-from volume.protocol import CHANGED, REPORTS, Answer, Order, Outcome, Report, Room, address_of, due
+from volume.protocol import (
+    CHANGED,
+    REPORTS,
+    Answer,
+    Capacity,
+    Outcome,
+    Report,
+    Task,
+    address_of,
+    due,
+)
 from volume.settings import ZONE
 
-LOOK_S = 1.0
-"""An export whose process has died is served again after so long; guests wait for 5 s."""
+POLL_S = 1.0
+"""How often dead export processes are restarted. Guests wait 5 s for their disk."""
 TASKS_MAX = 32
 COPIES_MAX = 2
-"""So many images, and so many backups, are carried at a time."""
+"""How many image transfers, and how many backup transfers, run at once."""
 _EXPECTED = (DriverError, Failure, OperatorError, DiskError, OSError)
 
 log = get_logger()
 
 
 class Agent:
-    """Looks after the disks that one driver has on one host."""
+    """The agent of one back end: one driver on one host."""
 
     def __init__(
         self,
@@ -57,76 +67,73 @@ class Agent:
         zone: str = ZONE,
         is_default: bool = True,
     ) -> None:
-        """Know nothing but the epoch that was followed last.
+        """Load the last accepted epoch.
 
         Args:
-            cloud: whose disks these are.
-            host: its name.
-            driver: keeps them.
-            bus: leads to control.
-            files: where the epoch is kept.
-            memory: the file that keeps it; a folder beside it is for scratch files.
-            store: has images and backups.
-            world: the real one by default.
-            zone: of the back end.
-            is_default: whether it takes volumes whose type names no back end.
+            cloud: the cloud's id.
+            files: the file system that holds `memory`.
+            memory: the file that stores the epoch. Temporary files go to a folder beside it.
+            store: the object store, for images and backups.
+            is_default: whether the back end takes volumes whose type names none.
         """
         self._cloud, self._name = cloud, f"{host}@{driver.name}"
         self._zone, self._is_default = zone, is_default
         self._driver, self._bus = driver, bus
         world = world or real_world()
-        self._imaging = Imaging(driver, bus, store, memory.with_suffix(".scratch"), world)
-        self._archives = Archives(driver, store, world)
+        self._image_transfers = ImageTransfers(
+            driver, bus, store, memory.with_suffix(".scratch"), world
+        )
+        self._backup_transfers = BackupTransfers(driver, store, world)
         self._quick = trio.Semaphore(TASKS_MAX)
         self._images, self._backups = trio.Semaphore(COPIES_MAX), trio.Semaphore(COPIES_MAX)
-        self._running: dict[str, tuple[Order, trio.CancelScope]] = {}
+        self._running: dict[str, tuple[Task, trio.CancelScope]] = {}
         self._outcomes: dict[str, Outcome] = {}
-        self._troubles: dict[str, str] = {}
-        self._room, self._measured_s = Room(size_bytes=0, free_bytes=0), float("-inf")
+        self._errors: dict[str, str] = {}
+        self._capacity, self._measured_s = Capacity(size_bytes=0, free_bytes=0), float("-inf")
         self._loop = SyncLoop(bus, self._name, group=address_of(self._name), topic=CHANGED)
         self._epoch = Epoch(files, memory)
 
     def status(self) -> Mapping[str, object]:
-        """Return how many orders are under way, and what is wrong."""
-        return {"busy": len(self._running), **self._troubles}
+        """Return the number of running tasks, and the current errors."""
+        return {"busy": len(self._running), **self._errors}
 
     async def run(self) -> None:
-        """Look after the disks for ever. On cancel: they are served on."""
+        """Run until cancelled. On cancel: exports stay open."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._loop.listen)
-            nursery.start_soon(self._bus.serve, address_of(self._name), self._answer)
+            nursery.start_soon(self._bus.serve, address_of(self._name), self._respond)
             nursery.start_soon(self._revive)
             await self._loop.run(lambda _was_woken: self._sync(nursery))
 
     async def _sync(self, nursery: trio.Nursery) -> float:
-        """Report, and start the orders that are due; return the delay until the next report."""
+        """Report, and start the due tasks; return the delay until the next report."""
         lease_s = trio.current_time() + liveness.VOLUME.lease_s
         try:
             self._follow(await self._report(), lease_s, nursery)
         except (DriverError, Failure, ValueError) as error:
-            self._complain("report", error)
-            return LOOK_S
-        self._troubles.pop("report", None)
+            self._record_error("report", error)
+            return POLL_S
+        self._errors.pop("report", None)
         return liveness.VOLUME.report_s
 
     async def _revive(self) -> None:
         while True:
             try:
                 await self._driver.revive()
-                self._troubles.pop("serve", None)
+                self._errors.pop("serve", None)
             except DriverError as error:
-                self._complain("serve", error)
-            await trio.sleep(LOOK_S)
+                self._record_error("serve", error)
+            await trio.sleep(POLL_S)
 
-    def _complain(self, what: str, error: Exception) -> None:
-        if what not in self._troubles:
+    def _record_error(self, what: str, error: Exception) -> None:
+        if what not in self._errors:
             log.warning(f"a back end cannot {what}", backend=self._name, reason=str(error))
-        self._troubles[what] = str(error)
+        self._errors[what] = str(error)
 
-    async def _report(self) -> Mapping[str, Order]:
-        """Tell control how the back end is, and return the orders that are due."""
+    async def _report(self) -> Mapping[str, Task]:
+        """Send a report to the control process, and return the due tasks."""
         if trio.current_time() - self._measured_s >= liveness.VOLUME.report_s:
-            self._room, self._measured_s = await self._driver.room(), trio.current_time()
+            self._capacity, self._measured_s = await self._driver.capacity(), trio.current_time()
         report = Report(
             cloud=self._cloud,
             epoch=self._epoch.number,
@@ -134,12 +141,12 @@ class Agent:
             cluster=self._driver.name if self._driver.is_shared else "",
             zone=self._zone,
             is_default=self._is_default,
-            room=self._room,
+            room=self._capacity,
             outcomes=dict(self._outcomes),
         )
         body = report.model_dump(mode="json")
-        told = await self._bus.call(REPORTS, body, deadline_s=liveness.CALL_DEADLINE_S)
-        answer = Answer.model_validate(told)
+        response = await self._bus.call(REPORTS, body, deadline_s=liveness.CALL_DEADLINE_S)
+        answer = Answer.model_validate(response)
         if answer.cloud != self._cloud:
             raise ValueError(f"the control process belongs to cloud {answer.cloud}")
         self._epoch.accept(answer.epoch)
@@ -147,83 +154,83 @@ class Agent:
             del self._outcomes[id_]
         return answer.orders
 
-    def _follow(self, orders: Mapping[str, Order], lease_s: float, nursery: trio.Nursery) -> None:
-        """Stop what was withdrawn, and begin what is new once that has let go of its disks."""
+    def _follow(self, tasks: Mapping[str, Task], lease_s: float, nursery: trio.Nursery) -> None:
+        """Cancel the tasks that are no longer due, and start new ones once their disks are free."""
         for id_, (_, scope) in self._running.items():
-            if id_ not in orders:
+            if id_ not in tasks:
                 scope.cancel()
-        under_way = {id_: order for id_, (order, _) in self._running.items()}
-        for id_ in due({**under_way, **orders}.items()):
-            if id_ not in under_way and id_ not in self._outcomes:
-                self._running[id_] = orders[id_], trio.CancelScope()
-                nursery.start_soon(self._carry_out, id_)
-        for order, scope in self._running.values():
-            if isinstance(order, protocol.Forget):
+        running = {id_: task for id_, (task, _) in self._running.items()}
+        for id_ in due({**running, **tasks}.items()):
+            if id_ not in running and id_ not in self._outcomes:
+                self._running[id_] = tasks[id_], trio.CancelScope()
+                nursery.start_soon(self._run_task, id_)
+        for task, scope in self._running.values():
+            if isinstance(task, protocol.DeleteBackup):
                 scope.deadline = lease_s
 
-    async def _carry_out(self, id_: str) -> None:
-        order, scope = self._running[id_]
-        outcome = Outcome(order=order, problem="It was withdrawn.")
+    async def _run_task(self, id_: str) -> None:
+        task, scope = self._running[id_]
+        outcome = Outcome(order=task, problem="The task was cancelled.")
         try:
-            if isinstance(order, protocol.DiskOrder):
-                async with self._quick:  # not cancelled: the store would go on with it unseen
-                    outcome = Outcome(order=order, uri=await self._change(order))
-            elif isinstance(order, protocol.Import) and await self._imaging.adopt(order):
-                outcome = Outcome(order=order)
+            if isinstance(task, protocol.DiskTask):
+                async with self._quick:  # not cancellable: the store would finish it unnoticed
+                    outcome = Outcome(order=task, uri=await self._change(task))
+            elif isinstance(task, protocol.Import) and await self._image_transfers.adopt(task):
+                outcome = Outcome(order=task)
             else:
-                is_image = isinstance(order, protocol.Import | protocol.Pack | protocol.Discard)
+                is_image = isinstance(task, protocol.Import | protocol.Pack | protocol.DeletePacked)
                 with scope:
                     async with self._images if is_image else self._backups:
-                        outcome = Outcome(order=order, count=await self._carry(order))
+                        outcome = Outcome(order=task, count=await self._transfer(task))
         except _EXPECTED as error:
-            log.warning("an order failed", backend=self._name, verb=order.verb, reason=str(error))
-            outcome = Outcome(order=order, problem=str(error) or repr(error))
-        except Exception as error:  # a crash would bring the same order back, for ever
-            log.error("an order failed", error, backend=self._name, verb=order.verb)
-            outcome = Outcome(order=order, problem=f"The agent failed: {error!r}")
+            log.warning("a task failed", backend=self._name, verb=task.verb, reason=str(error))
+            outcome = Outcome(order=task, problem=str(error) or repr(error))
+        except Exception as error:  # after a crash, the same task would come back forever
+            log.error("a task failed", error, backend=self._name, verb=task.verb)
+            outcome = Outcome(order=task, problem=f"The agent failed: {error!r}")
         del self._running[id_]
         self._outcomes[id_] = outcome
         self._loop.wake()
 
-    async def _change(self, order: protocol.DiskOrder) -> str:
+    async def _change(self, task: protocol.DiskTask) -> str:
         driver = self._driver
-        match order:
+        match task:
             case protocol.Open():
-                return await driver.export(order)
+                return await driver.export(task)
             case protocol.Create():
-                await driver.create(order.disk_id, order.size_bytes)
+                await driver.create(task.disk_id, task.size_bytes)
             case protocol.Clone():
-                await driver.clone(order.disk_id, order.size_bytes, order.source_id)
+                await driver.clone(task.disk_id, task.size_bytes, task.source_id)
             case protocol.CloneTogether():
-                await driver.clone_together(order.sources)
+                await driver.clone_together(task.sources)
             case protocol.Grow():
-                await driver.grow(order.disk_id, order.size_bytes)
+                await driver.grow(task.disk_id, task.size_bytes)
             case protocol.Throttle():
-                await driver.throttle(order.disk_id, order.limits)
+                await driver.throttle(task.disk_id, task.limits)
             case protocol.Close():
-                await driver.unexport(order.disk_id, order.export_id)
-            case protocol.End():
-                await driver.delete(order.disk_id)
+                await driver.unexport(task.disk_id, task.export_id)
+            case protocol.Delete():
+                await driver.delete(task.disk_id)
         return ""
 
-    async def _carry(self, order: protocol.DataOrder) -> int:
-        match order:
+    async def _transfer(self, task: protocol.DataTask) -> int:
+        match task:
             case protocol.Pack():
-                return await self._imaging.pack(order)
+                return await self._image_transfers.pack(task)
             case protocol.BackUp():
-                return await self._archives.back_up(order)
+                return await self._backup_transfers.back_up(task)
             case protocol.Import():
-                await self._imaging.take(order)
-            case protocol.Discard():
-                await self._imaging.discard(order.image_id)
+                await self._image_transfers.import_copy(task)
+            case protocol.DeletePacked():
+                await self._image_transfers.discard(task.image_id)
             case protocol.Restore():
-                await self._archives.restore(order)
-            case protocol.Forget():
-                await self._archives.forget(order.archive)
+                await self._backup_transfers.restore(task)
+            case protocol.DeleteBackup():
+                await self._backup_transfers.forget(task.archive)
         return 0
 
-    async def _answer(self, message: Message) -> Body:
-        """Answer a question of control's, which changes no disk."""
+    async def _respond(self, message: Message) -> Body:
+        """Answer a request from the control process. Requests do not change disks."""
         try:
             match message.body:
                 case {"ask": "connected", "disk_id": str(disk_id), "export_id": str(id_)}:
@@ -233,8 +240,8 @@ class Agent:
                 case {"ask": "log", "level": str(level)}:
                     return {"level": log_level(level)}
                 case {"ask": "part", "image_id": str(id_), "part": dict(part)}:
-                    await self._imaging.store_part(str(UUID(id_)), Part(**part))
+                    await self._image_transfers.store_part(str(UUID(id_)), Part(**part))
                     return {}
         except _EXPECTED as error:
             raise UnavailableError(str(error)) from error
-        raise InvalidError("This is no question for a back end.")
+        raise InvalidError("The volume agent does not know this request.")

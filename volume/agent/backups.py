@@ -1,4 +1,4 @@
-"""Backups of disks, in a hidden account of the store for each project."""
+"""Stores backups of disks in the object store, in a hidden account for each project."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from volume.driver.interface import Driver, DriverError
 from volume.protocol import Archive, BackUp, Restore
 
 
-class Archives:
-    """Carries backups to and from the disks of one back end.
+class BackupTransfers:
+    """Creates and restores backups of one back end's disks.
 
     Methods raise DriverError, OperatorError or Failure with the reason.
     """
@@ -18,40 +18,40 @@ class Archives:
     def __init__(self, driver: Driver, store: ObjectStore | None, world: World) -> None:
         self._driver, self._store, self._world = driver, store, world
 
-    async def back_up(self, order: BackUp) -> int:
-        """Store a backup, unless an earlier attempt did; return how many chunks it has."""
-        backups, name = self._of(order.archive), order.archive.id
+    async def back_up(self, task: BackUp) -> int:
+        """Store a backup, unless an earlier attempt did; return its number of chunks."""
+        backups, name = self._of(task.archive), task.archive.id
         if not await backups.exists(name):
-            stamps = await self._driver.stamps(order.disk_id, CHUNK_BYTES)
-            async with self._driver.reading(order.disk_id) as source:
+            stamps = await self._driver.stamps(task.disk_id, CHUNK_BYTES)
+            async with self._driver.reading(task.disk_id) as source:
                 await backups.make(
                     name,
                     source,
-                    order.size_bytes,
-                    is_full=order.is_full,
-                    volume=order.volume_id or order.disk_id,
+                    task.size_bytes,
+                    is_full=task.is_full,
+                    volume=task.volume_id or task.disk_id,
                     stamps=stamps,
                 )
         return sum(map(bool, (await backups.get(name)).chunks))
 
-    async def restore(self, order: Restore) -> None:
-        """Make a disk of a backup. On cancel: there is none."""
-        backups = self._of(order.archive)
-        backup = await backups.get(order.archive.id)
-        if backup.size_bytes > order.size_bytes:
+    async def restore(self, task: Restore) -> None:
+        """Create a disk from a backup. On cancel: no disk is created."""
+        backups = self._of(task.archive)
+        backup = await backups.get(task.archive.id)
+        if backup.size_bytes > task.size_bytes:
             raise DriverError(f"The backup is larger than the volume: {backup.size_bytes} bytes.")
-        async with self._driver.filling(order.disk_id, order.size_bytes) as target:
-            if order.is_rehearsal:
-                await backups.rehearse(order.archive.id, target)
+        async with self._driver.filling(task.disk_id, task.size_bytes) as target:
+            if task.is_rehearsal:
+                await backups.rehearse(task.archive.id, target)
             else:
                 await backups.restore(backup, target)
 
     async def forget(self, archive: Archive) -> None:
-        """Have no such backup, whole or begun."""
+        """Delete a backup, complete or partial; idempotent."""
         await self._of(archive).remove(archive.id)
 
     def _of(self, archive: Archive) -> Backups:
         if self._store is None:
             raise DriverError("This host does not reach the object store.")
         account = self._store.service(f"volume-{archive.project_id}")
-        return Backups(account, self._world, is_alone=True)  # orders take turns
+        return Backups(account, self._world, is_alone=True)  # conflicting tasks never overlap

@@ -1,8 +1,8 @@
-"""A program that runs another one without network, and with no files but its folder and `/usr`.
+"""Runs a program without network access, and with access only to its folder and `/usr`.
 
-It is for kernels that deny namespaces. Landlock takes the files away (the kernel's
-userspace-api/landlock), and seccomp the sockets. It imports nothing of Atoll, and fails rather than
-run anything unconfined.
+This is the fallback for kernels that forbid namespaces. Landlock restricts files (see the kernel's
+userspace-api/landlock) and seccomp denies sockets. The module imports nothing from Atoll, and fails
+rather than run the program unconfined.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ import sys
 SYSTEM = (b"/usr", b"/bin", b"/lib", b"/lib64")
 _SIGNALS = (b"kill", b"tkill", b"tgkill", b"rt_sigqueueinfo", b"rt_tgsigqueueinfo", b"pidfd_open")
 DENIED = (*_SIGNALS, b"socket", b"io_uring_setup", b"truncate", b"chmod", b"fchmodat")
-"""Calls that reach beyond the folder, and that Landlock's first version does not cover."""
+"""System calls that reach outside the folder and that Landlock's first version does not cover."""
 _CREATE_RULESET, _ADD_RULE, _RESTRICT_SELF = 444, 445, 446
 _PATH_BENEATH = 1
 _ALL_RIGHTS, _READ_AND_EXECUTE = 2**13 - 1, 0b1101
@@ -55,6 +55,6 @@ if __name__ == "__main__":
     try:
         _deny_calls()
         _deny_files()
-        os.execvp(sys.argv[1], sys.argv[1:])  # noqa: S606 - the agent's own words
+        os.execvp(sys.argv[1], sys.argv[1:])  # noqa: S606 - the command comes from the agent
     except OSError as error:
         sys.exit(str(error))

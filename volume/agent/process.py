@@ -1,4 +1,4 @@
-"""The process of the `volume` role: one a host, and not root. What serves disks outlives it."""
+"""The process of the `volume` role: one per host, unprivileged. Exports outlive it."""
 
 from __future__ import annotations
 
@@ -19,16 +19,16 @@ from volume.preflight import lack_of_programs
 from volume.settings import VolumeSettings
 
 FOLDER = "volume"
-"""Below the data folder."""
+"""Relative to the data folder."""
 SLOT = 4091
-"""Tells this process's timestamps in the store from those of the others."""
+"""Distinguishes this process's timestamps in the object store from those of other processes."""
 
 
 async def main(context: RoleContext) -> None:
-    """Run an agent for each driver of this host; disks are served on when this ends.
+    """Run an agent for each of this host's drivers. Exports stay open when it exits.
 
     Raises:
-        RefusedError: there is no cloud here, or nothing to serve disks with.
+        RefusedError: the data folder holds no cloud, or QEMU's tools are missing.
     """
     config, data, world = context.config, context.data.absolute(), context.world
     cluster, settings = read_cluster(world.disk, data), config[VolumeSettings]

@@ -1,7 +1,7 @@
-"""Runs `qemu-img` on images, which strangers wrote.
+"""Runs `qemu-img` on untrusted images.
 
-It has limits on time, memory and size, no rights, no network, and sees only the system's programs
-and one folder. Where the agent is root, it runs as a user who owns nothing else.
+It runs with limits on time, memory and file size, without privileges or network, and sees only the
+system's programs and one folder. If the agent is root, it runs as a user who owns nothing else.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ CPU_S_MAX = 1800
 MEMORY_BYTES_MAX = 2**31
 OPEN_FILES_MAX = 64
 USER = 1_900_100_000
-"""Nobody's: systemd leaves what lies above 1879048191 to others, and guests have those below."""
+"""An unused uid: systemd allocates none above 1879048191, and guests' uids are lower than this."""
 
 QEMU_FORMATS = {"qcow2": "qcow2", "vmdk": "vmdk", "vhd": "vpc", "vhdx": "vhdx", "vdi": "vdi"}
-"""Format of an image → QEMU's name for it; all others are raw."""
+"""QEMU's name for each image format that needs conversion."""
 _BASED = frozenset(("qcow2", "vmdk"))
-"""Formats that can have a file behind them."""
+"""The formats that can have a backing file."""
 _ENVIRONMENT = ("env", "-i", "PATH=/usr/local/bin:/usr/bin:/bin")
 _JAIL = """set -e
 mount -t tmpfs -o mode=755 none /dev
@@ -37,11 +37,11 @@ mkdir job
 mount --no-canonicalize --bind /proc/self/fd/3 job
 exec unshare --root=. --wd=/job -- "$@" 3<&-
 """
-"""Builds a root in a mount namespace of its own; descriptor 3 is the folder to work in."""
+"""Builds a root file system in a private mount namespace; descriptor 3 is the working folder."""
 
 
 class UnconfinedError(DriverError):
-    """The kernel has no way to confine a program."""
+    """The kernel supports neither namespaces nor Landlock."""
 
 
 async def to_raw(image: Path, disk_format: str, disk: Path, size_bytes_max: int) -> None:
@@ -54,9 +54,9 @@ async def to_raw(image: Path, disk_format: str, disk: Path, size_bytes_max: int)
     source: dict[str, object] = {"driver": QEMU_FORMATS[disk_format], "file": file}
     if disk_format in _BASED:
         source["backing"] = None
-    words = ("qemu-img", "convert", "-O", "raw", f"json:{json.dumps(source)}", disk.name)
+    arguments = ("qemu-img", "convert", "-O", "raw", f"json:{json.dumps(source)}", disk.name)
     try:
-        await run_confined(*words, folder=image.parent, size_bytes_max=size_bytes_max)
+        await run_confined(*arguments, folder=image.parent, size_bytes_max=size_bytes_max)
     except UnconfinedError:
         raise
     except DriverError as error:
@@ -67,19 +67,19 @@ async def to_raw(image: Path, disk_format: str, disk: Path, size_bytes_max: int)
 
 
 async def from_raw(disk: Path, disk_format: str, image: Path) -> None:
-    """Write a raw file as an image; nothing in it is interpreted. Raises DriverError."""
+    """Convert a raw file to another format without probing its content; raises DriverError."""
     exact = ("-o", "force_size=on") if disk_format == "vhd" else ()
     formats = ("-f", "raw", "-O", QEMU_FORMATS[disk_format], *exact)
     await run("qemu-img", "convert", *formats, disk, image, deadline_s=DEADLINE_S)
 
 
-async def run_confined(*words: str, folder: Path, size_bytes_max: int) -> None:
-    """Run a program that can reach nothing but a folder; raises DriverError if it fails."""
+async def run_confined(*arguments: str, folder: Path, size_bytes_max: int) -> None:
+    """Run a program with access to one folder only; raises DriverError if it fails."""
     is_root = os.geteuid() == 0
     jail = await _find_jail(folder, is_root=is_root)
     rights = ["--no-new-privs", *(["--bounding-set=-all"] if is_root or "unshare" in jail else [])]
     if is_root:
-        _hand_over(folder)
+        _chown(folder)
         rights += [f"--reuid={USER}", f"--regid={USER}", "--clear-groups"]
     limits = ("--core=0", f"--as={MEMORY_BYTES_MAX}", f"--cpu={CPU_S_MAX}")
     sizes = (f"--fsize={size_bytes_max}", f"--nofile={OPEN_FILES_MAX}")
@@ -93,13 +93,13 @@ async def run_confined(*words: str, folder: Path, size_bytes_max: int) -> None:
         "setpriv",
         *rights,
         "--",
-        *words,
+        *arguments,
     )
     await run(*command, folder=folder, deadline_s=DEADLINE_S)
 
 
 async def _find_jail(folder: Path, *, is_root: bool) -> tuple[str, ...]:
-    """Return the words that confine a program: by namespaces, or else by Landlock."""
+    """Return the command prefix that confines a program: by namespaces, or else by Landlock."""
     namespaces = ("unshare", "--net", "--ipc", "--mount", *(() if is_root else ("-r",)))
     reasons = []
     for jail in (
@@ -117,6 +117,6 @@ async def _find_jail(folder: Path, *, is_root: bool) -> tuple[str, ...]:
     )
 
 
-def _hand_over(folder: Path) -> None:
+def _chown(folder: Path) -> None:
     for path in (folder, *folder.iterdir()):
         os.chown(path, USER, USER)

@@ -1,1 +1,1 @@
-"""Cinder's API, version 3: operations by what they are about, and the service."""
+"""Cinder's API, version 3, with one module for each resource."""

@@ -1,4 +1,4 @@
-"""What is done with a volume by its `action`, but for attaching it and for images."""
+"""The actions of a volume. Those for attaching are in `connections`, for images in `images`."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from atoll.failures import InvalidError
 from atoll.web import Call
 from volume import model
 from volume.api.bodies import Closed, Id, Name, Nothing, OptionalText, Size
-from volume.api.calls import action, charged, told, transaction
+from volume.api.calls import action, body_of, charged, transaction
 from volume.api.volumes import ONE
 from volume.errors import StateError
 from volume.service import attachments, disk_swap, reconcile, volumes
@@ -18,38 +18,38 @@ from volume.service.transaction import Transaction
 
 
 class NewSize(Closed):
-    """How large a volume is to be."""
+    """The body of `os-extend`."""
 
     new_size: Size
 
 
 class Bootable(Closed):
-    """Whether servers can boot from a volume."""
+    """The body of `os-set_bootable`."""
 
     bootable: bool
 
 
 class ReadOnly(Closed):
-    """Whether servers can only read a volume."""
+    """The body of `os-update_readonly_flag`."""
 
     readonly: bool
 
 
 class Revert(Closed):
-    """What a volume goes back to."""
+    """The body of `revert`."""
 
     snapshot_id: Id
 
 
 class Retype(Closed):
-    """The type that a volume is to have."""
+    """The body of `os-retype`."""
 
     new_type: Name
     migration_policy: Literal["never", "on-demand"] | None = None
 
 
 class Migration(Closed):
-    """Where a volume goes. It is always copied by its host, and locked meanwhile."""
+    """The destination of a migration. The host always copies the volume, which is locked."""
 
     host: OptionalText = None
     cluster: OptionalText = None
@@ -57,84 +57,86 @@ class Migration(Closed):
     lock_volume: bool = False
 
 
-_Resting = Literal["available", "in-use", "error", "error_deleting", "maintenance"]
-_Passing = Literal["creating", "deleting", "attaching", "detaching", "reserved"]
+_Stable = Literal["available", "in-use", "error", "error_deleting", "maintenance"]
+_Transitional = Literal["creating", "deleting", "attaching", "detaching", "reserved"]
 
 
 class VolumeStatus(Closed):
-    """States that an administrator gives."""
+    """The statuses that an administrator sets."""
 
-    status: Literal[_Resting, _Passing] | None = None
+    status: Literal[_Stable, _Transitional] | None = None
     attach_status: Literal["attached", "detached"] | None = None
     migration_status: Literal["none", "error", "success"] | None = None
 
 
 @charged(model.volumes, "volume_id")
 def extend(tx: Transaction, call: Call[Any]) -> None:
-    """Let a volume grow; from 3.42 on also one in use."""
-    volumes.extend(tx, call.path["volume_id"], told(call).new_size, may_be_used=call.at_least(42))
+    """Extend a volume; from microversion 3.42 also one that is in use."""
+    volumes.extend(
+        tx, call.path["volume_id"], body_of(call).new_size, may_be_used=call.at_least(42)
+    )
 
 
 @transaction
 def set_bootable(tx: Transaction, call: Call[Any]) -> Response:
-    """Say whether servers can boot from a volume."""
+    """Set whether a volume is bootable."""
     volume = volumes.get(tx, call.path["volume_id"])
-    tx.change(model.volumes, volume["id"], is_bootable=told(call).bootable)
+    tx.change(model.volumes, volume["id"], is_bootable=body_of(call).bootable)
     return Response()
 
 
 @transaction
 def set_read_only(tx: Transaction, call: Call[Any]) -> None:
-    """Say whether servers can only read a volume."""
+    """Set whether a volume is read-only."""
     volume = volumes.get(tx, call.path["volume_id"])
     volumes.require("volume", volume, "update readonly flag", "available")
-    tx.change(model.volumes, volume["id"], is_read_only=told(call).readonly)
+    tx.change(model.volumes, volume["id"], is_read_only=body_of(call).readonly)
 
 
 @transaction
 def revert(tx: Transaction, call: Call[Any]) -> None:
-    """Make a volume what its latest snapshot is."""
-    disk_swap.revert(tx, call.path["volume_id"], told(call).snapshot_id)
+    """Revert a volume to its latest snapshot."""
+    disk_swap.revert(tx, call.path["volume_id"], body_of(call).snapshot_id)
 
 
 @charged(model.volumes, "volume_id")
 def retype(tx: Transaction, call: Call[Any]) -> None:
-    """Give a volume another type."""
-    may_migrate = told(call).migration_policy == "on-demand"
-    disk_swap.retype(tx, call.path["volume_id"], told(call).new_type, may_migrate=may_migrate)
+    """Change the type of a volume."""
+    may_migrate = body_of(call).migration_policy == "on-demand"
+    disk_swap.retype(tx, call.path["volume_id"], body_of(call).new_type, may_migrate=may_migrate)
 
 
 @transaction
 def migrate(tx: Transaction, call: Call[Any]) -> None:
-    """Move a volume to another back end."""
-    asked: Migration = told(call)
-    if bool(asked.host) == bool(asked.cluster):
+    """Migrate a volume to another back end."""
+    params: Migration = body_of(call)
+    if bool(params.host) == bool(params.cluster):
         raise InvalidError("One and only one of cluster and host must be set.")
-    disk_swap.migrate(tx, call.path["volume_id"], asked.host or asked.cluster or "")
+    disk_swap.migrate(tx, call.path["volume_id"], params.host or params.cluster or "")
 
 
 @transaction
 def reset_status(tx: Transaction, call: Call[Any]) -> None:
-    """Set the state of a volume by hand."""
-    asked: VolumeStatus = told(call)
+    """Reset the status of a volume."""
+    params: VolumeStatus = body_of(call)
     volume = volumes.get(tx, call.path["volume_id"])
-    held = attachments.of_volumes(tx, volume["id"])
-    if not asked.model_dump(exclude_none=True):
+    attached = attachments.of_volumes(tx, volume["id"])
+    if not params.model_dump(exclude_none=True):
         raise InvalidError("Must specify 'status', 'attach_status' or 'migration_status'.")
-    if asked.attach_status == "attached" and not held:
-        raise StateError("volume", "It has no attachment.")
-    if asked.attach_status == "detached":
-        for one in held:
-            attachments.detach(tx, one["id"], is_owner=True)
-    if asked.status:
-        reconcile.reset(tx, model.volumes, volume, asked.status)
-    if state := asked.migration_status:
+    if params.attach_status == "attached" and not attached:
+        raise StateError("volume", "The volume has no attachment.")
+    if params.attach_status == "detached":
+        for attachment in attached:
+            attachments.detach(tx, attachment["id"], is_owner=True)
+    if params.status:
+        reconcile.reset(tx, model.volumes, volume, params.status)
+    if state := params.migration_status:
         tx.change(model.volumes, volume["id"], migration_status="" if state == "none" else state)
 
 
 @transaction
 def force_delete(tx: Transaction, call: Call[Any]) -> None:
-    """Delete a volume whatever its state; who has it loses it."""
+    """Delete a volume in any status, even if it is attached."""
     volumes.delete(tx, call.path["volume_id"], is_forced=True)
 
 

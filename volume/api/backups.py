@@ -1,4 +1,4 @@
-"""Backups: made, restored, rehearsed, and their records exported and imported."""
+"""The backups API, with restores, rehearsals, and the export and import of records."""
 
 from __future__ import annotations
 
@@ -23,8 +23,9 @@ from volume.api.bodies import (
     Size,
     Text,
 )
-from volume.api.calls import action, charged, links, operation, told, transaction
+from volume.api.calls import action, body_of, charged, links, operation, pick, transaction
 from volume.api.listing import Lister, is_detailed
+from volume.model import BackupRow
 from volume.service import backups, disk_swap, reconcile, volumes
 from volume.service.transaction import Transaction
 
@@ -51,27 +52,27 @@ class NewBackup(Changes):
 
 
 class Restore(Closed):
-    """The volume that a backup overwrites, or the name of a new one."""
+    """The volume to restore into, or the name for a new one."""
 
     volume_id: OptionalId = None
     name: OptionalText = None
 
 
 class BackupStatus(Closed):
-    """A state that an administrator gives."""
+    """The status that an administrator sets."""
 
     status: Literal["available", "error"]
 
 
 class BackupRecord(Closed):
-    """What was exported of a backup."""
+    """An exported backup record."""
 
     backup_service: Text
     backup_url: str
 
 
 class _Record(Open):
-    """What a `backup_url` holds, as JSON in base64: columns of the backup."""
+    """The content of a `backup_url`: columns of the backup, as JSON in base64."""
 
     version: Literal[1] = 1
     id: protocol.Id
@@ -89,15 +90,15 @@ class _Record(Open):
     image_metadata: dict[str, str]
 
 
-def _brief(call: Call[Any], row: Json) -> Json:
+def _brief(call: Call[Any], row: BackupRow) -> Json:
     return {"id": row["id"], "name": row["name"], "links": links(call, f"backups/{row['id']}")}
 
 
-def _show(call: Call[Any], row: Json) -> Json:
+def _show(call: Call[Any], row: BackupRow) -> Json:
     same = ("status", "description", "created_at", "updated_at", "volume_id", "object_count")
-    shown = {
+    view = {
         **_brief(call, row),
-        **{name: row[name] for name in (*same, "is_incremental")},
+        **pick(row, *same, "is_incremental"),
         "size": row["size_gib"],
         "container": CONTAINER,
         "availability_zone": row["zone"] or None,
@@ -109,13 +110,13 @@ def _show(call: Call[Any], row: Json) -> Json:
         **call.since(43, metadata=row["metadata"]),
         **call.since(56, user_id=row["user_id"]),
     }
-    if call.query.flag("with_rehearsal"):  # strict clients refuse attributes that they do not know
-        shown["rehearsal"] = {
+    if call.query.flag("with_rehearsal"):  # strict clients reject unknown attributes
+        view["rehearsal"] = {
             "status": row["rehearsal"] or "never",
             "finished_at": row["rehearsed_at"] or None,
             "reason": row["rehearsal_problem"] or None,
         }
-    return shown
+    return view
 
 
 @transaction
@@ -128,18 +129,18 @@ def list_backups(tx: Transaction, call: Call[None]) -> ResponseBody:
 @charged(model.volumes, "volume_id")
 def create_backup(tx: Transaction, call: Call[Any]) -> ResponseBody:
     """Back up a volume or a snapshot."""
-    asked: NewBackup = told(call)
-    if asked.container not in (None, "", CONTAINER):
+    params: NewBackup = body_of(call)
+    if params.container not in (None, "", CONTAINER):
         raise InvalidError(f"All backups of a project share the container {CONTAINER}.")
-    if asked.availability_zone not in (None, "", volumes.get(tx, asked.volume_id)["zone"]):
-        raise InvalidError("A backup is made in its volume's zone; all zones can restore it.")
+    if params.availability_zone not in (None, "", volumes.get(tx, params.volume_id)["zone"]):
+        raise InvalidError("A backup is created in its volume's zone; all zones can restore it.")
     row = backups.create(
         tx,
-        asked.volume_id,
-        asked.snapshot_id or "",
-        is_forced=bool(asked.force),
-        is_incremental=bool(asked.incremental),
-        **asked.values(),
+        params.volume_id,
+        params.snapshot_id or "",
+        is_forced=bool(params.force),
+        is_incremental=bool(params.incremental),
+        **params.values(),
     )
     return {"backup": _brief(call, row)}
 
@@ -153,9 +154,9 @@ def get_backup(tx: Transaction, call: Call[None]) -> ResponseBody:
 @transaction
 def update_backup(tx: Transaction, call: Call[Any]) -> ResponseBody:
     """Change the name, description or metadata of a backup."""
-    row, values = backups.get(tx, call.path["backup_id"]), told(call).values()
-    tx.change(_TABLE, row["id"], **values)
-    return {"backup": _brief(call, row | values)}
+    backup_id = backups.get(tx, call.path["backup_id"])["id"]
+    tx.change(_TABLE, backup_id, **body_of(call).values())
+    return {"backup": _brief(call, backups.get(tx, backup_id))}
 
 
 @transaction
@@ -166,51 +167,51 @@ def delete_backup(tx: Transaction, call: Call[None]) -> None:
 
 @transaction
 def force_delete(tx: Transaction, call: Call[Any]) -> None:
-    """Delete a backup whatever its state."""
+    """Delete a backup in any status."""
     backups.delete(tx, call.path["backup_id"], is_forced=True)
 
 
 @transaction
 def reset_status(tx: Transaction, call: Call[Any]) -> None:
-    """Set the state of a backup by hand."""
-    reconcile.reset(tx, _TABLE, backups.get(tx, call.path["backup_id"]), told(call).status)
+    """Reset the status of a backup."""
+    reconcile.reset(tx, _TABLE, backups.get(tx, call.path["backup_id"]), body_of(call).status)
 
 
 @transaction
 def rehearse(tx: Transaction, call: Call[Any]) -> None:
-    """Restore a backup to a scratch volume, and compare hashes."""
+    """Verify a backup by restoring it to a temporary disk and comparing hashes."""
     backups.rehearse(tx, call.path["backup_id"])
 
 
 @charged()
 def restore(tx: Transaction, call: Call[Any]) -> ResponseBody:
-    """Restore a backup to a new volume, or over one that is there."""
-    backup, asked = backups.get(tx, call.path["backup_id"]), told(call) or Restore()
-    if asked.volume_id:
-        volume = disk_swap.restore(tx, asked.volume_id, backup)
+    """Restore a backup to a new or an existing volume."""
+    backup, params = backups.get(tx, call.path["backup_id"]), body_of(call) or Restore()
+    if params.volume_id:
+        volume = disk_swap.restore(tx, params.volume_id, backup)
     else:
         call.require("volume:create_volume")
-        name = asked.name or f"restore_backup_{backup['id']}"
+        name = params.name or f"restore_backup_{backup['id']}"
         volume = volumes.create(tx, volumes.NewVolume(backup_id=backup["id"], name=name))
-    shown = {"volume_id": volume["id"], "volume_name": volume["name"] or ""}
-    return {"restore": {"backup_id": backup["id"], **shown}}
+    view = {"volume_id": volume["id"], "volume_name": volume["name"] or ""}
+    return {"restore": {"backup_id": backup["id"], **view}}
 
 
 @transaction
 def export_record(tx: Transaction, call: Call[None]) -> ResponseBody:
-    """Show what brings a backup back after the database was lost."""
+    """Export a backup's record, from which it can be imported after a loss of the database."""
     row = volumes.require("backup", backups.get(tx, call.path["backup_id"]), "export", "available")
-    url = b64encode(_Record(**row).model_dump_json().encode()).decode()
+    url = b64encode(_Record.model_validate(row).model_dump_json().encode()).decode()
     return {"backup-record": {"backup_service": SERVICE, "backup_url": url}}
 
 
 @charged()
 def import_record(tx: Transaction, call: Call[Any]) -> ResponseBody:
-    """Have a backup again whose record was exported."""
-    if told(call).backup_service != SERVICE:
+    """Import a backup from its exported record."""
+    if body_of(call).backup_service != SERVICE:
         raise InvalidError(f"The only backup service is {SERVICE}.")
     try:
-        record = _Record.model_validate_json(b64decode(told(call).backup_url))
+        record = _Record.model_validate_json(b64decode(body_of(call).backup_url))
     except ValueError as error:
         raise InvalidError("Invalid input received: Can't parse backup record.") from error
     return {"backup": _brief(call, backups.adopt(tx, record.model_dump(exclude={"version"})))}

@@ -1,8 +1,8 @@
-"""What all operations share: who asks, in which microversion, and handlers of one transaction."""
+"""Helpers for all handlers: the caller, transactions, routes and microversions."""
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
 from functools import wraps
 from typing import Any
@@ -14,6 +14,7 @@ from starlette.responses import Response
 from atoll import web
 from atoll.booleans import LENIENT
 from atoll.failures import InvalidError
+from atoll.json_types import Json
 from atoll.sql.transaction import Caller
 from atoll.web import Call, HttpError, Microversion, QueryStyle, ResponseBody, Route, enclosed
 from atoll.web.links import Links, resource_links
@@ -35,11 +36,11 @@ Function = Callable[[Transaction, Call[Any]], ResponseBody | Response]
 
 
 def caller_of(call: Call[Any]) -> Caller:
-    """Return for whom a request is done, if they may do it to what is theirs.
+    """Authorize a request for the caller's own project, and return the caller.
 
     Raises:
-        ForbiddenError: they may not.
-        HttpError: their token is for another project than the address.
+        ForbiddenError: the policy denies the operation.
+        HttpError: the token is scoped to another project than the one in the URL.
     """
     if call.project_in_path() != call.caller.project_id:
         raise HttpError(400, "Malformed request url")
@@ -47,12 +48,12 @@ def caller_of(call: Call[Any]) -> Caller:
 
 
 async def with_quotas(state: Volumes, caller: Caller) -> Caller:
-    """Return a caller whose quotas are held."""
+    """Return the caller with its project's quotas, so that transactions enforce them."""
     return replace(caller, quotas=await state.quotas(caller.project_id))
 
 
 def transaction(function: Function) -> Handler:
-    """Make a handler of a function of one transaction, which only reads if the method is GET."""
+    """Turn a function into a handler that runs it in one transaction, read-only for GET."""
 
     @wraps(function)
     async def handle(state: Volumes, call: Call[Any]) -> ResponseBody | Response:
@@ -63,11 +64,11 @@ def transaction(function: Function) -> Handler:
 
 
 def charged(table: Table | None = None, key: str = "") -> Callable[[Function], Handler]:
-    """Make a handler of a transaction that quotas apply to: the caller's, or an owner's.
+    """Like `transaction`, but enforce the quotas of the caller, or of the resource's owner.
 
     Args:
-        table: of the thing whose project is charged when an administrator acts on it.
-        key: the name of its id in the path or the body.
+        table: if an administrator acts on a row of it, that row's project is charged.
+        key: the name of the row's id in the path or the body.
     """
 
     def decorate(function: Function) -> Handler:
@@ -75,9 +76,9 @@ def charged(table: Table | None = None, key: str = "") -> Callable[[Function], H
         async def handle(state: Volumes, call: Call[Any]) -> ResponseBody | Response:
             caller = caller_of(call)
             if caller.is_admin and table is not None:
-                id_ = call.path.get(key) or getattr(told(call), key)
-                if thing := await state.read(caller, Transaction.find, table, id_):
-                    caller = replace(caller, project_id=thing["project_id"])
+                id_ = call.path.get(key) or getattr(body_of(call), key)
+                if resource := await state.read(caller, Transaction.find, table, id_):
+                    caller = replace(caller, project_id=resource["project_id"])
             return await state.write(await with_quotas(state, caller), function, call)
 
         return handle
@@ -88,44 +89,59 @@ def charged(table: Table | None = None, key: str = "") -> Callable[[Function], H
 def operation(
     name: str,
     handler: Handler,
-    may: str,
+    permission: str,
     body: type[BaseModel] | None = None,
     status: int = 200,
     since: int = 0,
 ) -> Route[Volumes, Any]:
-    """Return the route "METHOD path", below the project's unless the path begins with a slash."""
+    """Return the route "METHOD path". A path without a leading slash is below the project's."""
     method, path = name.split()
     path = path if path.startswith("/") else f"{OF_PROJECT}/{path}"
     first = Microversion(3, since) if since else FIRST
-    return Route(method, path, handler, f"volume:{may}", body=body, status=status, since=first)
+    return Route(
+        method, path, handler, f"volume:{permission}", body=body, status=status, since=first
+    )
 
 
 def action(
-    path: str, name: str, handler: Handler, may: str, body: Any, status: int = 202, since: int = 0
+    path: str,
+    name: str,
+    handler: Handler,
+    permission: str,
+    body: Any,
+    status: int = 202,
+    since: int = 0,
 ) -> Route[Volumes, Any]:
-    """Return the route of an action of the thing at a path."""
-    route = operation(f"POST {path}/action", handler, may, enclosed(name, body), status, since)
+    """Return the route of an action on the resource at a path."""
+    route = operation(
+        f"POST {path}/action", handler, permission, enclosed(name, body), status, since
+    )
     return replace(route, action=name)
 
 
-def told(call: Call[Any]) -> Any:
-    """Return the one member of a request's body."""
+def body_of(call: Call[Any]) -> Any:
+    """Return the only member of a request's body, such as the object under "volume"."""
     (name,) = type(call.body).model_fields
     return getattr(call.body, name)
 
 
 def needs(call: Call[Any], minor: int, /, **attributes: object) -> None:
-    """Refuse attributes that are set although the request is older than they are."""
+    """Raise InvalidError if an attribute is set and the microversion is below 3.`minor`."""
     for name, value in attributes.items():
         if value and not call.at_least(minor):
             raise InvalidError(f"Invalid input received: {name} needs microversion 3.{minor}.")
 
 
 def sees_all(tx: Transaction, call: Call[Any]) -> bool:
-    """Return whether an administrator asks for what all projects have."""
+    """Return whether an administrator requests `all_tenants`."""
     return call.query.flag("all_tenants") and tx.caller.is_admin
 
 
+def pick(row: Mapping[str, object], *names: str) -> Json:
+    """Return the columns of a row that the API shows under the same names."""
+    return {name: row[name] for name in names}
+
+
 def links(call: Call[Any], path: str) -> Links:
-    """Return the addresses of something: of this version of the API, and for good."""
+    """Return the "self" and "bookmark" links of a resource."""
     return resource_links(call.url(""), VERSION, f"{call.path['project_id']}/{path}")

@@ -1,4 +1,4 @@
-"""Volumes that become images, what they remember of theirs, and the bases of images."""
+"""Uploads of volumes to images, the image metadata of volumes, and the cache of image bases."""
 
 from __future__ import annotations
 
@@ -11,21 +11,22 @@ from atoll.failures import ForbiddenError
 from atoll.json_types import Json
 from atoll.times import format_time_ms
 from atoll.web import Call, ResponseBody, enclosed
-from image.service.attributes import Visibility
+from image.protocol import Visibility
 from volume import model
 from volume.api.bodies import Closed, Id, Key, MetadataBody, Name, Nothing, merged
-from volume.api.calls import action, caller_of, operation, told, transaction
+from volume.api.calls import action, body_of, caller_of, operation, pick, transaction
 from volume.api.volumes import ONE
 from volume.clients.images import inherited
-from volume.errors import MissingError
+from volume.errors import NotFoundError
 from volume.facade import Volumes
+from volume.model import BaseRow
 from volume.protocol import DiskFormat
 from volume.service import image_cache, types, uploads, volumes
 from volume.service.transaction import Transaction
 
 
 class Upload(Closed):
-    """What a volume becomes as an image."""
+    """The body of `os-volume_upload_image`."""
 
     image_name: Name
     disk_format: DiskFormat | None = None
@@ -42,7 +43,7 @@ class ImageKey(Closed):
 
 
 class NewBase(Closed):
-    """The image that is to be converted; an administrator may say for which host."""
+    """The image to cache as a base. An administrator may choose the host."""
 
     image_id: Id
     host: Name | None = None
@@ -50,17 +51,17 @@ class NewBase(Closed):
 
 async def upload(state: Volumes, call: Call[Any]) -> ResponseBody:
     """Copy a volume to an image."""
-    asked: Upload = told(call)
-    caller, disk_format = caller_of(call), asked.disk_format or "raw"
+    params: Upload = body_of(call)
+    caller, disk_format = caller_of(call), params.disk_format or "raw"
     call.require("image:create_image", "image:upload_image")
     row = await state.read(
-        caller, uploads.check, call.path["volume_id"], is_forced=bool(asked.force)
+        caller, uploads.check, call.path["volume_id"], is_forced=bool(params.force)
     )
-    if asked.visibility == "public":
-        raise ForbiddenError("An administrator makes an image public in the service of images.")
-    access = {"visibility": asked.visibility or "private", "protected": bool(asked.protected)}
-    attributes = {**inherited(row["image_metadata"]), "name": asked.image_name, **access}
-    shown = {
+    if params.visibility == "public":
+        raise ForbiddenError("To make the image public, an administrator must use the image API.")
+    access = {"visibility": params.visibility or "private", "protected": bool(params.protected)}
+    attributes = {**inherited(row["image_metadata"]), "name": params.image_name, **access}
+    view = {
         "id": row["id"],
         "status": uploads.UPLOADING,
         "size": row["size_gib"],
@@ -68,11 +69,11 @@ async def upload(state: Volumes, call: Call[Any]) -> ResponseBody:
         "display_description": row["description"],
         "volume_type": {"name": (await state.read(caller, types.of, row))["name"]},
         "image_id": await state.begin_upload(row, disk_format, attributes),
-        "image_name": asked.image_name,
+        "image_name": params.image_name,
         "disk_format": disk_format,
         "container_format": "bare",
     }
-    return {"os-volume_upload_image": shown | call.since(1, **access)}
+    return {"os-volume_upload_image": view | call.since(1, **access)}
 
 
 @transaction
@@ -85,52 +86,52 @@ def show_metadata(tx: Transaction, call: Call[Any]) -> ResponseBody:
 def set_metadata(tx: Transaction, call: Call[Any]) -> ResponseBody:
     """Add to the image metadata of a volume."""
     volume = volumes.get(tx, call.path["volume_id"])
-    metadata = merged(volume["image_metadata"], told(call).metadata)
+    metadata = merged(volume["image_metadata"], body_of(call).metadata)
     tx.change(model.volumes, volume["id"], image_metadata=metadata)
     return {"metadata": metadata}
 
 
 @transaction
 def unset_metadata(tx: Transaction, call: Call[Any]) -> Response:
-    """Delete a piece of the image metadata of a volume."""
-    volume, key = volumes.get(tx, call.path["volume_id"]), told(call).key
+    """Delete an item of a volume's image metadata."""
+    volume, key = volumes.get(tx, call.path["volume_id"]), body_of(call).key
     if volume["image_metadata"].pop(key, None) is None:
-        raise MissingError("Image metadata item", key)
+        raise NotFoundError("Image metadata item", key)
     tx.change(model.volumes, volume["id"], image_metadata=volume["image_metadata"])
     return Response()
 
 
-def _show(base: Json) -> Json:
-    shown = {name: base[name] for name in ("image_id", "status", "created_at")}
-    return shown | {"fail_reason": base["problem"] or None}
+def _show(base: BaseRow) -> Json:
+    view = pick(base, "image_id", "status", "created_at")
+    return view | {"fail_reason": base["problem"] or None}
 
 
 async def create_base(state: Volumes, call: Call[Any]) -> ResponseBody:
-    """Convert an image now, so that its first volume is a clone, too."""
+    """Cache an image as a base now, so that even its first volume is created by cloning."""
     caller = caller_of(call)
     call.require("image:get_image")
-    image = await state.images.get(caller.project_id, told(call).image_id)
-    if (host := told(call).host or "") and not caller.is_admin:
-        raise ForbiddenError("Only an administrator chooses a host.")
+    image = await state.images.get(caller.project_id, body_of(call).image_id)
+    if (host := body_of(call).host or "") and not caller.is_admin:
+        raise ForbiddenError("Only an administrator may choose a host.")
     return {"image_base": _show(await state.write(caller, image_cache.prepare, image, host))}
 
 
 async def list_bases(state: Volumes, call: Call[None]) -> ResponseBody:
-    """List the images that each pool keeps ready to be cloned."""
-    shown = [
-        _show(one)
+    """List the image bases that each pool has cached."""
+    view = [
+        _show(base)
         | {
-            "pool": one["pool"],
-            "size": one["size_bytes"],
-            "used_at": format_time_ms(one["used_ms"], Transaction.TIME_FORMAT),
+            "pool": base["pool"],
+            "size": base["size_bytes"],
+            "used_at": format_time_ms(base["used_ms"], Transaction.TIME_FORMAT),
         }
-        for one in await state.read(caller_of(call), image_cache.listed)
+        for base in await state.read(caller_of(call), image_cache.listed)
     ]
-    return {"image_bases": shown, "size_max": state.bases_bytes_max}
+    return {"image_bases": view, "size_max": state.bases_bytes_max}
 
 
 async def delete_bases(state: Volumes, call: Call[None]) -> None:
-    """Delete the bases of an image; its volumes stay."""
+    """Delete the bases of an image; its volumes are not affected."""
     await state.write(caller_of(call), image_cache.evict, call.path["image_id"])
 
 

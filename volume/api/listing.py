@@ -1,4 +1,4 @@
-"""Listings as Cinder has them: its filters, the newest first, `offset`, and `with_count`."""
+"""Cinder's listings: its filters, newest first, `offset` and `with_count`."""
 
 from __future__ import annotations
 
@@ -6,18 +6,19 @@ import ast
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from datetime import UTC
-from typing import Any
+from typing import Any, Generic
 
-from sqlalchemy import ColumnElement, Select, Table, func, select
+from sqlalchemy import ColumnElement, Select, func, select
 
 from atoll.failures import InvalidError
 from atoll.json_types import Json
 from atoll.listing import Listing, Page
 from atoll.sql.paging import narrowed
+from atoll.sql.typed_table import RowT, TypedTable
 from atoll.times import parse_datetime
 from atoll.web import Call, Query, next_links
 from volume.api.calls import sees_all
-from volume.errors import MissingError
+from volume.errors import NotFoundError
 from volume.service.transaction import Transaction
 
 _COLUMNS = {
@@ -30,26 +31,25 @@ _COLUMNS = {
     "instance_id": "server_id",
     "size": "size_gib",
 }
-"""Cinder's name of what can be asked for → ours."""
+"""The column for each of Cinder's filter and sort keys that has another name here."""
 _DICTIONARIES = ("metadata", "glance_metadata", "extra_specs")
 _TIMES = ("created_at", "updated_at")
 _FILTER_LENGTH_MAX = 3000
 
 
 @dataclass(frozen=True, slots=True)
-class Lister:
+class Lister(Generic[RowT]):
     """Lists the rows of a table.
 
     Attributes:
-        plural: the member of the answer.
-        table: has the rows.
-        filters: in Cinder's names. All but dictionaries are sort keys, too.
-        also: parameters that the handler reads.
-        newest: the column of the default order.
+        plural: the key of the list in the response.
+        filters: under Cinder's names. All but the dictionaries are also sort keys.
+        also: further query parameters, which the handler reads itself.
+        newest: the column that gives the default order.
     """
 
     plural: str
-    table: Table
+    table: TypedTable[RowT]
     filters: tuple[str, ...]
     also: tuple[str, ...] = ()
     newest: str = "created_at"
@@ -58,21 +58,21 @@ class Lister:
         self,
         tx: Transaction,
         call: Call[Any],
-        show: Callable[[Json], Json],
+        show: Callable[[RowT], object],
         *only: ColumnElement[bool],
     ) -> Json:
-        """Return the page that a request asks for, of the rows that the caller sees.
+        """Return the requested page of the rows that the caller can see.
 
         Raises:
-            InvalidError: there is no such filter or order.
-            MissingError: there is no such marker.
+            InvalidError: a filter or sort key is unknown.
+            NotFoundError: the marker does not exist.
         """
         table, page = self.table, self._page(call)
         if page.marker and not tx.find(table, page.marker):
-            raise MissingError("Marker", page.marker[:64])
-        query = self._seen(tx, call, select(table).where(*only))
+            raise NotFoundError("Marker", page.marker[:64])
+        query = self._visible(tx, call, select(table).where(*only))
         ordered = narrowed(tx.connection, query, table, page)
-        rows = tx.rows(ordered.offset(call.query.number("offset")).limit(page.limit))
+        rows: list[Any] = tx.rows(ordered.offset(call.query.number("offset")).limit(page.limit))
         answer: Json = {self.plural: [show(row) for row in rows]}
         answer |= next_links(replace(call, page=page), self.plural, rows, offset=None)
         if call.at_least(45) and call.query.flag("with_count"):
@@ -80,16 +80,20 @@ class Lister:
             answer["count"] = tx.connection.scalar(select(func.count()).select_from(whole))
         return answer
 
-    def _seen(self, tx: Transaction, call: Call[Any], query: Select[Any]) -> Select[Any]:
+    def _visible(self, tx: Transaction, call: Call[Any], query: Select[Any]) -> Select[Any]:
         columns = self.table.c
         if "project_id" in columns and not sees_all(tx, call):
             query = query.where(columns.project_id == tx.caller.project_id)
         if "consumes_quota" in call.query and not call.query.flag("consumes_quota"):
-            query = query.where(columns.id.is_(None))  # all that users see counts
+            query = query.where(columns.id.is_(None))  # every visible resource consumes quota
         for name in _DICTIONARIES:
-            if wanted := dictionary(call, name).items():  # no JSON path takes every key
+            if required := dictionary(call, name).items():  # a JSON path cannot express every key
                 pairs = query.with_only_columns(columns.id, columns[_COLUMNS.get(name, name)])
-                ids = [id_ for id_, has in tx.connection.execute(pairs) if wanted <= has.items()]
+                ids = [
+                    id_
+                    for id_, stored in tx.connection.execute(pairs)
+                    if required <= stored.items()
+                ]
                 query = query.where(columns.id.in_(ids))
         return query
 
@@ -121,7 +125,7 @@ def _standard_syntax(query: Query) -> Iterator[tuple[str, str]]:
 
 
 def _comparison(text: str) -> str:
-    """Return "gt:TIME" and the like with the time as it is kept."""
+    """Return a comparison such as "gt:TIME", with the time in the stored format."""
     operator, _, time = text.partition(":") if text[:1].isalpha() else ("eq", "", text)
     try:
         utc = parse_datetime(time).astimezone(UTC).replace(tzinfo=None)
@@ -131,19 +135,19 @@ def _comparison(text: str) -> str:
 
 
 def dictionary(call: Call[Any], name: str) -> dict[str, str]:
-    """Return a parameter that clients write as Python or JSON does: {'key': 'value'}."""
+    """Parse a query parameter that is a dictionary in Python or JSON syntax: {'key': 'value'}."""
     text = call.query.get(name) or "{}"
     if len(text) > _FILTER_LENGTH_MAX:
         raise InvalidError(f"Invalid filter {name}: it has over {_FILTER_LENGTH_MAX} characters.")
     try:
-        found = ast.literal_eval(text)
+        parsed = ast.literal_eval(text)
     except (ValueError, SyntaxError, TypeError, MemoryError, RecursionError):
-        found = None
-    if not isinstance(found, dict):
+        parsed = None
+    if not isinstance(parsed, dict):
         raise InvalidError(f"Invalid filter {name}: it must be like {{'key': 'value'}}.")
-    return {str(key): str(value) for key, value in found.items()}
+    return {str(key): str(value) for key, value in parsed.items()}
 
 
 def is_detailed(call: Call[Any]) -> bool:
-    """Return whether a listing is asked for with all that is known."""
+    """Return whether a request is for the `/detail` form of a listing."""
     return bool(call.request.scope["path"].rstrip("/").endswith("/detail"))

@@ -1,4 +1,4 @@
-"""Messages: why something failed that nobody waited for."""
+"""User messages, which explain why an asynchronous operation failed."""
 
 from __future__ import annotations
 
@@ -9,8 +9,9 @@ from atoll.json_types import Json
 from atoll.times import parse_datetime
 from atoll.web import Call, ResponseBody
 from volume import model
-from volume.api.calls import links, operation, transaction
+from volume.api.calls import links, operation, pick, transaction
 from volume.api.listing import Lister
+from volume.model import MessageRow
 from volume.service.messages import DAYS_KEPT
 from volume.service.transaction import Transaction
 
@@ -18,9 +19,9 @@ _TABLE = model.messages
 LISTER = Lister("messages", _TABLE, ("resource_type", "resource_uuid", "event_id", "request_id"))
 
 
-def _show(call: Call[Any], row: Json) -> Json:
+def _show(call: Call[Any], row: MessageRow) -> Json:
     return {
-        **{name: row[name] for name in ("id", "created_at", *LISTER.filters)},
+        **pick(row, "id", "created_at", *LISTER.filters),
         "user_message": row["text"],
         "message_level": "ERROR",
         "guaranteed_until": parse_datetime(row["created_at"]).replace(tzinfo=None)

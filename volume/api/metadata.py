@@ -1,4 +1,4 @@
-"""Metadata of volumes, snapshots and backups, which is the same but for whose it is."""
+"""The metadata API, which is the same for volumes, snapshots and backups."""
 
 from __future__ import annotations
 
@@ -12,19 +12,19 @@ from sqlalchemy import Table
 from starlette.responses import JSONResponse, Response
 
 from atoll.failures import InvalidError
-from atoll.json_types import Json
 from atoll.web import Call, HttpError, ResponseBody, Route
 from volume import model
 from volume.api.bodies import Closed, Metadata, MetadataBody, merged
-from volume.api.calls import operation, told, transaction
-from volume.errors import MissingError
+from volume.api.calls import body_of, operation, transaction
+from volume.errors import NotFoundError
 from volume.facade import Volumes
+from volume.model import SizedRow
 from volume.service import backups, snapshots, volumes
 from volume.service.transaction import Transaction
 
 
 class MetaBody(Closed):
-    """One piece of metadata."""
+    """One metadata item."""
 
     meta: Metadata
 
@@ -33,36 +33,36 @@ class MetaBody(Closed):
 class _Metadata:
     name: str
     table: Table
-    get: Callable[[Transaction, str], Json]
+    get: Callable[[Transaction, str], SizedRow]
 
     def show(self, tx: Transaction, call: Call[None]) -> Response:
         """Show the metadata."""
-        found = self._read(tx, call)
-        return JSONResponse({"metadata": found}, headers=call.since(15, etag=_etag(found)))
+        metadata = self._read(tx, call)
+        return JSONResponse({"metadata": metadata}, headers=call.since(15, etag=_etag(metadata)))
 
     def add(self, tx: Transaction, call: Call[Any]) -> ResponseBody:
         """Add to the metadata."""
-        return self._write(tx, call, merged(self._read(tx, call), told(call)))
+        return self._write(tx, call, merged(self._read(tx, call), body_of(call)))
 
     def replace(self, tx: Transaction, call: Call[Any]) -> ResponseBody:
         """Replace the metadata."""
-        return self._write(tx, call, told(call))
+        return self._write(tx, call, body_of(call))
 
     def show_one(self, tx: Transaction, call: Call[None]) -> ResponseBody:
-        """Show a piece of the metadata."""
+        """Show a metadata item."""
         return {"meta": {call.path["key"]: _take(self._read(tx, call), call.path["key"])}}
 
     def set_one(self, tx: Transaction, call: Call[Any]) -> ResponseBody:
-        """Set a piece of the metadata."""
-        if list(told(call)) != [call.path["key"]]:
+        """Set a metadata item."""
+        if list(body_of(call)) != [call.path["key"]]:
             raise InvalidError("Request body and URI mismatch.")
         self.add(tx, call)
-        return {"meta": told(call)}
+        return {"meta": body_of(call)}
 
     def delete_one(self, tx: Transaction, call: Call[None]) -> Response:
-        """Delete a piece of the metadata."""
-        _take(found := self._read(tx, call), call.path["key"])
-        self._write(tx, call, found)
+        """Delete a metadata item."""
+        _take(metadata := self._read(tx, call), call.path["key"])
+        self._write(tx, call, metadata)
         return Response()
 
     def routes(self) -> Iterator[Route[Volumes, Any]]:
@@ -92,7 +92,7 @@ def _etag(metadata: Mapping[str, str]) -> str:
 
 def _take(metadata: dict[str, str], key: str) -> str:
     if key not in metadata:
-        raise MissingError("Metadata item", key)
+        raise NotFoundError("Metadata item", key)
     return metadata.pop(key)
 
 

@@ -1,4 +1,4 @@
-"""How much a project may have, and has. Identity keeps the quotas, with those of all services."""
+"""Limits and quotas. The identity service stores the quotas of all services."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from atoll.quotas import limit_of, quota_details
 from atoll.sql.transaction import SYSTEM
 from atoll.web import Call, ResponseBody, enclosed
 from volume.api.bodies import SIZE_GIB_MAX, Open, OptionalText
-from volume.api.calls import caller_of, operation, told
+from volume.api.calls import body_of, caller_of, operation
 from volume.facade import Volumes
 from volume.service import types, usage
 
@@ -28,7 +28,7 @@ _ABSOLUTE = {
 
 
 class Quotas(Open):
-    """Limits by their names. Clients repeat whose they are."""
+    """Limits by name. Clients also repeat the project's id or the class name."""
 
     model_config = ConfigDict(extra="allow")
     __pydantic_extra__: dict[str, Annotated[int, Field(ge=-1, le=SIZE_GIB_MAX)]]
@@ -39,40 +39,40 @@ class Quotas(Open):
 
 
 async def _of(state: Volumes, call: Call[Any], project_id: str) -> dict[str, int]:
-    """Return the limits of a project, or the defaults, with those of the types that are seen."""
+    """Return a project's limits, or the defaults for "", including those of the visible types."""
     kinds = await state.read(caller_of(call), types.list_types, is_public=None)
     by_type = (f"{name}_{kind['name']}" for kind in kinds for name in usage.BY_TYPE)
     quotas = await state.quotas(project_id)
     return {name: limit_of(quotas, name) for name in (*usage.QUOTAS, *by_type)}
 
 
-async def _asked(state: Volumes, call: Call[Any]) -> dict[str, int]:
-    asked: dict[str, int] = told(call).model_extra
-    if unknown := asked.keys() - await _of(state, call, ""):
+async def _requested(state: Volumes, call: Call[Any]) -> dict[str, int]:
+    params: dict[str, int] = body_of(call).model_extra
+    if unknown := params.keys() - await _of(state, call, ""):
         raise InvalidError(f"Bad key(s) in quota set: {', '.join(sorted(unknown))[:200]}")
-    return asked
+    return params
 
 
 async def get_limits(state: Volumes, call: Call[None]) -> ResponseBody:
-    """Show what the project may have, and has."""
+    """Show the project's limits and usage."""
     caller = caller_of(call)
     other = call.at_least(39) and caller.is_admin and call.query.get("project_id")
     project_id = other or caller.project_id
-    limit, has = await state.quotas(project_id), await state.read(caller, usage.used, project_id)
+    limit, in_use = await state.quotas(project_id), await state.read(caller, usage.used, project_id)
     absolute = {}
     for name, (most, used) in _ABSOLUTE.items():
-        absolute.update({most: limit[name], used: has[name]})
+        absolute.update({most: limit[name], used: in_use[name]})
     return {"limits": {"rate": [], "absolute": absolute}}
 
 
 async def get_quotas(state: Volumes, call: Call[None]) -> ResponseBody:
-    """Show the quotas of a project, and with `usage=true` what of them is used."""
+    """Show the quotas of a project, and with `usage=true` its usage."""
     project_id = call.project_in_path("target_id")
-    shown: Json = await _of(state, call, project_id)
+    view: Json = await _of(state, call, project_id)
     if call.query.flag("usage"):
-        has = await state.read(SYSTEM, usage.used, project_id)
-        shown = quota_details(shown, has)
-    return {"quota_set": {"id": project_id, **shown}}
+        in_use = await state.read(SYSTEM, usage.used, project_id)
+        view = quota_details(view, in_use)
+    return {"quota_set": {"id": project_id, **view}}
 
 
 async def get_defaults(state: Volumes, call: Call[None]) -> ResponseBody:
@@ -82,13 +82,13 @@ async def get_defaults(state: Volumes, call: Call[None]) -> ResponseBody:
 
 async def set_quotas(state: Volumes, call: Call[Any]) -> ResponseBody:
     """Set quotas of a project."""
-    asked, project_id = await _asked(state, call), call.project_in_path("target_id")
-    await state.identity.set_quotas(KIND, project_id, asked, register=True)
+    params, project_id = await _requested(state, call), call.project_in_path("target_id")
+    await state.identity.set_quotas(KIND, project_id, params, register=True)
     return {"quota_set": await _of(state, call, project_id)}
 
 
 async def reset_quotas(state: Volumes, call: Call[None]) -> Response:
-    """Give a project the quotas of all others."""
+    """Reset a project's quotas to the defaults."""
     caller_of(call)
     await state.identity.reset_quotas(KIND, call.project_in_path("target_id"))
     return Response()
@@ -101,7 +101,7 @@ async def get_class(state: Volumes, call: Call[None]) -> ResponseBody:
 
 async def set_class(state: Volumes, call: Call[Any]) -> ResponseBody:
     """Set the default quotas."""
-    await state.identity.set_default_quotas(KIND, await _asked(state, call))
+    await state.identity.set_default_quotas(KIND, await _requested(state, call))
     return {"quota_class_set": await _of(state, call, "")}
 
 

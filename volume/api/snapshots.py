@@ -1,4 +1,4 @@
-"""Snapshots: listed, made, shown, changed and deleted."""
+"""The snapshots API."""
 
 from __future__ import annotations
 
@@ -10,9 +10,10 @@ from atoll.json_types import Json
 from atoll.web import Call, ResponseBody, enclosed
 from volume import model
 from volume.api.bodies import Changes, Closed, Nothing, OptionalId
-from volume.api.calls import action, charged, operation, told, transaction
+from volume.api.calls import action, body_of, charged, operation, pick, transaction
 from volume.api.listing import Lister, is_detailed
 from volume.errors import StateError
+from volume.model import SnapshotRow
 from volume.service import reconcile, snapshots
 from volume.service.transaction import Transaction
 
@@ -31,26 +32,26 @@ class NewSnapshot(Changes):
 
 
 class SnapshotStatus(Closed):
-    """A state that an administrator gives."""
+    """The status that an administrator sets."""
 
     status: Literal["creating", "available", "deleting", "error", "error_deleting"]
 
 
 class Progress(SnapshotStatus):
-    """How far a client is that works on a snapshot itself."""
+    """The status and progress that a client reports for a snapshot that it creates itself."""
 
     progress: Annotated[str, Field(pattern=r"^(100|[0-9]{1,2})%$")] | None = None
 
 
-def show(call: Call[Any], row: Json, *, is_whole: bool = False) -> Json:
-    """Return a snapshot as clients see it."""
+def show(call: Call[Any], row: SnapshotRow, *, is_detailed: bool = False) -> Json:
+    """Return the API's view of a snapshot; `is_detailed` adds the extended attributes."""
     same = ("id", "name", "description", "status", "volume_id", "created_at", "updated_at")
-    shown = {name: row[name] for name in (*same, "metadata")} | {"size": row["size_gib"]}
-    if not is_whole:
-        return shown
-    is_made = row["status"] == "available"
-    return shown | {
-        f"{_EXTENDED}:progress": "100%" if is_made else row["progress"] or "0%",
+    view = pick(row, *same, "metadata") | {"size": row["size_gib"]}
+    if not is_detailed:
+        return view
+    is_complete = row["status"] == "available"
+    return view | {
+        f"{_EXTENDED}:progress": "100%" if is_complete else row["progress"] or "0%",
         f"{_EXTENDED}:project_id": row["project_id"],
         **call.since(14, group_snapshot_id=row["group_snapshot_id"] or None),
         **call.since(41, user_id=row["user_id"]),
@@ -61,29 +62,29 @@ def show(call: Call[Any], row: Json, *, is_whole: bool = False) -> Json:
 @transaction
 def list_snapshots(tx: Transaction, call: Call[None]) -> ResponseBody:
     """List snapshots."""
-    return LISTER.answer(tx, call, lambda row: show(call, row, is_whole=is_detailed(call)))
+    return LISTER.answer(tx, call, lambda row: show(call, row, is_detailed=is_detailed(call)))
 
 
 @charged(model.volumes, "volume_id")
 def create_snapshot(tx: Transaction, call: Call[Any]) -> ResponseBody:
-    """Create a snapshot of a volume; before 3.66 one in use needs `force`."""
-    asked: NewSnapshot = told(call)
-    is_forced = call.at_least(66) if asked.force is None else asked.force
-    row = snapshots.create(tx, str(asked.volume_id), is_forced=is_forced, **asked.values())
+    """Create a snapshot. Before microversion 3.66, a volume that is in use needs `force`."""
+    params: NewSnapshot = body_of(call)
+    is_forced = call.at_least(66) if params.force is None else params.force
+    row = snapshots.create(tx, str(params.volume_id), is_forced=is_forced, **params.values())
     return {"snapshot": show(call, row)}
 
 
 @transaction
 def get_snapshot(tx: Transaction, call: Call[None]) -> ResponseBody:
     """Show a snapshot."""
-    return {"snapshot": show(call, snapshots.get(tx, call.path["snapshot_id"]), is_whole=True)}
+    return {"snapshot": show(call, snapshots.get(tx, call.path["snapshot_id"]), is_detailed=True)}
 
 
 @transaction
 def update_snapshot(tx: Transaction, call: Call[Any]) -> ResponseBody:
     """Change the name, description or metadata of a snapshot."""
     id_ = snapshots.get(tx, call.path["snapshot_id"])["id"]
-    tx.change(_TABLE, id_, **told(call).values())
+    tx.change(_TABLE, id_, **body_of(call).values())
     return {"snapshot": show(call, snapshots.get(tx, id_))}
 
 
@@ -95,24 +96,24 @@ def delete_snapshot(tx: Transaction, call: Call[None]) -> None:
 
 @transaction
 def force_delete(tx: Transaction, call: Call[Any]) -> None:
-    """Delete a snapshot whatever its state."""
+    """Delete a snapshot in any status."""
     snapshots.delete(tx, call.path["snapshot_id"], is_forced=True)
 
 
 @transaction
 def reset_status(tx: Transaction, call: Call[Any]) -> None:
-    """Set the state of a snapshot by hand."""
-    reconcile.reset(tx, _TABLE, snapshots.get(tx, call.path["snapshot_id"]), told(call).status)
+    """Reset the status of a snapshot."""
+    reconcile.reset(tx, _TABLE, snapshots.get(tx, call.path["snapshot_id"]), body_of(call).status)
 
 
 @transaction
 def update_status(tx: Transaction, call: Call[Any]) -> None:
-    """Tell how far a snapshot is whose state was set to `creating` or `deleting` by hand."""
+    """Update the progress of a snapshot whose status was reset to `creating` or `deleting`."""
     row = snapshots.get(tx, call.path["snapshot_id"])
     if not row["deadline_ms"]:
-        raise StateError("snapshot", f"Its status {row['status']} is the back end's to change.")
-    reconcile.reset(tx, _TABLE, row, told(call).status)
-    tx.change(_TABLE, row["id"], progress=told(call).progress or "")
+        raise StateError("snapshot", f"Only the back end can change the status {row['status']}.")
+    reconcile.reset(tx, _TABLE, row, body_of(call).status)
+    tx.change(_TABLE, row["id"], progress=body_of(call).progress or "")
 
 
 ONE, _NEW = "snapshots/{snapshot_id}", enclosed("snapshot", NewSnapshot)

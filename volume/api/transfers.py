@@ -1,4 +1,4 @@
-"""Transfers of volumes between projects, at their old path and at that of 3.55."""
+"""Transfers of volumes between projects, at the legacy path and at that of microversion 3.55."""
 
 from __future__ import annotations
 
@@ -9,9 +9,10 @@ from atoll.json_types import Json
 from atoll.web import Call, ResponseBody, Route, enclosed
 from volume import model
 from volume.api.bodies import Closed, Id, OptionalText, Text
-from volume.api.calls import charged, links, operation, told, transaction
+from volume.api.calls import body_of, charged, links, operation, pick, transaction
 from volume.api.listing import Lister, is_detailed
 from volume.facade import Volumes
+from volume.model import TransferRow
 from volume.service import transfers
 from volume.service.transaction import Transaction
 
@@ -19,7 +20,7 @@ LISTER = Lister("transfers", model.transfers, ("name", "volume_id"))
 
 
 class NewTransfer(Closed):
-    """A volume that is offered."""
+    """A new transfer."""
 
     volume_id: Id
     name: OptionalText = None
@@ -32,12 +33,12 @@ class Acceptance(Closed):
     auth_key: Text
 
 
-def _brief(call: Call[Any], row: Json) -> Json:
-    shown = {name: row[name] for name in ("id", "name", "volume_id")}
-    return shown | {"links": links(call, f"os-volume-transfer/{row['id']}")}
+def _brief(call: Call[Any], row: TransferRow) -> Json:
+    view = pick(row, "id", "name", "volume_id")
+    return view | {"links": links(call, f"os-volume-transfer/{row['id']}")}
 
 
-def _show(call: Call[Any], row: Json) -> Json:
+def _show(call: Call[Any], row: TransferRow) -> Json:
     projects = {"source_project_id": row["project_id"], "destination_project_id": None}
     return {
         **_brief(call, row),
@@ -56,9 +57,9 @@ def list_transfers(tx: Transaction, call: Call[None]) -> ResponseBody:
 
 @transaction
 def create_transfer(tx: Transaction, call: Call[Any]) -> ResponseBody:
-    """Offer a volume to whoever gets the key."""
-    row = transfers.create(tx, **told(call).model_dump())
-    return {"transfer": _show(call, row) | {"auth_key": row["auth_key"]}}
+    """Create a transfer, which any project that has its key can accept."""
+    row, key = transfers.create(tx, **body_of(call).model_dump())
+    return {"transfer": _show(call, row) | {"auth_key": key}}
 
 
 @transaction
@@ -70,14 +71,14 @@ def get_transfer(tx: Transaction, call: Call[None]) -> ResponseBody:
 
 @transaction
 def delete_transfer(tx: Transaction, call: Call[None]) -> None:
-    """Take an offer back."""
+    """Cancel a transfer."""
     transfers.delete(tx, call.path["transfer_id"])
 
 
 @charged()
 def accept_transfer(tx: Transaction, call: Call[Any]) -> ResponseBody:
-    """Take a volume that is offered."""
-    row = transfers.accept(tx, call.path["transfer_id"], told(call).auth_key)
+    """Accept a transfer."""
+    row = transfers.accept(tx, call.path["transfer_id"], body_of(call).auth_key)
     return {"transfer": _brief(call, row)}
 
 
@@ -85,13 +86,13 @@ _NEW, _KEY = enclosed("transfer", NewTransfer), enclosed("accept", Acceptance)
 
 
 def _routes(path: str, minor: int) -> Iterator[Route[Volumes, Any]]:
-    one, may = f"{path}/{{transfer_id}}", "transfer_volume"
+    one, permission = f"{path}/{{transfer_id}}", "transfer_volume"
     yield operation(f"GET {path}", list_transfers, "get_transfer", since=minor)
     yield operation(f"GET {path}/detail", list_transfers, "get_transfer", since=minor)
-    yield operation(f"POST {path}", create_transfer, may, _NEW, 202, minor)
+    yield operation(f"POST {path}", create_transfer, permission, _NEW, 202, minor)
     yield operation(f"GET {one}", get_transfer, "get_transfer", since=minor)
-    yield operation(f"DELETE {one}", delete_transfer, may, None, 202, minor)
-    yield operation(f"POST {one}/accept", accept_transfer, may, _KEY, 202, minor)
+    yield operation(f"DELETE {one}", delete_transfer, permission, None, 202, minor)
+    yield operation(f"POST {one}/accept", accept_transfer, permission, _KEY, 202, minor)
 
 
 ROUTES = (*_routes("os-volume-transfer", 0), *_routes("volume-transfers", 55))

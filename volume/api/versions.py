@@ -1,4 +1,4 @@
-"""Versions, extensions and filters, which clients ask for first."""
+"""API discovery: versions, extensions and resource filters."""
 
 from __future__ import annotations
 
@@ -61,21 +61,21 @@ async def list_versions(_volumes: Volumes, call: Call[None]) -> ResponseBody:
 
 
 @transaction
-def list_extensions(_work: Transaction, _call: Call[None]) -> ResponseBody:
+def list_extensions(_tx: Transaction, _call: Call[None]) -> ResponseBody:
     """List the extensions of the API."""
-    shown = [
+    view = [
         {"alias": alias, "name": name, "description": name, "updated": _UPDATED, "links": []}
         for alias, name in _EXTENSIONS.items()
     ]
-    return {"extensions": shown}
+    return {"extensions": view}
 
 
 @transaction
-def list_filters(_work: Transaction, call: Call[None]) -> ResponseBody:
-    """List what listings can be filtered by."""
-    wanted = call.query.get("resource")
-    shown = [{"resource": one.plural[:-1], "filters": one.filters} for one in _LISTERS]
-    return {"resource_filters": [one for one in shown if wanted in (None, one["resource"])]}
+def list_filters(_tx: Transaction, call: Call[None]) -> ResponseBody:
+    """List the filters that each listing supports."""
+    requested = call.query.get("resource")
+    view = [{"resource": one.plural[:-1], "filters": one.filters} for one in _LISTERS]
+    return {"resource_filters": [one for one in view if requested in (None, one["resource"])]}
 
 
 ROUTES = (

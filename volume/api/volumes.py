@@ -1,10 +1,9 @@
-"""Volumes: listed, made, shown, changed, deleted, and counted."""
+"""The volumes API: list, summarize, create, show, update and delete."""
 
 from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import replace
 from typing import Annotated, Any
 from uuid import NAMESPACE_DNS, uuid5
@@ -19,19 +18,21 @@ from atoll.web import Call, ResponseBody, enclosed
 from volume import model
 from volume.api.bodies import Changes, Closed, Id, Open, OptionalId, OptionalText, Size
 from volume.api.calls import (
+    body_of,
     caller_of,
     links,
     needs,
     operation,
+    pick,
     sees_all,
-    told,
     transaction,
     with_quotas,
 )
 from volume.api.groups import consistency
 from volume.api.listing import Lister, is_detailed
-from volume.errors import MissingError
+from volume.errors import NotFoundError
 from volume.facade import Volumes
+from volume.model import AttachmentRow, VolumeRow, VolumeTypeRow
 from volume.service import attachments, backends, snapshots, types, volumes
 from volume.service.scheduler import pool_name
 from volume.service.transaction import Transaction
@@ -46,8 +47,8 @@ LISTER = Lister(
     ),
     also=("consumes_quota",),
 )
-_ONLY_SEEN = ("os-vol-", "volume_image_metadata")
-"""Begins the names of what Cinder shows of a volume only when it is asked for it."""
+_SHOW_ONLY = ("os-vol-", "volume_image_metadata")
+"""Prefixes of the attributes that Cinder omits in responses to create and update."""
 _Ids = Annotated[list[Id], BeforeValidator(lambda one: [one] if isinstance(one, str) else one)]
 
 
@@ -70,7 +71,7 @@ class NewVolume(Changes):
 
 
 class Hints(Closed):
-    """Volumes that a new one must share a back end with, or must not; or a server to be near."""
+    """Scheduler hints: volumes whose back end to share or avoid, or a server whose host to use."""
 
     same_host: _Ids = Field(default=[])
     different_host: _Ids = Field(default=[])
@@ -84,43 +85,44 @@ class NewVolumeBody(Open):
     hints: Hints | None = Field(default=None, alias="OS-SCH-HNT:scheduler_hints")
 
 
-def show(tx: Transaction, call: Call[Any], rows: Sequence[Json]) -> list[Json]:
-    """Return volumes as clients see them."""
+def show(tx: Transaction, call: Call[Any], rows: Sequence[VolumeRow]) -> list[Json]:
+    """Return the API's views of volumes."""
     attached = defaultdict(list)
     for one in attachments.of_volumes(tx, *(row["id"] for row in rows)):
         if one["status"] == "attached":
             attached[one["volume_id"]].append(_attachment(one))
-    kinds = {one["id"]: one for one in tx.where(model.types)}
-    shown = [
-        _volume(call, row, kinds[row["type_id"]]) | {"attachments": attached[row["id"]]}
+    volume_types = {one["id"]: one for one in tx.where(model.types)}
+    views = [
+        _volume(call, row, volume_types[row["type_id"] or ""])
+        | {"attachments": attached[row["id"]]}
         for row in rows
     ]
     consistent = consistency.among(tx, {row["group_id"] for row in rows} - {""})
-    for row, volume in zip(rows, shown, strict=True):
+    for row, volume in zip(rows, views, strict=True):
         volume["consistencygroup_id"] = row["group_id"] if row["group_id"] in consistent else None
     if tx.caller.is_admin:
-        clusters = {name: one.cluster for name, one in backends.known(tx).items()}
-        for row, volume in zip(rows, shown, strict=True):
+        clusters = {name: one.cluster for name, one in backends.by_name(tx).items()}
+        for row, volume in zip(rows, views, strict=True):
             volume |= _for_admins(call, row, clusters.get(row["host"]))
-    return shown
+    return views
 
 
-def show_changed(tx: Transaction, call: Call[Any], row: Json) -> ResponseBody:
-    """Return the answer to a change, which shows less of a volume than there is to see."""
-    (shown,) = show(tx, call, [row])
-    return {"volume": {name: shown[name] for name in shown if not name.startswith(_ONLY_SEEN)}}
+def show_changed(tx: Transaction, call: Call[Any], row: VolumeRow) -> ResponseBody:
+    """Return the response to a create or update, which omits some attributes."""
+    (view,) = show(tx, call, [row])
+    return {"volume": {name: view[name] for name in view if not name.startswith(_SHOW_ONLY)}}
 
 
-def _brief(call: Call[Any], row: Json) -> Json:
+def _brief(call: Call[Any], row: VolumeRow) -> Json:
     return {"id": row["id"], "name": row["name"], "links": links(call, f"volumes/{row['id']}")}
 
 
-def _volume(call: Call[Any], row: Json, kind: Json) -> Json:
+def _volume(call: Call[Any], row: VolumeRow, kind: VolumeTypeRow) -> Json:
     same = ("description", "status", "created_at", "updated_at", "user_id")
     read_only = {} if row["is_read_only"] is None else {"readonly": str(row["is_read_only"])}
     return {
         **_brief(call, row),
-        **{name: row[name] for name in same},
+        **pick(row, *same),
         "size": row["size_gib"],
         "availability_zone": row["zone"] or None,
         "metadata": row["metadata"] | read_only,
@@ -140,7 +142,7 @@ def _volume(call: Call[Any], row: Json, kind: Json) -> Json:
     }
 
 
-def _for_admins(call: Call[Any], row: Json, cluster: str | None) -> Json:
+def _for_admins(call: Call[Any], row: VolumeRow, cluster: str | None) -> Json:
     is_replaced = row["disk_id"] not in ("", row["id"])
     return {
         "migration_status": row["migration_status"] or None,
@@ -152,7 +154,7 @@ def _for_admins(call: Call[Any], row: Json, cluster: str | None) -> Json:
     }
 
 
-def _attachment(one: Json) -> Json:
+def _attachment(one: AttachmentRow) -> Json:
     return {
         "id": one["volume_id"],
         "attachment_id": one["id"],
@@ -168,27 +170,27 @@ def _attachment(one: Json) -> Json:
 def list_volumes(tx: Transaction, call: Call[None]) -> ResponseBody:
     """List volumes."""
     if call.request.scope["path"].endswith("/volumes/"):  # a client's id was empty
-        raise MissingError(volumes.KIND, "without an id")
-    answer = LISTER.answer(tx, call, dict, ~_TABLE.c.is_hidden)
+        raise NotFoundError(volumes.KIND, "without an id")
+    answer = LISTER.answer(tx, call, lambda row: row, ~_TABLE.c.is_hidden)
     rows = answer["volumes"]
-    shown = show(tx, call, rows) if is_detailed(call) else [_brief(call, row) for row in rows]
-    return answer | {"volumes": shown}
+    view = show(tx, call, rows) if is_detailed(call) else [_brief(call, row) for row in rows]
+    return answer | {"volumes": view}
 
 
 @transaction
-def miss_volume(_work: Transaction, _call: Call[None]) -> ResponseBody:
-    """Answer 404 to a client whose id of a volume is empty."""
-    raise MissingError(volumes.KIND, "without an id")
+def reject_empty_id(_tx: Transaction, _call: Call[None]) -> ResponseBody:
+    """Answer 404 to a request with an empty volume id."""
+    raise NotFoundError(volumes.KIND, "without an id")
 
 
 @transaction
 def summarize_volumes(tx: Transaction, call: Call[None]) -> ResponseBody:
-    """Count volumes, their size, and the values of their metadata."""
+    """Show the number of volumes, their total size, and their metadata values."""
     Listing(also=("all_tenants",)).read(call.query.multi_items())
-    seen = select(_TABLE.c.size_gib, _TABLE.c.metadata).where(~_TABLE.c.is_hidden)
+    query = select(_TABLE.c.size_gib, _TABLE.c.metadata).where(~_TABLE.c.is_hidden)
     if not sees_all(tx, call):
-        seen = seen.where(_TABLE.c.project_id == tx.caller.project_id)
-    rows, values = tx.rows(seen), defaultdict(list)
+        query = query.where(_TABLE.c.project_id == tx.caller.project_id)
+    rows, values = tx.rows(query), defaultdict(list)
     for key, value in sorted({pair for row in rows for pair in row["metadata"].items()}):
         values[key].append(value)
     totals = {"total_size": sum(row["size_gib"] for row in rows), "total_count": len(rows)}
@@ -197,59 +199,59 @@ def summarize_volumes(tx: Transaction, call: Call[None]) -> ResponseBody:
 
 async def create_volume(state: Volumes, call: Call[NewVolumeBody]) -> ResponseBody:
     """Create a volume: empty, or from an image, a snapshot, a backup or another volume."""
-    caller, asked = await with_quotas(state, caller_of(call)), call.body.volume
-    image_id, hints = asked.image_ref or asked.image_id, call.body.hints or Hints()
-    _check(call, asked)
+    caller, params = await with_quotas(state, caller_of(call)), call.body.volume
+    image_id, hints = params.image_ref or params.image_id, call.body.hints or Hints()
+    _check(call, params)
     if image_id:
         call.require("image:get_image")
     image = await state.images.get(caller.project_id, image_id) if image_id else None
     root_id = image.root_snapshot_id() if image else ""
     new = volumes.NewVolume(
-        size_gib=asked.size,
-        type=asked.volume_type,
-        zone=asked.availability_zone or "",
-        snapshot_id=asked.snapshot_id or root_id,
-        source_id=asked.source_volid or "",
-        backup_id=asked.backup_id or "",
+        size_gib=params.size,
+        type=params.volume_type,
+        zone=params.availability_zone or "",
+        snapshot_id=params.snapshot_id or root_id,
+        source_id=params.source_volid or "",
+        backup_id=params.backup_id or "",
         image=None if root_id else image,
-        group_id=asked.group_id or asked.consistencygroup_id or "",
+        group_id=params.group_id or params.consistencygroup_id or "",
         near=hints.same_host,
         far=hints.different_host,
-        **asked.values(),
+        **params.values(),
     )
 
     def create(tx: Transaction) -> ResponseBody:
-        if asked.consistencygroup_id:
-            consistency.get(tx, asked.consistencygroup_id)
+        if params.consistencygroup_id:
+            consistency.get(tx, params.consistencygroup_id)
         host = _host_of(tx, hints.local_to_instance) if hints.local_to_instance else ""
         return show_changed(tx, call, volumes.create(tx, replace(new, host=host)))
 
     return await state.write(caller, create)
 
 
-def _check(call: Call[Any], asked: NewVolume) -> None:
-    needs(call, 47, backup_id=asked.backup_id)
-    unknown = [name for name, value in (asked.model_extra or {}).items() if value]
+def _check(call: Call[Any], params: NewVolume) -> None:
+    needs(call, 47, backup_id=params.backup_id)
+    unknown = [name for name, value in (params.model_extra or {}).items() if value]
     if unknown and call.at_least(53):
         raise InvalidError(f"Additional properties are not allowed ({unknown[0][:50]!r}).")
-    sources = (asked.image_ref or asked.image_id, asked.snapshot_id, asked.source_volid)
-    if sum(map(bool, (*sources, asked.backup_id))) > 1:
+    sources = (params.image_ref or params.image_id, params.snapshot_id, params.source_volid)
+    if sum(map(bool, (*sources, params.backup_id))) > 1:
         raise InvalidError("Invalid input received: a volume has one source at most.")
-    if asked.multiattach:
+    if params.multiattach:
         raise InvalidError("To let servers share a volume, give it a type with multiattach.")
-    if asked.consistencygroup_id and asked.group_id:
+    if params.consistencygroup_id and params.group_id:
         raise InvalidError("Invalid input received: a volume has one group at most.")
 
 
 def _host_of(tx: Transaction, server_id: str) -> str:
-    """Return where a server runs, which is where its disks are served."""
-    for one in tx.where(model.attachments, server_id=server_id, is_served=True):
-        # A client may name any server, which must not steer the volumes of other projects.
-        owner = tx.get(model.volumes, one["volume_id"], "Volume")["project_id"]
-        if one["is_guarded"] or owner == tx.caller.project_id:
-            with suppress(MissingError):
-                return str(attachments.get(tx, one["id"])["host"])
-    raise MissingError("Instance", server_id)
+    """Return the host of a server, which is the host that exports its disks."""
+    for attachment in tx.where(model.attachments, server_id=server_id, is_served=True):
+        # A client may name any server in an attachment, so ignore those of other projects.
+        volume = tx.get(model.volumes, attachment["volume_id"], "Volume")
+        is_own = volume["project_id"] == tx.caller.project_id
+        if is_own or (attachment["is_guarded"] and tx.can_see(volume)):
+            return attachment["host"]
+    raise NotFoundError("Instance", server_id)
 
 
 @transaction
@@ -261,7 +263,7 @@ def get_volume(tx: Transaction, call: Call[None]) -> ResponseBody:
 @transaction
 def update_volume(tx: Transaction, call: Call[Any]) -> ResponseBody:
     """Change the name, description or metadata of a volume."""
-    volume_id, values = volumes.get(tx, call.path["volume_id"])["id"], told(call).values()
+    volume_id, values = volumes.get(tx, call.path["volume_id"])["id"], body_of(call).values()
     if not values and call.at_least(53):
         raise InvalidError("Specify a name, a description or metadata.")
     tx.change(_TABLE, volume_id, **values)
@@ -275,8 +277,8 @@ def delete_volume(tx: Transaction, call: Call[None]) -> None:
     if is_forced and not tx.caller.is_admin:
         raise ForbiddenError("Only administrators may delete by force.")
     if call.query.flag("cascade"):
-        for one in tx.where(model.snapshots, volume_id=volume_id):
-            snapshots.delete(tx, one["id"], is_forced=is_forced)
+        for snapshot in tx.where(model.snapshots, volume_id=volume_id):
+            snapshots.delete(tx, snapshot["id"], is_forced=is_forced)
     volumes.delete(tx, volume_id, is_forced=is_forced)
 
 
@@ -286,8 +288,8 @@ ROUTES = (
     operation("GET volumes/detail", list_volumes, "list_volumes"),
     operation("GET volumes/summary", summarize_volumes, "list_volumes", since=12),
     operation("POST volumes", create_volume, "create_volume", NewVolumeBody, 202),
-    operation("PUT volumes", miss_volume, "update_volume"),
-    operation("DELETE volumes", miss_volume, "delete_volume"),
+    operation("PUT volumes", reject_empty_id, "update_volume"),
+    operation("DELETE volumes", reject_empty_id, "delete_volume"),
     operation(f"GET {ONE}", get_volume, "get_volume"),
     operation(f"PUT {ONE}", update_volume, "update_volume", enclosed("volume", Changes)),
     operation(f"DELETE {ONE}", delete_volume, "delete_volume", status=202),

@@ -1,1 +1,1 @@
-"""Clients of other services."""
+"""The volume service's clients of other services."""

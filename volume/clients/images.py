@@ -1,45 +1,38 @@
-"""What volumes need of images."""
+"""The volume service's client of the image service."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Any, Protocol
+from typing import Any
 
 import trio
-from sqlalchemy import ColumnElement, select
 
-from atoll.failures import ForbiddenError, InvalidError, NotFoundError
+from atoll.failures import InvalidError
 from atoll.json_input import parse_json
-from atoll.sql.transaction import Caller
 from atoll.web import ServiceContext
-from image.facade import Images as ImageService
-from image.model import images as image_table
-from image.service import ACTIVE
-from image.service.attributes import READ_ONLY, RESERVED
-from image.service.transfers import StorePart
-from volume.errors import MissingError
+from image import facade
+from image.protocol import StorePart
+from volume.errors import NotFoundError
 from volume.protocol import GIB
 
-WANTS_BASE = "atoll_base"
-"""The property of an image that is to be converted before its first use."""
+REQUESTS_BASE = "atoll_base"
+"""The image property that requests conversion to a base before the image's first use."""
 _RAW = ("raw", "iso", "ami", "ari", "aki")
-_SHOWN = ("checksum", "container_format", "disk_format", "min_disk", "min_ram", "size")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Image:
-    """An image that a volume can be made of.
+    """An image that a volume can be created from.
 
     Attributes:
-        size_bytes: of its bytes, in whatever format.
-        disk_size_bytes: of the disk that it stands for.
-        size_gib_min: that a volume must have.
-        facts: what volumes show of it: name, formats, checksum, properties.
-        place: container and name of its bytes in the store, if they lie there.
-        digest: the algorithm and value of their hash.
-        is_raw: whether its bytes are those of a disk.
+        size_bytes: the size of its data as stored.
+        disk_size_bytes: its virtual size.
+        size_gib_min: the smallest volume that can hold it.
+        metadata: what volumes show as `volume_image_metadata`.
+        location: the container and name of its data, if that is in the cloud's object store.
+        digest: the algorithm and value of its hash.
+        is_raw: whether it needs no conversion.
         is_wrapped: whether it is compressed, or in an OVA.
     """
 
@@ -47,14 +40,14 @@ class Image:
     size_bytes: int
     disk_size_bytes: int = 0
     size_gib_min: int = 0
-    facts: Mapping[str, Any] = field(default_factory=dict)
-    place: tuple[str, str] | None = None
+    metadata: Mapping[str, str] = field(default_factory=dict)
+    location: tuple[str, str] | None = None
     digest: tuple[str, str] | None = None
     is_raw: bool = False
     is_wrapped: bool = False
 
     def check_fit(self, size_gib: int) -> None:
-        """See that a volume is large enough; raises InvalidError otherwise."""
+        """Raise InvalidError if a volume is too small for the image."""
         if size_gib < self.size_gib_min:
             raise InvalidError(
                 f"Invalid input received: Image {self.id} needs a disk of {self.size_gib_min} GB, "
@@ -62,132 +55,99 @@ class Image:
             )
 
     def root_snapshot_id(self) -> str:
-        """Return the snapshot that stands for the bytes, if it is a volume-backed server's."""
+        """Return the snapshot that holds the data of a volume-backed server's image, or ""."""
         if self.size_bytes:
             return ""
         try:
-            disks = parse_json(
-                self.facts["block_device_mapping"], f"The mapping of image {self.id}"
-            )
+            mapping = self.metadata["block_device_mapping"]
+            disks = parse_json(mapping, f"The mapping of image {self.id}")
             return next(str(one["snapshot_id"]) for one in disks if one.get("boot_index") == 0)
         except (TypeError, KeyError, AttributeError, StopIteration) as error:
-            raise InvalidError(f"Image {self.id} has no bytes, and names no snapshot.") from error
+            raise InvalidError(f"Image {self.id} has no data, and names no snapshot.") from error
 
 
-def inherited(facts: Mapping[str, str]) -> dict[str, str]:
-    """Return the properties that an image gets from the image metadata of its volume."""
-    own = {*image_table.c.keys(), *READ_ONLY, *RESERVED, "tags", "image_id", "image_name"}
-    of_bytes = ("os_glance", "img_signature", WANTS_BASE)
-    return {key: facts[key] for key in facts if key not in own and not key.startswith(of_bytes)}
+def inherited(metadata: Mapping[str, str]) -> dict[str, str]:
+    """Return the properties that pass from an image to its volumes, and on to their images."""
+    return {
+        key: value
+        for key, value in facade.custom_properties(metadata).items()
+        if key not in ("image_id", "image_name")
+        and not key.startswith(("img_signature", REQUESTS_BASE))
+    }
 
 
-class Images(Protocol):
-    """The images of the cloud. Methods raise a Failure with the reason."""
+class Images:
+    """The cloud's images; there are none if the image service is off. Methods raise Failure."""
 
-    async def get(self, project_id: str, image_id: str) -> Image:
-        """Return an image that a project sees, and that can be used."""
-
-    async def relay(self, image_id: str, start: int, stop: int) -> tuple[str, str]:
-        """Copy some of its bytes to the store; return their container and name."""
-
-    async def create(self, project_id: str, attributes: Mapping[str, Any]) -> str:
-        """Begin an image of a project's; return its id."""
-
-    async def write(
-        self, project_id: str, image_id: str, size_bytes: int, store_part: StorePart
-    ) -> None:
-        """Have a host store the bytes of an image, part by part."""
-
-    async def abandon(self, project_id: str, image_id: str) -> None:
-        """Delete an image, unless it has got its bytes or is protected."""
-
-    async def existing(self, image_ids: Collection[str]) -> set[str]:
-        """Return those of some images that are not deleted."""
-
-    async def wanting_base(self, but: Collection[str]) -> list[Image]:
-        """Return the images that are to be converted before their first use."""
-
-
-class StoredImages:
-    """The images of the cloud's own service; see `Images`."""
-
-    def __init__(self, images: ImageService | None) -> None:
-        """Take the service, if it runs."""
-        self._service = images
+    def __init__(self, context: ServiceContext) -> None:
+        service = context.others.get("image")
+        self._service = service if isinstance(service, facade.Images) else None
 
     @property
-    def _images(self) -> ImageService:
+    def _images(self) -> facade.Images:
         if self._service is None:
-            raise MissingError("Service", "image")
+            raise NotFoundError("Service", "image")
         return self._service
 
     async def get(self, project_id: str, image_id: str) -> Image:
-        """Return an image that a project sees, and that can be used."""
-        found = await self._images.get(project_id, image_id)
-        if found["status"] != ACTIVE:
+        """Return an active image that a project can see."""
+        info = await self._images.describe(project_id, image_id)
+        if info.status != "active":
             raise InvalidError(f"Image {image_id} is not active.")
-        own = {name: found[name] for name in _SHOWN if found[name] is not None}
-        facts = {**inherited(found), **own, "image_id": image_id, "image_name": found["name"] or ""}
-        is_wrapped = found["container_format"] in ("compressed", "ova")
-        disk_size_bytes = found["virtual_size"] or found["size"]
+        return await self._image(info)
+
+    async def _image(self, info: facade.ImageInfo) -> Image:
+        metadata = {
+            **inherited(info.properties),
+            "checksum": info.checksum,
+            "container_format": info.container_format,
+            "disk_format": info.disk_format,
+            "min_disk": info.min_disk_gib,
+            "min_ram": info.min_ram_mib,
+            "size": info.data_size_bytes,
+            "image_id": info.id,
+            "image_name": info.name,
+        }
+        is_wrapped = info.container_format in ("compressed", "ova")
         return Image(
-            id=image_id,
-            size_bytes=found["size"],
-            disk_size_bytes=disk_size_bytes,
-            size_gib_min=max(found["min_disk"], -(-disk_size_bytes // GIB)),
-            facts={name: str(value) for name, value in facts.items()},
-            place=await self._images.place(image_id),
-            digest=found["os_hash_value"] and (found["os_hash_algo"], found["os_hash_value"]),
-            is_raw=found["disk_format"] in _RAW and not is_wrapped,
+            id=info.id,
+            size_bytes=info.data_size_bytes,
+            disk_size_bytes=info.size_bytes,
+            size_gib_min=max(info.min_disk_gib, -(-info.size_bytes // GIB)),
+            metadata={name: str(value) for name, value in metadata.items() if value is not None},
+            location=await self._images.locate(info.id),
+            digest=info.digest,
+            is_raw=info.disk_format in _RAW and not is_wrapped,
             is_wrapped=is_wrapped,
         )
 
     async def relay(self, image_id: str, start: int, stop: int) -> tuple[str, str]:
-        """Copy some of its bytes to the store; return their container and name."""
+        """Copy a range of an image to the object store; return its container and name."""
         return await self._images.relay(image_id, start, stop)
 
     async def create(self, project_id: str, attributes: Mapping[str, Any]) -> str:
-        """Begin an image of a project's."""
-        return str((await self._images.create(project_id, attributes))["id"])
+        """Create an image without data, and return its id."""
+        return await self._images.create(project_id, attributes)
 
     async def write(
         self, project_id: str, image_id: str, size_bytes: int, store_part: StorePart
     ) -> None:
-        """Have a host store the bytes of an image, part by part."""
-        asker = Caller(project_id=project_id)
-        await self._images.data.assemble(asker, image_id, size_bytes, store_part)
+        """Upload an image's data from a host, part by part."""
+        await self._images.assemble(project_id, image_id, size_bytes, store_part)
 
     async def abandon(self, project_id: str, image_id: str) -> None:
-        """Delete an image, unless it has got its bytes or is protected."""
-        if await self._owners(image_table.c.id == image_id, image_table.c.checksum.is_(None)):
-            with suppress(ForbiddenError):
-                await self._images.remove(project_id, image_id)
+        """Delete an image, unless it has data or is protected."""
+        await trio.lowlevel.checkpoint()
+        if self._service:
+            await self._service.abandon(project_id, image_id)
 
     async def existing(self, image_ids: Collection[str]) -> set[str]:
-        """Return those of some images that are not deleted."""
-        return set(await self._owners(image_table.c.id.in_(image_ids)))
+        """Return those of the given ids whose images exist."""
+        await trio.lowlevel.checkpoint()
+        return await self._service.existing(image_ids) if self._service else set()
 
-    async def wanting_base(self, but: Collection[str]) -> list[Image]:
-        """Return the images that are to be converted before their first use."""
-        columns, found = image_table.c, []
-        wants = columns.extra[WANTS_BASE].as_string().in_(("true", "True"))
-        owners = await self._owners(wants, columns.status == ACTIVE, columns.id.not_in(but))
-        for image_id, project_id in owners.items():
-            with suppress(NotFoundError, InvalidError):  # it was deleted or deactivated just now
-                found.append(await self.get(project_id, image_id))
-        return found
-
-    async def _owners(self, *conditions: ColumnElement[bool]) -> dict[str, str]:
-        """Return the projects of some images, by the images' ids."""
-        if self._service is None:
-            await trio.lowlevel.checkpoint()
-            return {}
-        query = select(image_table.c.id, image_table.c.owner).where(*conditions)
-        rows = await self._service.database.read(lambda connection: connection.execute(query).all())
-        return {row.id: row.owner for row in rows}
-
-
-def find_images(context: ServiceContext) -> Images:
-    """Return the images of the cloud; there are none if that service does not run."""
-    found = context.others.get("image")
-    return StoredImages(found if isinstance(found, ImageService) else None)
+    async def requesting_base(self, excluded: Collection[str]) -> list[Image]:
+        """Return the images that have the property `REQUESTS_BASE`, except some ids."""
+        await trio.lowlevel.checkpoint()
+        flagged = await self._service.find_flagged(REQUESTS_BASE, excluded) if self._service else []
+        return [await self._image(info) for info in flagged]

@@ -1,1 +1,1 @@
-"""What keeps the disks of a host and serves them to guests."""
+"""The drivers, which store a host's disks and export them to guests."""

@@ -1,4 +1,4 @@
-"""The bytes of a disk, in a file or behind NBD, and copying them without their zeroes."""
+"""Block access to a disk, in a file or over NBD, and sparse copying."""
 
 from __future__ import annotations
 
@@ -16,23 +16,23 @@ from storage.volume.export import Extent
 
 STEP_BYTES = 4 * 2**20
 _GRAIN = bytes(2**16)
-_LOOK_BYTES = 2**30
+_EXTENTS_BYTES = 2**30
 
 
 class Blocks(Protocol):
-    """The bytes of a disk. Offsets and sizes lie within it."""
+    """Block access to a disk. Offsets and sizes must lie within it."""
 
     async def read(self, offset: int, size_bytes: int) -> memoryview:
-        """Return bytes."""
+        """Read a range."""
 
     async def extents(self, offset: int, size_bytes: int) -> list[Extent]:
-        """Tell of the first of some bytes, or of all, which are holes."""
+        """Return the holes and data extents of a range; they may cover only its beginning."""
 
     async def write(self, offset: int, data: Buffer) -> None:
         """Write bytes."""
 
     async def flush(self) -> None:
-        """Have everything last that was written."""
+        """Make all earlier writes durable."""
 
 
 class _FileBlocks:
@@ -64,7 +64,7 @@ class _FileBlocks:
         try:
             data_at = os.lseek(descriptor, offset, os.SEEK_DATA)
         except OSError as error:
-            if error.errno != errno.ENXIO:  # which says that no data follows
+            if error.errno != errno.ENXIO:  # ENXIO means that no data follows
                 raise
             data_at = offset + size_bytes
         stop = data_at if data_at > offset else os.lseek(descriptor, offset, os.SEEK_HOLE)
@@ -73,19 +73,19 @@ class _FileBlocks:
 
 @contextmanager
 def open_file(path: Path, world: World) -> Iterator[Blocks]:
-    """Yield the bytes of a raw file."""
+    """Open a raw file for block access."""
     with closing(_FileBlocks(path, world)) as blocks:
         yield blocks
 
 
 async def create_file(path: Path, size_bytes: int, world: World) -> None:
-    """Have a sparse file of zeroes."""
+    """Create an empty sparse file."""
     await world.threads.run(world.disk.replace, path, b"")
     os.truncate(path, size_bytes)
 
 
 async def write_sparse(target: Blocks, offset: int, data: bytes) -> None:
-    """Write to where there are zeroes, and leave out long runs of them."""
+    """Write to a zeroed range, skipping long runs of zeroes."""
     view, start = memoryview(data), 0
     for at in range(0, len(data), len(_GRAIN)):
         if data.startswith(_GRAIN, at):
@@ -97,10 +97,10 @@ async def write_sparse(target: Blocks, offset: int, data: bytes) -> None:
 
 
 async def copy(source: Blocks, target: Blocks, size_bytes: int) -> None:
-    """Copy to where there are zeroes, without reading holes."""
+    """Copy to a zeroed disk, skipping holes."""
     at = 0
     while at < size_bytes:
-        first, *_ = await source.extents(at, min(_LOOK_BYTES, size_bytes - at))
+        first, *_ = await source.extents(at, min(_EXTENTS_BYTES, size_bytes - at))
         stop = min(size_bytes, at + first.size_bytes)
         while at < stop and not first.is_hole:
             step = min(STEP_BYTES, size_bytes - at)

@@ -1,7 +1,7 @@
-"""What an agent can do with disks, whatever keeps them; one suite of tests holds all drivers to it.
+"""The interface of volume drivers. One test suite checks all drivers against it.
 
-Each verb may be repeated, and raises DriverError if it cannot be done. While the agent changes a
-disk, it does nothing else with it.
+Every method is idempotent, and raises DriverError if it fails. The agent runs no other operation on
+a disk while it changes it.
 """
 
 from __future__ import annotations
@@ -12,86 +12,86 @@ from typing import Protocol, runtime_checkable
 
 from storage.volume.model import Limits, Origin
 from volume.driver.blocks import Blocks
-from volume.protocol import Open, Room
+from volume.protocol import Capacity, Open
 
 
 class DriverError(Exception):
-    """A disk cannot be as it should be; the message is for whoever it belongs to."""
+    """A disk operation failed. The volume's owner sees the message."""
 
 
 class Driver(Protocol):
-    """Keeps disks, and serves them on one host.
+    """Stores disks, and exports them on one host.
 
     Attributes:
-        name: as volume types ask for it.
-        is_shared: whether the drivers of this name on all hosts have the same disks. Their clones
-            share blocks.
+        name: the `volume_backend_name` that volume types select.
+        is_shared: whether this driver sees the same disks on all hosts. Its clones share blocks.
     """
 
     name: str
     is_shared: bool
 
-    async def room(self) -> Room:
-        """Return how much there can be."""
+    async def capacity(self) -> Capacity:
+        """Return the total and the free capacity."""
 
     async def find(self) -> Mapping[str, int]:
-        """Return the sizes of all disks, by id. What is half made is none."""
+        """Return the sizes of all complete disks, by id."""
 
     async def create(self, disk_id: str, size_bytes: int) -> None:
-        """Have a disk of zeroes, unless it is there."""
+        """Create an empty disk, unless it exists."""
 
     async def clone(self, disk_id: str, size_bytes: int, source_id: str) -> None:
-        """Have a disk that begins as another one is now, also while that is written to.
+        """Create a disk with the current content of another, which may be in use.
 
-        On cancel: it is whole, or there is none.
+        On cancel: the disk is complete, or does not exist.
         """
 
     async def clone_together(self, sources: Mapping[str, str]) -> None:
-        """Make disks, given with their sources, as these all are at one moment; only if shared.
+        """Clone several disks at the same instant. Only shared drivers support this.
 
-        What an earlier call made is replaced. On cancel: some may be there.
+        `sources` maps each new disk to its source. Clones from an earlier call are replaced. On
+        cancel: some clones may exist.
         """
 
     async def stamps(self, disk_id: str, chunk_bytes: int) -> Mapping[int, str]:
-        """Return stamps of any chunks of a disk, by number. Equal ones tell of equal bytes."""
+        """Return version stamps for some of a disk's chunks. Equal stamps imply equal data."""
 
     def filling(self, disk_id: str, size_bytes: int) -> AbstractAsyncContextManager[Blocks]:
-        """Yield zeroes to write to. They become a disk if the block ends well and there is none."""
+        """Yield a zeroed buffer disk, which becomes `disk_id` on success unless that exists."""
 
     def reading(self, disk_id: str) -> AbstractAsyncContextManager[Blocks]:
-        """Yield the bytes of a disk that is not served."""
+        """Open a disk that is not exported, for reading."""
 
     async def grow(self, disk_id: str, size_bytes: int) -> None:
-        """Have a disk at least so large. Its clients see that when they connect anew."""
+        """Extend a disk to at least a size. Clients see the new size when they reconnect."""
 
     async def delete(self, disk_id: str) -> None:
-        """Have no such disk, whole or half made, and no export of it."""
+        """Delete a disk, complete or partial, and its exports."""
 
-    async def export(self, order: Open) -> str:
-        """Serve a disk, which outlives the caller; return the NBD URI."""
+    async def export(self, task: Open) -> str:
+        """Export a disk and return the NBD URI. The export outlives the calling process."""
 
     async def is_connected(self, disk_id: str, export_id: str) -> bool:
         """Return whether an export of this host has a client."""
 
     async def throttle(self, disk_id: str, limits: Limits) -> None:
-        """Change the limits of a disk that is served."""
+        """Change the I/O limits of an exported disk."""
 
     async def unexport(self, disk_id: str, export_id: str) -> None:
-        """End an export of any host: when this returns, nothing more is written through it."""
+        """Close an export on any host. No write goes through it after this returns."""
 
     async def revive(self) -> None:
-        """Serve again the exports whose process has died."""
+        """Restart the exports whose process has died."""
 
 
 @runtime_checkable
 class Adopting(Protocol):
-    """A driver whose disks can read through to objects of the store."""
+    """A driver whose disks can read an object in the object store in place."""
 
     async def adopt(self, disk_id: str, size_bytes: int, origin: Origin) -> None:
-        """Have a disk that begins with the bytes of an object, at once whatever its size."""
+        """Create a disk that is backed by an object, in constant time."""
 
 
 def check_fit(source_bytes: int, size_bytes: int) -> None:
-    """See that a clone is as large as its source, which only the base of an image may not be."""
+    """Raise DriverError if a source, which can only be an image, is larger than its clone."""
     if source_bytes > size_bytes:
         raise DriverError(f"The image is larger than the volume: a disk of {source_bytes} bytes.")

@@ -1,4 +1,4 @@
-"""The volumes of a cloud, as its API, its agents and other services use them.
+"""The running volume service, as its API, its agents and other services call it.
 
 await volumes.create(volume_id, project_id, Source(image_id=image_id), 10)
 uri = await volumes.attach(attachment)     # an NBD export on the server's host
@@ -18,7 +18,6 @@ import trio
 
 from atoll.agent import liveness
 from atoll.failures import Failure, UnavailableError
-from atoll.json_types import Json
 from atoll.reconciler import Report as DutyReport
 from atoll.sql.transaction import SYSTEM, Caller
 from atoll.usage import Usage
@@ -26,8 +25,9 @@ from atoll.web import ServiceContext
 from atoll.world import wall_ms
 from identity.facade import Identity
 from volume import model
-from volume.clients.images import find_images
-from volume.errors import MissingError, NoHostError
+from volume.clients.images import Images
+from volume.errors import NoHostError, NotFoundError
+from volume.model import DiskRow, VolumeRow
 from volume.protocol import UPLOADED, Answer, DiskFormat, Report, address_of
 from volume.service import (
     attachments,
@@ -45,55 +45,55 @@ from volume.service import (
     uploads,
     volumes,
 )
-from volume.service.tables import Tables
+from volume.service.tables import VolumeRunner
 from volume.service.transaction import Transaction
 from volume.service.usage import QUOTAS
 from volume.service.volumes import NewVolume
 from volume.settings import VolumeSettings
 
 HOST_DEADLINE_S = 60.0
-"""Long enough for a dead host to be noticed and fenced."""
-ASK_DEADLINE_S = 2.0
+"""How long to wait for a host. This is enough to detect and fence a dead one."""
+AGENT_DEADLINE_S = 2.0
 
 
-class Beginning(Protocol):
-    """What a new volume is made of; nothing but zeroes where all are empty."""
+class Source(Protocol):
+    """The source of a new volume. If all ids are empty, so is the volume."""
 
     @property
     def image_id(self) -> str:
-        """Of an image."""
+        """The image to copy, or ""."""
 
     @property
     def snapshot_id(self) -> str:
-        """Of a snapshot."""
+        """The snapshot to clone, or ""."""
 
     @property
     def volume_id(self) -> str:
-        """Of a volume, which may be in use."""
+        """The volume to clone, which may be in use, or ""."""
 
 
-class Place(Protocol):
-    """A volume in a server. Each time that it is attached, that is another attachment."""
+class Attachment(Protocol):
+    """A request to attach a volume to a server. Each attachment has a new id."""
 
     @property
     def id(self) -> str:
-        """Of the attachment."""
+        """The attachment's id."""
 
     @property
     def volume_id(self) -> str:
-        """Of the volume."""
+        """The volume's id."""
 
     @property
     def server_id(self) -> str:
-        """Of the server."""
+        """The server's id."""
 
     @property
     def host(self) -> str:
-        """Where the server runs."""
+        """The host that runs the server."""
 
     @property
     def device(self) -> str:
-        """As the server's user knows it: "/dev/vdb"."""
+        """The device name that the user sees, such as "/dev/vdb"."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -101,13 +101,9 @@ class Volume:
     """A volume, as other services see it.
 
     Attributes:
-        status: "available", "in-use" and others, as the API has them.
-        is_bootable: whether it was made of an image.
-        host: the only one whose servers can have it; empty if those of any host can.
-        zone: that it is in.
-        image_metadata: what it shows of that image.
-        is_multiattach: whether servers can share it.
-        is_read_only: whether servers can only read it.
+        status: as in the API: "available", "in-use" and so on.
+        host: the only host whose servers can attach it; empty if any host's can.
+        image_metadata: the attributes of the image that it was created from.
     """
 
     id: str
@@ -121,24 +117,21 @@ class Volume:
     is_read_only: bool
 
 
-class Volumes(Tables):
-    """The volumes of a cloud.
+class Volumes(VolumeRunner):
+    """The volume service.
 
-    Whatever changes them for another service may be repeated, and raises a Failure with the reason.
-    On cancel: it may be done yet.
+    The methods that other services call are idempotent, and raise a Failure with the reason. On
+    cancel: the operation may still complete.
 
     Attributes:
-        identity: knows projects and their quotas.
-        images: what volumes can be made of.
-        bus: leads to agents.
-        bases_bytes_max: the limit of each pool's bases.
+        bases_bytes_max: the size limit of each pool's cache of image bases.
     """
 
     def __init__(self, cloud: str, context: ServiceContext, nursery: trio.Nursery) -> None:
-        """Take the cloud's id, what a service gets, and where volumes become images."""
+        """`cloud` is the cloud's id. Uploads of volumes to images run in `nursery`."""
         super().__init__(context.database, context.world, context.config[VolumeSettings])
         self.identity = context.service(Identity)
-        self.images = find_images(context)
+        self.images = Images(context)
         self.bus = context.bus
         self._cloud, self._epoch = cloud, context.epoch
         self.bases_bytes_max = self._settings.bases_bytes_max
@@ -146,79 +139,83 @@ class Volumes(Tables):
         self._opened_ms = wall_ms(context.world.clock)
 
     async def quotas(self, project_id: str) -> Mapping[str, int]:
-        """Return how much of each thing a project may have."""
+        """Return a project's quotas."""
         return {**QUOTAS, **await self.identity.quotas("block-storage", project_id)}
 
-    async def hear(self, report: Report) -> Answer:
-        """Take note of what a back end's agent tells, and return what it is to do."""
+    async def handle_report(self, report: Report) -> Answer:
+        """Apply an agent's report, and return its due tasks."""
         if report.cloud != self._cloud:
-            raise UnavailableError(f"This is the cloud {self._cloud}.")
-        due = None if report.outcomes else await self.read(SYSTEM, reconcile.answer, report)
+            raise UnavailableError(
+                f"The agent belongs to cloud {report.cloud}, not to {self._cloud}."
+            )
+        due = None if report.outcomes else await self.read(SYSTEM, reconcile.peek, report)
         if due is None:
-            due = await self.write(SYSTEM, reconcile.hear, report, self._epoch)
+            due = await self.write(SYSTEM, reconcile.handle_report, report, self._epoch)
         return Answer(cloud=self._cloud, epoch=self._epoch, orders=due)
 
     async def end_states(self) -> DutyReport:
-        """End what lasts too long."""
-        could_hear = wall_ms(self._world.clock) - self._opened_ms > liveness.VOLUME.down_ms
+        """Expire the tasks, attachments, statuses and uploads that are past their deadline."""
+        has_reports = wall_ms(self._world.clock) - self._opened_ms > liveness.VOLUME.down_ms
         connected = await self._connected()
 
-        def run(transaction: Transaction) -> DutyReport:
-            counted = reconcile.end_orders(transaction) if could_hear else {}
-            ended = attachments.end_late(transaction, connected) if could_hear else 0
-            return {**counted, "ended": ended + reconcile.end_states(transaction)}
+        def run(tx: Transaction) -> DutyReport:
+            counted = reconcile.expire_tasks(tx) if has_reports else {}
+            ended = attachments.expire_late(tx, connected) if has_reports else 0
+            return {**counted, "ended": ended + reconcile.end_states(tx)}
 
         report = await self.write(SYSTEM, run)
         await uploader.end_abandoned(self, self.images)
         return report
 
     async def _connected(self) -> dict[str, bool | None]:
-        """Return whether the exports of late attachments have clients; None for no answer."""
+        """Return whether each overdue attachment's export has a client; None if unknown."""
         connected: dict[str, bool | None] = {}
 
-        async def ask(backend: str, disk_id: str, export_id: str) -> None:
-            question = {"ask": "connected", "disk_id": disk_id, "export_id": export_id}
+        async def query(backend: str, disk_id: str, export_id: str) -> None:
+            request = {"ask": "connected", "disk_id": disk_id, "export_id": export_id}
             connected[export_id] = None
             with suppress(Failure):
-                told = await self.bus.call(address_of(backend), question, deadline_s=ASK_DEADLINE_S)
-                connected[export_id] = bool(told["is_so"])
+                response = await self.bus.call(
+                    address_of(backend), request, deadline_s=AGENT_DEADLINE_S
+                )
+                connected[export_id] = bool(response["is_so"])
 
         exports = await self.read(SYSTEM, attachments.late_exports)
         async with trio.open_nursery() as nursery:
             for export in exports:
-                nursery.start_soon(ask, *export)
+                nursery.start_soon(query, *export)
         return connected
 
     async def rehearse(self) -> DutyReport:
-        """Begin the rehearsal of a backup, if one is due."""
+        """Start the rehearsal of a backup, if one is due."""
         interval_ms = self._settings.rehearsal_interval_s * 1000
         begun = await self.write(SYSTEM, backups.rehearse_next, interval_ms) if interval_ms else 0
         return {"begun": begun}
 
     async def keep_bases(self) -> DutyReport:
-        """Make the bases that images ask for; delete those of deleted images, and the surplus."""
-        there = await self.read(SYSTEM, image_cache.listed)
-        image_ids = {base["image_id"] for base in there}
-        gone = image_ids - await self.images.existing(image_ids)
-        for image_id in gone:
+        """Create the bases that images request; evict those of deleted images, and any surplus."""
+        cached = await self.read(SYSTEM, image_cache.listed)
+        image_ids = {base["image_id"] for base in cached}
+        deleted = image_ids - await self.images.existing(image_ids)
+        for image_id in deleted:
             await self.write(SYSTEM, image_cache.evict, image_id)
-        there = [base for base in there if base["image_id"] not in gone]
-        if image_cache.surplus(there, self.bases_bytes_max):
-            pinned = {image.id for image in await self.images.wanting_base(())}
-            for base in image_cache.surplus(there, self.bases_bytes_max, pinned):
+        cached = [base for base in cached if base["image_id"] not in deleted]
+        if image_cache.surplus(cached, self.bases_bytes_max):
+            pinned = {image.id for image in await self.images.requesting_base(())}
+            for base in image_cache.surplus(cached, self.bases_bytes_max, pinned):
                 await self.write(SYSTEM, image_cache.delete, base)
-        waiting = await self.images.wanting_base(image_ids)
+        waiting = await self.images.requesting_base(image_ids)
         for image in waiting:
-            with suppress(NoHostError):  # it is counted as waiting until there is room
+            with suppress(NoHostError):  # it counts as waiting until there is capacity
                 await self.write(SYSTEM, image_cache.prepare, image)
-        return {"bases": len(there), "waiting": len(waiting)}
+        return {"bases": len(cached), "waiting": len(waiting)}
 
     async def begin_upload(
-        self, volume: Json, disk_format: DiskFormat, attributes: Mapping[str, Any]
+        self, volume: VolumeRow, disk_format: DiskFormat, attributes: Mapping[str, Any]
     ) -> str:
-        """Begin to make an image of a volume; return the image's id."""
-        told = {**attributes, "disk_format": disk_format, "container_format": "bare"}
-        image_id = await self.images.create(volume["project_id"], told)
+        """Start to upload a volume to a new image; return the image's id."""
+        fields = {**attributes, "disk_format": disk_format, "container_format": "bare"}
+        image_id = await self.images.create(volume["project_id"], fields)
         try:
             await self._upload(volume["id"], image_id, disk_format)
         except Failure:
@@ -227,20 +224,20 @@ class Volumes(Tables):
         return image_id
 
     async def become_image(self, volume_id: str, image_id: str) -> None:
-        """Begin to turn a hidden volume into an image, which is there without bytes.
+        """Start to upload a hidden volume to an existing, queued image, and delete the volume.
 
-        The volume ends with that. Where it fails, so does the image, and the project is told why.
+        If the upload fails, the image is deleted and the project gets a message.
         """
         if await self.read(SYSTEM, Transaction.find, model.volumes, volume_id):
             await self._upload(volume_id, image_id, UPLOADED[0])
 
     async def _upload(self, volume_id: str, image_id: str, disk_format: DiskFormat) -> None:
         upload = await self.write(SYSTEM, uploads.begin, volume_id, image_id, disk_format)
-        self._nursery.start_soon(uploader.carry, self, self.images, self.bus, upload)
+        self._nursery.start_soon(uploader.run, self, self.images, self.bus, upload)
 
     async def get(self, project_id: str, volume_id: str) -> Volume:
-        """Return a volume that a project sees; raises NotFoundError if there is none."""
-        return await self.read(Caller(project_id=project_id, is_admin=False), _volume, volume_id)
+        """Return a volume that a project can see; raises NotFoundError."""
+        return await self.read(Caller(project_id=project_id), _volume, volume_id)
 
     async def list_usage(self) -> list[Usage]:
         """Return the usage of all volumes, for metering."""
@@ -254,7 +251,7 @@ class Volumes(Tables):
         self,
         volume_id: str,
         project_id: str,
-        source: Beginning,
+        source: Source,
         size_gib: int,
         *,
         name: str = "",
@@ -262,15 +259,11 @@ class Volumes(Tables):
         host: str = "",
         volume_type: str = "",
     ) -> None:
-        """Have a volume, ready to be attached.
+        """Create a volume, and wait until it can be attached.
 
         Args:
-            volume_id: of the new volume.
-            project_id: whose it is.
-            source: what it is made of.
-            name: for people.
-            is_hidden: whether it is a part of its server, which no user sees or pays for apart.
-            host: that must be able to serve it; empty for any.
+            is_hidden: whether it is a server's own disk, which users and quotas do not see.
+            host: a host that must be able to export it; empty for any.
             volume_type: name or id; empty for the default.
         """
         new = NewVolume(
@@ -285,156 +278,159 @@ class Volumes(Tables):
             is_hidden=is_hidden,
         )
 
-        def run(transaction: Transaction) -> None:
-            if not transaction.find(model.volumes, volume_id):
-                volumes.create(transaction, new)
+        def run(tx: Transaction) -> None:
+            if not tx.find(model.volumes, volume_id):
+                volumes.create(tx, new)
 
         await self.write(await self._member(project_id), run)
         await self._await(volumes.get, volume_id, lambda row: row["disk_id"])
 
     async def extend(self, volume_id: str, size_gib: int) -> None:
-        """Have a volume at least so large, also one in use. No quota is checked."""
+        """Extend a volume to at least a size, even if it is in use. Checks no quota."""
 
-        def run(transaction: Transaction) -> None:
-            if volumes.get(transaction, volume_id)["size_gib"] < size_gib:
-                volumes.extend(transaction, volume_id, size_gib)
+        def run(tx: Transaction) -> None:
+            if volumes.get(tx, volume_id)["size_gib"] < size_gib:
+                volumes.extend(tx, volume_id, size_gib)
 
         await self.write(SYSTEM, run)
         with trio.move_on_after(HOST_DEADLINE_S):
             await self._await(volumes.get, volume_id, lambda row: row["size_gib"] >= size_gib)
             return
-        raise UnavailableError(f"Its host did not extend the volume within {HOST_DEADLINE_S:g} s.")
+        raise UnavailableError(
+            f"The host did not extend volume {volume_id} within {HOST_DEADLINE_S:g} s."
+        )
 
     async def reimage(self, volume_id: str, image_id: str) -> None:
-        """Make a volume what an image is. Its guest is off; `served` tells the new export."""
-        old = await self._await(volumes.get, volume_id)  # an earlier attempt may be under way
+        """Replace a volume's content with an image. The guest must be off.
+
+        Afterwards, `served` returns the new export.
+        """
+        old = await self._await(volumes.get, volume_id)  # an earlier attempt may be running
         image = await self.images.get(old["project_id"], image_id)
         await self.write(SYSTEM, disk_swap.reimage, volume_id, image, "in-use", *attachments.MOVING)
         await self._await(volumes.get, volume_id, lambda row: row["disk_id"] != old["disk_id"])
 
     async def snapshot(self, snapshot_id: str, volume_id: str, name: str = "") -> None:
-        """Have a snapshot of a volume, which may be in use."""
+        """Create a snapshot of a volume, which may be in use, and wait until it is complete."""
 
-        def run(transaction: Transaction) -> None:
-            if not transaction.find(model.snapshots, snapshot_id):
-                snapshots.create(
-                    transaction, volume_id, name, is_forced=True, snapshot_id=snapshot_id
-                )
+        def run(tx: Transaction) -> None:
+            if not tx.find(model.snapshots, snapshot_id):
+                snapshots.create(tx, volume_id, name, is_forced=True, snapshot_id=snapshot_id)
 
         volume = await self.read(SYSTEM, volumes.get, volume_id)
         await self.write(await self._member(volume["project_id"]), run)
         await self._await(snapshots.get, snapshot_id, lambda row: row["disk_id"])
 
     async def snapshot_size(self, project_id: str, snapshot_id: str) -> int:
-        """Return the GiB of a snapshot that a project sees; raises NotFoundError."""
-        caller = Caller(project_id=project_id, is_admin=False)
+        """Return the size in GiB of a snapshot that a project can see; raises NotFoundError."""
+        caller = Caller(project_id=project_id)
         return int((await self.read(caller, snapshots.get, snapshot_id))["size_gib"])
 
     async def delete_snapshot(self, snapshot_id: str) -> None:
-        """Have no such snapshot."""
-        with suppress(MissingError):
+        """Delete a snapshot."""
+        with suppress(NotFoundError):
             await self.write(SYSTEM, snapshots.delete, snapshot_id, is_forced=True)
 
-    async def attach(self, attachment: Place) -> str:
-        """Serve a volume to the host of a server; return its NBD export."""
+    async def attach(self, attachment: Attachment) -> str:
+        """Export a volume on a server's host, and return the NBD URI."""
         return await self._attach(attachment)
 
-    async def attach_beside(self, attachment: Place) -> str:
-        """Serve a volume also to the host that its server moves to; both see the same bytes.
+    async def attach_beside(self, attachment: Attachment) -> str:
+        """Also export a volume on the host that its server migrates to; both see the same data.
 
-        Detaching either attachment leaves the volume to the other one.
+        Deleting either attachment leaves the other one working.
         """
         return await self._attach(attachment, is_beside=True)
 
-    async def take_over(self, attachment: Place) -> str:
-        """Serve a volume to a server's new host, once the old one is fenced, dead or alive."""
+    async def take_over(self, attachment: Attachment) -> str:
+        """Export a volume on a server's new host, after fencing the old host."""
         return await self._attach(attachment, is_fencing=True)
 
     async def _attach(
-        self, one: Place, *, is_beside: bool = False, is_fencing: bool = False
+        self, attachment: Attachment, *, is_beside: bool = False, is_fencing: bool = False
     ) -> str:
-        def run(transaction: Transaction) -> None:
-            if transaction.find(model.attachments, one.id):
+        def run(tx: Transaction) -> None:
+            if tx.find(model.attachments, attachment.id):
                 return
             if is_fencing:
-                attachments.fence(transaction, one.volume_id, one.server_id, one.host)
+                attachments.fence(tx, attachment.volume_id, attachment.server_id, attachment.host)
             attachments.create(
-                transaction,
-                one.volume_id,
-                one.id,
-                server_id=one.server_id,
+                tx,
+                attachment.volume_id,
+                attachment.id,
+                server_id=attachment.server_id,
                 is_guarded=True,
                 is_beside=is_beside,
             )
-            attachments.serve(transaction, one.id, one.host, one.device)
+            attachments.serve(tx, attachment.id, attachment.host, attachment.device)
 
         await self.write(SYSTEM, run)
         try:
-            return await self.served(one.id)
+            return await self.served(attachment.id)
         except Failure:
-            await self.detach(one.id)
+            await self.detach(attachment.id)
             raise
 
     async def served(self, attachment_id: str, deadline_s: float = HOST_DEADLINE_S) -> str:
-        """Return the NBD export of an attachment, once there is one."""
+        """Wait until an attachment is exported, and return the NBD URI."""
 
-        def run(transaction: Transaction) -> str | None:
-            found = attachments.get(transaction, attachment_id)
-            if found["problem"]:
-                raise UnavailableError(f"The volume cannot be served: {found['problem']}")
-            return found["uri"] or None
+        def run(tx: Transaction) -> str | None:
+            attachment = attachments.get(tx, attachment_id)
+            if attachment["problem"]:
+                raise UnavailableError(f"The volume cannot be exported: {attachment['problem']}")
+            return attachment["uri"] or None
 
         with trio.move_on_after(deadline_s):
             return await self.until(run)
-        raise UnavailableError(f"Its host did not serve the volume within {deadline_s:g} s.")
+        raise UnavailableError(f"The host did not export the volume within {deadline_s:g} s.")
 
     async def reopen(self, attachment_id: str) -> str:
-        """Return the export for a guest that boots: a new one if a power cut ended the last."""
+        """Return the NBD URI for a booting guest. Reopens an export that a power failure ended."""
 
-        def run(transaction: Transaction) -> None:
-            one = attachments.get(transaction, attachment_id)
-            attachments.open_export(transaction, volumes.get(transaction, one["volume_id"]), one)
+        def run(tx: Transaction) -> None:
+            attachment = attachments.get(tx, attachment_id)
+            attachments.open_export(tx, volumes.get(tx, attachment["volume_id"]), attachment)
 
         await self.write(SYSTEM, run)
         return await self.served(attachment_id)
 
     async def complete(self, attachment_id: str) -> None:
-        """Take note that the server has the volume now."""
+        """Mark an attachment as complete."""
         await self.write(SYSTEM, attachments.complete, attachment_id)
 
     async def detach(self, attachment_id: str) -> None:
-        """Serve a volume no longer: the server has let go of it, or is gone."""
-        with suppress(MissingError):
+        """Delete an attachment and close its export. The guest must have released the disk."""
+        with suppress(NotFoundError):
             await self.write(SYSTEM, attachments.detach, attachment_id, is_owner=True)
 
     async def delete(self, volume_id: str) -> None:
-        """Have no such volume. One with snapshots, a group or another server stays its owner's."""
+        """Delete a volume. Skips a volume that has snapshots, is in a group or is attached."""
 
-        def run(transaction: Transaction) -> None:
-            found = transaction.find(model.volumes, volume_id)
-            if found is None or found["group_id"] or volumes.has_snapshots(transaction, volume_id):
+        def run(tx: Transaction) -> None:
+            volume = tx.find(model.volumes, volume_id)
+            if volume is None or volume["group_id"] or volumes.has_snapshots(tx, volume_id):
                 return
-            if found["is_hidden"] or not attachments.of_volumes(transaction, volume_id):
-                volumes.delete(transaction, volume_id, is_forced=True)
+            if volume["is_hidden"] or not attachments.of_volumes(tx, volume_id):
+                volumes.delete(tx, volume_id, is_forced=True)
 
         await self.write(SYSTEM, run)
 
     async def _member(self, project_id: str) -> Caller:
-        return Caller(project_id=project_id, is_admin=False, quotas=await self.quotas(project_id))
+        return Caller(project_id=project_id, quotas=await self.quotas(project_id))
 
     async def _await(
         self,
-        get: Callable[[Transaction, str], Json],
+        get: Callable[[Transaction, str], DiskRow],
         id_: str,
-        is_well: Callable[[Json], object] = bool,
-    ) -> Json:
-        """Return a volume or snapshot once its orders have ended, which they do by a deadline."""
+        has_succeeded: Callable[[DiskRow], object] = bool,
+    ) -> DiskRow:
+        """Wait until a volume or snapshot has no tasks, and return it. Tasks have deadlines."""
 
-        def run(transaction: Transaction) -> Json | None:
-            if tasks.of_subject(transaction, id_):
+        def run(tx: Transaction) -> DiskRow | None:
+            if tasks.of_subject(tx, id_):
                 return None
-            if not is_well(row := get(transaction, id_)):
-                raise UnavailableError(messages.latest(transaction, id_))
+            if not has_succeeded(row := get(tx, id_)):
+                raise UnavailableError(messages.latest(tx, id_))
             return row
 
         return await self.until(run)
@@ -442,10 +438,14 @@ class Volumes(Tables):
 
 def _volume(tx: Transaction, volume_id: str) -> Volume:
     row = volumes.get(tx, volume_id)
-    backend = backends.known(tx).get(row["host"])
-    same = ("id", "status", "size_gib", "is_bootable", "zone", "image_metadata")
+    backend = backends.by_name(tx).get(row["host"])
     return Volume(
-        **{name: row[name] for name in same},
+        id=row["id"],
+        status=row["status"],
+        size_gib=row["size_gib"],
+        is_bootable=row["is_bootable"],
+        zone=row["zone"],
+        image_metadata=row["image_metadata"],
         host=backend.host if backend and not backend.cluster else "",
         is_multiattach=types.is_multiattach(types.of(tx, row)),
         is_read_only=bool(row["is_read_only"]),

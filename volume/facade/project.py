@@ -10,9 +10,9 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from typing import TypeVar
 
-from atoll.json_types import Json
 from atoll.sql.transaction import Caller
 from volume.facade import Volumes
+from volume.model import SnapshotRow, VolumeRow
 from volume.service import attachments, snapshots, types, volumes
 from volume.service.transaction import Transaction
 from volume.service.volumes import NewVolume
@@ -151,7 +151,7 @@ class ProjectVolumes:
         await self._write(lambda tx: snapshots.delete(tx, snapshot_id))
 
 
-def _volumes(tx: Transaction, *rows: Json) -> list[ProjectVolume]:
+def _volumes(tx: Transaction, *rows: VolumeRow) -> list[ProjectVolume]:
     by_volume: dict[str, list[Attachment]] = {row["id"]: [] for row in rows}
     for attached in attachments.of_volumes(tx, *by_volume):
         by_volume[attached["volume_id"]].append(
@@ -176,7 +176,7 @@ def _volumes(tx: Transaction, *rows: Json) -> list[ProjectVolume]:
             size_gib=row["size_gib"],
             zone=row["zone"],
             snapshot_id=row["snapshot_id"],
-            type_name=names.get(row["type_id"], ""),
+            type_name=names.get(row["type_id"] or "", ""),
             created_at=row["created_at"],
             attachments=by_volume[row["id"]],
         )
@@ -184,7 +184,7 @@ def _volumes(tx: Transaction, *rows: Json) -> list[ProjectVolume]:
     ]
 
 
-def _snapshot(row: Json) -> Snapshot:
+def _snapshot(row: SnapshotRow) -> Snapshot:
     return Snapshot(
         id=row["id"],
         volume_id=row["volume_id"],

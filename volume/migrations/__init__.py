@@ -1,1 +1,1 @@
-"""How the tables of volumes came to be."""
+"""The migrations of the volume service's tables."""

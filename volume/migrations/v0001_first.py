@@ -176,7 +176,7 @@ def _make_snapshot() -> None:
 
 
 def upgrade() -> None:
-    """Make them."""
+    """Create the tables."""
     _make_closed()
     _make_disk()
     _make_host()
@@ -189,7 +189,7 @@ def upgrade() -> None:
 
 
 def downgrade() -> None:
-    """Drop them."""
+    """Drop the tables."""
     for table in (
         "snapshot",
         "attachment",

@@ -1,6 +1,6 @@
-"""Back ends with drivers, and a queue of orders in place of the table of disks.
+"""Adds drivers to back ends, and replaces the table of disks by a queue of tasks.
 
-What was there lies on the back end `files` of its host. Going back keeps only those disks usable.
+Existing disks are on their host's `files` back end. After a downgrade only those remain usable.
 """
 
 from typing import Any
@@ -73,7 +73,7 @@ def _tables() -> dict[str, sa.Table]:
 
 
 def _carry_over() -> None:
-    """Give each volume and snapshot its disk, and order what hosts may not have done yet."""
+    """Copy each disk's columns to its volume or snapshot, and queue tasks for unfinished work."""
     run, tables = op.get_bind().execute, _tables()
     disks = {row.id: row for row in run(tables["disk"].select())}
 
@@ -103,7 +103,7 @@ def _carry_over() -> None:
 
 
 def upgrade() -> None:
-    """Make the new tables and columns, and carry the disks over."""
+    """Create the new tables and columns, and migrate the disks."""
     for table, column in _added():
         op.add_column(table, column)
     op.create_index(op.f("ix_volume_group_id"), "volume", ["group_id"])
@@ -117,7 +117,7 @@ def upgrade() -> None:
 
 
 def downgrade() -> None:
-    """List the disks of `files` again. Hosts report themselves anew."""
+    """Recreate the table of disks for the `files` driver. Hosts register again by reporting."""
     _make_closed()
     _make_disk()
     run, tables = op.get_bind().execute, _tables()

@@ -181,7 +181,7 @@ def _make_volume_upload() -> None:
 
 
 def upgrade() -> None:
-    """Make the tables."""
+    """Create the tables."""
     _make_backup()
     _make_image_base()
     _make_default_type()
@@ -194,7 +194,7 @@ def upgrade() -> None:
 
 
 def downgrade() -> None:
-    """Remove them."""
+    """Drop the tables."""
     op.drop_table("backup")
     op.drop_table("image_base")
     op.drop_table("default_type")

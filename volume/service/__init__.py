@@ -1,1 +1,1 @@
-"""What is done with volumes, each function within one transaction; nothing here knows HTTP."""
+"""The volume service's operations. Each function runs in one transaction and knows no HTTP."""

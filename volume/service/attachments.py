@@ -1,9 +1,9 @@
-"""Volumes in servers.
+"""Attachments of volumes to servers.
 
-An attachment is served once it has a host: that host then has an export for it. One that is only
-recorded, as clients of the old way may ask, is served to nobody.
+An attachment is *served* once it has a host, which then opens an NBD export for it. One that a
+client only records, with the legacy `os-attach` action, has no export.
 
-A volume has several attachments only while its server moves, or if its type is `multiattach`.
+A volume has several attachments only while its server migrates, or if its type is `multiattach`.
 """
 
 from __future__ import annotations
@@ -14,9 +14,8 @@ from sqlalchemy import select
 
 from atoll.agent import liveness
 from atoll.failures import ConflictError, InvalidError
-from atoll.json_types import Json
-from volume.errors import MissingError, StateError
-from volume.model import attachments, volumes
+from volume.errors import NotFoundError, StateError
+from volume.model import AttachmentRow, VolumeRow, attachments, volumes
 from volume.protocol import Close, Open
 from volume.service import backends, messages, qos, tasks, types
 from volume.service.tasks import Purpose
@@ -26,44 +25,35 @@ from volume.service.volumes import get as get_volume
 
 KIND = "Volume attachment"
 CLOUD_MS_MAX = 24_000
-"""A state that waits for a process of the cloud ends after so long."""
+"""The lifetime of a status that waits for one of the cloud's own processes."""
 MOVING = ("attaching", "reserved", "detaching")
 
 
-def of_volumes(tx: Transaction, *volume_ids: str) -> list[Json]:
+def of_volumes(tx: Transaction, *volume_ids: str) -> list[AttachmentRow]:
     """Return the attachments of some volumes."""
-    of_them = attachments.c.volume_id.in_(volume_ids)
-    return tx.rows(select(attachments).where(of_them).order_by(attachments.c.id))
+    query = select(attachments).where(attachments.c.volume_id.in_(volume_ids))
+    return tx.rows(query.order_by(attachments.c.id), AttachmentRow)
 
 
-def get(tx: Transaction, attachment_id: str) -> Json:
-    """Return an attachment of a volume that the caller sees.
-
-    Raises:
-        MissingError: there is none.
-    """
-    found = tx.find(attachments, attachment_id)
-    volume = found and tx.find(volumes, found["volume_id"])
-    if not found or not volume or not tx.can_see(volume):
-        raise MissingError(KIND, attachment_id)
-    return found
+def get(tx: Transaction, attachment_id: str) -> AttachmentRow:
+    """Return an attachment; raises NotFoundError unless the caller can see its volume."""
+    attachment = tx.find(attachments, attachment_id)
+    volume = tx.find(volumes, attachment["volume_id"]) if attachment else None
+    if not attachment or not volume or not tx.can_see(volume):
+        raise NotFoundError(KIND, attachment_id)
+    return attachment
 
 
 def reserve(tx: Transaction, volume_id: str) -> None:
-    """Keep a volume for whoever is about to attach it.
-
-    Raises:
-        MissingError: there is none.
-        StateError: it is not available.
-    """
+    """Reserve a volume for a client that will attach it; raises StateError unless available."""
     require("volume", get_volume(tx, volume_id), "reserve", "available")
     tx.change(volumes, volume_id, status="attaching", deadline_ms=tx.client_deadline_ms)
 
 
 def unreserve(tx: Transaction, volume_id: str) -> None:
-    """Let others have a volume that was reserved, and was not attached."""
+    """Release a volume that was reserved but not attached."""
     if get_volume(tx, volume_id)["status"] == "attaching":
-        settle(tx, volume_id)
+        update_status(tx, volume_id)
 
 
 def create(
@@ -75,19 +65,17 @@ def create(
     mode: str | None = None,
     is_guarded: bool = False,
     is_beside: bool = False,
-) -> Json:
-    """Reserve a volume for a server.
+) -> AttachmentRow:
+    """Create an attachment, which reserves a volume for a server.
 
     Args:
-        tx: the transaction.
-        attachment_id: that it is to have; empty for any.
-        mode: "rw" or "ro"; None for what the volume allows.
-        is_guarded: whether the service of servers asks, which alone may end it.
-        is_beside: whether that server may have the volume already.
+        attachment_id: empty to generate one.
+        mode: "rw" or "ro"; None for the most that the volume allows.
+        is_guarded: whether the compute service is the caller. Only it may then detach the volume.
+        is_beside: whether the same server may have an attachment already, as in a migration.
 
     Raises:
-        MissingError: there is no such volume.
-        InvalidError: somebody else has it, or it is read-only.
+        InvalidError: the volume is attached already, or is read-only.
     """
     volume, others = get_volume(tx, volume_id), of_volumes(tx, volume_id)
     mode = mode or ("ro" if volume["is_read_only"] else "rw")
@@ -99,7 +87,7 @@ def create(
     require("volume", volume, "reserve", *(("in-use", *MOVING) if may_share else ("available",)))
     if others and not may_share:
         raise StateError("volume", f"Volume {volume_id} has the attachment {others[0]['id']}.")
-    made = tx.create(
+    attachment = tx.create(
         attachments,
         id=attachment_id or tx.new_id(),
         volume_id=volume_id,
@@ -109,198 +97,194 @@ def create(
         is_guarded=is_guarded,
         deadline_ms=tx.client_deadline_ms,
     )
-    settle(tx, volume_id)
-    return made
+    update_status(tx, volume_id)
+    return attachment
 
 
 def serve(tx: Transaction, attachment_id: str, host: str, device: str = "") -> None:
-    """Have a volume served on a host for an attachment.
-
-    Raises:
-        MissingError: there is no such attachment.
-        InvalidError: that host cannot serve the volume.
-    """
-    one = get(tx, attachment_id)
-    if one["is_served"]:
-        if one["host"] != host:
-            raise InvalidError(f"Attachment {attachment_id} is connected to {one['host']}.")
+    """Ask a host to export an attachment's volume; raises InvalidError if the host cannot."""
+    attachment = get(tx, attachment_id)
+    if attachment["is_served"]:
+        if attachment["host"] != host:
+            raise InvalidError(f"Attachment {attachment_id} is connected to {attachment['host']}.")
         return
-    volume, known = get_volume(tx, one["volume_id"]), backends.known(tx)
-    home, there = known[volume["host"]], known.get(backend_on(host, volume))
-    if there is None and home.cluster:
-        raise InvalidError(f"The host {host} serves no volumes of the back end {home.cluster}.")
-    if there is None or there.pool != home.pool:
+    volume, by_name = get_volume(tx, attachment["volume_id"]), backends.by_name(tx)
+    owner, target = by_name[volume["host"]], by_name.get(backend_on(host, volume))
+    if target is None and owner.cluster:
+        raise InvalidError(f"Host {host} does not run the volume back end {owner.cluster}.")
+    if target is None or target.pool != owner.pool:
         raise InvalidError(
-            f"Volume {volume['id']} lies on the host {home.host}, and only servers there can have "
-            f"it; this one is on {host}."
+            f"Volume {volume['id']} is stored on host {owner.host} and can be attached only to "
+            f"servers on that host, not on {host}."
         )
     values = {"host": host, "device": device, "is_served": True, "status": "attaching"}
     tx.change(attachments, attachment_id, deadline_ms=tx.now_ms + CLOUD_MS_MAX, **values)
-    open_export(tx, volume, one | values)
-    _follow(tx, volume["id"])
+    open_export(tx, volume, get(tx, attachment_id))
+    _refresh_status(tx, volume["id"])
 
 
-def open_export(tx: Transaction, volume: Json, one: Json) -> None:
-    """Have the host of an attachment serve the volume's disk, and tell where."""
-    order = Open(
+def open_export(tx: Transaction, volume: VolumeRow, attachment: AttachmentRow) -> None:
+    """Queue the task that opens an attachment's export. Its outcome fills in the `uri`."""
+    task = Open(
         disk_id=volume["disk_id"],
-        export_id=one["id"],
-        is_read_only=one["mode"] == "ro",
+        export_id=attachment["id"],
+        is_read_only=attachment["mode"] == "ro",
         is_beside=len(of_volumes(tx, volume["id"])) > 1,
         limits=qos.limits_of(tx, volume),
     )
-    tx.change(attachments, one["id"], uri="", problem="")
-    tasks.give(tx, backend_on(one["host"], volume), order, one["id"], Purpose.ATTACH)
+    tx.change(attachments, attachment["id"], uri="", problem="")
+    tasks.enqueue(
+        tx, backend_on(attachment["host"], volume), task, attachment["id"], Purpose.ATTACH
+    )
 
 
 def await_client(tx: Transaction, attachment_id: str) -> None:
-    """Give a client that was told its export the time to attach it."""
+    """Restart the deadline of a client that has received the export's address."""
     if get(tx, attachment_id)["status"] != "attached":
         tx.change(attachments, attachment_id, deadline_ms=tx.client_deadline_ms)
 
 
 def fence(tx: Transaction, volume_id: str, server_id: str, host: str) -> None:
-    """End a server's attachments of a volume from another host, without waiting for theirs."""
+    """Detach a volume from a server. `host` fences the exports, as the old host may be dead."""
     volume = get_volume(tx, volume_id)
-    for one in tx.where(attachments, volume_id=volume_id, server_id=server_id):
-        detach(tx, one["id"], is_owner=True)
-    for row in tasks.waiting(tx):
-        if isinstance(row["order"], Close) and row["order"].disk_id == volume["disk_id"]:
+    for attachment in tx.where(attachments, volume_id=volume_id, server_id=server_id):
+        detach(tx, attachment["id"], is_owner=True)
+    for row in tasks.queued(tx):
+        if isinstance(row["task"], Close) and row["task"].disk_id == volume["disk_id"]:
             tasks.move(tx, row, backend_on(host, volume))
 
 
 def record(
     tx: Transaction, volume_id: str, *, server_id: str, host: str, device: str, mode: str | None
 ) -> None:
-    """Take note that a client has attached a volume: one that is served, or by its own means.
+    """Record that a client has attached a volume, through its export or by other means.
 
     Raises:
-        MissingError: there is no such volume.
-        InvalidError: somebody else has it, or it is served in another mode.
+        InvalidError: the volume is attached already, or is exported in another mode.
     """
     unreserve(tx, volume_id)
     served = tx.where(attachments, volume_id=volume_id, is_served=True, is_guarded=False)
     waiting = [one for one in served if one["status"] == "attaching"] or [
         one
         for one in served
-        if not one["server_id"] and not one["device"]  # see `end_late`
+        if not one["server_id"] and not one["device"]  # see `expire_late`
     ]
-    one = waiting[0] if waiting else create(tx, volume_id, mode=mode)
-    if mode not in (None, one["mode"]):
+    attachment = waiting[0] if waiting else create(tx, volume_id, mode=mode)
+    if mode not in (None, attachment["mode"]):
         raise InvalidError(f"Invalid attaching mode '{mode}' for volume {volume_id}.")
-    told = {"server_id": server_id, "device": device, "host": one["host"] or host}
-    tx.change(attachments, one["id"], **told)
-    complete(tx, one["id"])
+    host = attachment["host"] or host
+    tx.change(attachments, attachment["id"], server_id=server_id, device=device, host=host)
+    complete(tx, attachment["id"])
 
 
 def complete(tx: Transaction, attachment_id: str) -> None:
-    """Take note that a server has its volume."""
-    one = get(tx, attachment_id)
-    if one["status"] != "attached":
+    """Mark an attachment as attached."""
+    attachment = get(tx, attachment_id)
+    if attachment["status"] != "attached":
         now = tx.now()
         tx.change(attachments, attachment_id, status="attached", attached_at=now, deadline_ms=0)
-        _follow(tx, one["volume_id"])
+        _refresh_status(tx, attachment["volume_id"])
 
 
 def begin_detaching(tx: Transaction, volume_id: str) -> None:
-    """Mark a volume as being detached.
-
-    Raises:
-        StateError: it is not attached.
-    """
+    """Set a volume's status to "detaching"; raises StateError unless it is in use."""
     require("volume", get_volume(tx, volume_id), "detach", "in-use")
     tx.change(volumes, volume_id, status="detaching", deadline_ms=tx.now_ms + CLOUD_MS_MAX)
 
 
 def roll_detaching(tx: Transaction, volume_id: str) -> None:
-    """Take that mark back."""
+    """Undo `begin_detaching`."""
     if get_volume(tx, volume_id)["status"] == "detaching":
-        settle(tx, volume_id)
+        update_status(tx, volume_id)
 
 
 def detach(tx: Transaction, attachment_id: str, *, is_owner: bool = False) -> None:
-    """End an attachment. Its export is closed before the volume is served to anybody else.
+    """Delete an attachment. Its export is closed before the volume is exported again.
 
     Args:
-        tx: the transaction.
-        is_owner: whether the service of servers itself asks, or somebody insists.
+        is_owner: whether the compute service is the caller, or the detachment is forced.
 
     Raises:
-        MissingError: there is none.
-        ConflictError: a server of this cloud has the volume.
+        ConflictError: the compute service created the attachment, and `is_owner` is false.
     """
-    one = get(tx, attachment_id)
-    if one["is_guarded"] and not is_owner:
-        raise ConflictError(f"Detach volume from instance {one['server_id']} using the Compute API")
-    close(tx, get_volume(tx, one["volume_id"]), one)
+    attachment = get(tx, attachment_id)
+    if attachment["is_guarded"] and not is_owner:
+        raise ConflictError(
+            f"Detach volume from instance {attachment['server_id']} using the Compute API"
+        )
+    close(tx, get_volume(tx, attachment["volume_id"]), attachment)
     tx.remove(attachments, attachment_id)
-    _follow(tx, one["volume_id"])
+    _refresh_status(tx, attachment["volume_id"])
 
 
-def _follow(tx: Transaction, volume_id: str) -> None:
-    """Settle a volume whose attachments changed, unless it is getting another disk."""
-    if not any(row["order"].makes for row in tasks.of_subject(tx, volume_id)):
-        settle(tx, volume_id)
+def _refresh_status(tx: Transaction, volume_id: str) -> None:
+    """Update a volume's status after its attachments changed, unless its disk is being replaced."""
+    if not any(row["task"].creates for row in tasks.of_subject(tx, volume_id)):
+        update_status(tx, volume_id)
 
 
-def settle(tx: Transaction, volume_id: str) -> None:
-    """Give a volume the state that its attachments say, and to the back end that serves it."""
-    volume, held = tx.get(volumes, volume_id, "Volume"), of_volumes(tx, volume_id)
-    states = {one["status"] for one in held}
-    order = (("attached", "in-use"), ("attaching", "attaching"), ("reserved", "reserved"))
+def update_status(tx: Transaction, volume_id: str) -> None:
+    """Derive a volume's status from its attachments, and assign it to the exporting back end."""
+    volume, current = tx.get(volumes, volume_id, "Volume"), of_volumes(tx, volume_id)
+    states = {one["status"] for one in current}
+    ranking = (("attached", "in-use"), ("attaching", "attaching"), ("reserved", "reserved"))
     idle = "available" if volume["disk_id"] else "error"
-    status = next((told for state, told in order if state in states), idle)
-    serving = [backend_on(one["host"], volume) for one in held if one["is_served"]]
+    status = next((derived for state, derived in ranking if state in states), idle)
+    serving = [backend_on(one["host"], volume) for one in current if one["is_served"]]
     host = serving[0] if serving and volume["host"] not in serving else volume["host"]
     tx.change(volumes, volume_id, status=status, host=host, deadline_ms=0)
 
 
 def late_exports(tx: Transaction) -> list[tuple[str, str, str]]:
-    """Return back end, disk and id of the exports whose clients did not complete them in time."""
-    found = []
-    for one in tx.late(attachments):
-        if one["uri"] and not one["is_guarded"]:
-            volume = get_volume(tx, one["volume_id"])
-            found.append((backend_on(one["host"], volume), volume["disk_id"], one["id"]))
-    return found
+    """Return back end, disk id and attachment id of the exports that clients left incomplete."""
+    exports = []
+    for attachment in tx.late(attachments):
+        if attachment["uri"] and not attachment["is_guarded"]:
+            volume = get_volume(tx, attachment["volume_id"])
+            exports.append(
+                (backend_on(attachment["host"], volume), volume["disk_id"], attachment["id"])
+            )
+    return exports
 
 
-def end_late(tx: Transaction, connected: Mapping[str, bool | None]) -> int:
-    """Complete or end the attachments that nobody completed in time; return how many.
+def expire_late(tx: Transaction, connected: Mapping[str, bool | None]) -> int:
+    """Complete or delete the attachments that are past their deadline; return their number.
 
-    What is served to a server of this cloud is that server's until somebody detaches it. So is
-    what a client is connected to: its guest lives, whatever became of who attached it.
+    An attachment of the compute service is completed. So is one whose export has a client, because
+    a guest is using it even if the API client has died.
 
     Args:
-        tx: the transaction.
-        connected: what hosts said of `late_exports`; None for no answer. One that is up is asked
-            again, since a guest may live there. Meanwhile the volume is in `error`.
+        connected: for each of `late_exports`, whether it has a client; None if its host did not
+            respond. A host that is up is asked again, and the volume is in `error` meanwhile.
     """
-    askable = {id_ for name, _, id_ in late_exports(tx) if backends.get(tx, name).is_up}
+    reachable = {id_ for name, _, id_ in late_exports(tx) if backends.get(tx, name).is_up}
     count = 0
-    for one in tx.late(attachments):
-        id_, may_wait = one["id"], tx.now_ms < one["deadline_ms"] + liveness.VOLUME.down_ms
-        if may_wait and id_ in askable and connected.get(id_) is None:
+    for attachment in tx.late(attachments):
+        id_, may_wait = (
+            attachment["id"],
+            tx.now_ms < attachment["deadline_ms"] + liveness.VOLUME.down_ms,
+        )
+        if may_wait and id_ in reachable and connected.get(id_) is None:
             if id_ in connected:
-                _doubt(tx, one)
+                _mark_unconfirmed(tx, attachment)
             continue
         count += 1
-        if one["is_guarded"] or connected.get(id_):
+        if attachment["is_guarded"] or connected.get(id_):
             complete(tx, id_)
         else:
             detach(tx, id_)
-            reason = f"The attachment {id_} was not completed in time, and has ended."
-            volume = get_volume(tx, one["volume_id"])
-            messages.tell(tx, "VOLUME", volume, Purpose.ATTACH.value, reason)
+            reason = f"Attachment {id_} was not completed in time and has been deleted."
+            volume = get_volume(tx, attachment["volume_id"])
+            messages.record_for_volume(tx, volume, Purpose.ATTACH.value, reason)
     return count
 
 
-def _doubt(tx: Transaction, one: Json) -> None:
-    volume = get_volume(tx, one["volume_id"])
+def _mark_unconfirmed(tx: Transaction, attachment: AttachmentRow) -> None:
+    volume = get_volume(tx, attachment["volume_id"])
     if volume["status"] == "attaching":
         tx.change(volumes, volume["id"], status="error")
         reason = (
-            f"The attachment {one['id']} was not completed in time, and the host {one['host']} "
-            "does not tell whether a guest uses it."
+            f"Attachment {attachment['id']} was not completed in time, and host "
+            f"{attachment['host']} does not report whether a guest uses it."
         )
-        messages.tell(tx, "VOLUME", volume, Purpose.ATTACH.value, reason)
+        messages.record_for_volume(tx, volume, Purpose.ATTACH.value, reason)

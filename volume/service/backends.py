@@ -1,4 +1,4 @@
-"""The back ends that were heard of."""
+"""The back ends that have reported to the control process."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from sqlalchemy import bindparam, func, select, update
 
 from atoll.agent import liveness
 from atoll.failures import InvalidError
-from volume.errors import MissingError
+from volume.errors import NotFoundError
 from volume.model import hosts, volumes
 from volume.protocol import GIB, Report
 from volume.service.scheduler import Backend, Request, choose
@@ -25,81 +25,73 @@ _PROVISIONED = (
 )
 
 
-def facts(report: Report) -> dict[str, Any]:
-    """Return what a report says of its back end."""
+def reported_columns(report: Report) -> dict[str, Any]:
+    """Return the columns that a report sets in its back end's row."""
     return report.model_dump(include={"cluster", "zone", "is_default"}) | report.room.model_dump()
 
 
-def hear(tx: Transaction, report: Report) -> None:
-    """Take note of how a back end is."""
-    values = {**facts(report), "heard_ms": tx.now_ms}
+def handle_report(tx: Transaction, report: Report) -> None:
+    """Store a back end's capacity and settings, and the time of its report."""
+    values = {**reported_columns(report), "heard_ms": tx.now_ms}
     if not change(tx, report.name, **values):
         tx.insert(hosts, name=report.name, **values)
 
 
 def change(tx: Transaction, name: str, **values: Any) -> bool:
-    """Change a back end; return whether there is one."""
+    """Update a back end; return whether it exists."""
     return bool(tx.connection.execute(_CHANGE, {**values, "backend": name}).rowcount)
 
 
-def known(tx: Transaction) -> dict[str, Backend]:
-    """Return all back ends by name, without what is provisioned."""
-    found = {}
+def by_name(tx: Transaction) -> dict[str, Backend]:
+    """Return all back ends by name, without `provisioned_bytes`."""
+    backends = {}
     for row in tx.rows(_ALL):
         del row["number"]
         is_up = tx.now_ms - row["heard_ms"] <= liveness.VOLUME.down_ms
-        found[row["name"]] = Backend(**row, is_up=is_up)
-    return found
+        backends[row["name"]] = Backend(**row, is_up=is_up)
+    return backends
 
 
 def measured(tx: Transaction) -> list[Backend]:
-    """Return all back ends, with what is provisioned."""
-    found = known(tx)
+    """Return all back ends, with `provisioned_bytes` filled in."""
+    backends = by_name(tx)
     provisioned: Counter[str] = Counter()
     for name, size_gib in tx.connection.execute(_PROVISIONED):
-        provisioned[found[name].pool] += int(size_gib) * GIB
-    return [replace(one, provisioned_bytes=provisioned[one.pool]) for one in found.values()]
+        provisioned[backends[name].pool] += int(size_gib) * GIB
+    return [replace(one, provisioned_bytes=provisioned[one.pool]) for one in backends.values()]
 
 
 def get(tx: Transaction, name: str) -> Backend:
-    """Return the back end "HOST@DRIVER" or "HOST@DRIVER#POOL", or a member of a cluster.
-
-    Raises:
-        MissingError: there is none.
-    """
-    wanted = name.partition("#")[0]
-    found = [one for one in known(tx).values() if wanted in (one.name, one.pool)]
-    if not found:
-        raise MissingError("Service", name)
-    return max(found, key=lambda one: one.is_up)
+    """Return the back end "HOST@DRIVER" or "HOST@DRIVER#POOL", or a live member of a cluster."""
+    without_pool = name.partition("#")[0]
+    backends = [one for one in by_name(tx).values() if without_pool in (one.name, one.pool)]
+    if not backends:
+        raise NotFoundError("Service", name)
+    return max(backends, key=lambda one: one.is_up)
 
 
-def place(tx: Transaction, request: Request) -> Backend:
-    """Return the back end for a new disk; raises as `volume.service.scheduler.choose`."""
+def schedule(tx: Transaction, request: Request) -> Backend:
+    """Choose the back end for a new disk; raises as `volume.service.scheduler.choose`."""
     return choose(measured(tx), request)
 
 
-def worker(tx: Transaction, name: str) -> str:
-    """Return a back end, or another one with the same disks if it is down."""
-    one = get(tx, name)
-    return one.name if one.is_up else get(tx, one.pool).name
+def live_member(tx: Transaction, name: str) -> str:
+    """Return the name of a back end or, if it is down, of a live one that shares its disks."""
+    backend = get(tx, name)
+    return backend.name if backend.is_up else get(tx, backend.pool).name
 
 
-def check_room(tx: Transaction, name: str, size_bytes: int) -> None:
-    """See that a back end has room for more; raises as `place`."""
-    place(tx, Request(size_bytes=size_bytes, within=[get(tx, name).pool]))
+def check_capacity(tx: Transaction, name: str, size_bytes: int) -> None:
+    """Raise NoHostError unless a back end can take `size_bytes` more."""
+    schedule(tx, Request(size_bytes=size_bytes, within=[get(tx, name).pool]))
 
 
 def check_clone(tx: Transaction, name: str, size_gib: int) -> None:
-    """See that a back end has room for a clone that stays as it is; raises as `place`."""
-    check_room(tx, name, 0 if get(tx, name).shares_blocks else size_gib * GIB)
+    """Raise NoHostError unless a back end has the capacity for a clone that is never written."""
+    check_capacity(tx, name, 0 if get(tx, name).shares_blocks else size_gib * GIB)
 
 
 def check_thawed(tx: Transaction, name: str) -> None:
-    """See that disks may be deleted on a back end, if one is named.
-
-    Raises:
-        InvalidError: it is frozen.
-    """
+    """Raise InvalidError if a back end is frozen. An empty name passes."""
     if name and get(tx, name).is_frozen:
         raise InvalidError("Modification operations are not allowed on frozen storage backends.")

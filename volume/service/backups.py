@@ -1,7 +1,7 @@
-"""Backups, and the rehearsals that prove that they can be restored.
+"""Backups, and rehearsals: test restores that verify a backup.
 
-A backup is read from a clone, so its volume stays free. It shares chunks with the other backups
-of the project, and depends on none: backups can be deleted in any order.
+A backup is read from a clone, so its volume stays usable. It shares chunks with the project's other
+backups but depends on none of them, so backups can be deleted in any order.
 """
 
 from __future__ import annotations
@@ -13,8 +13,8 @@ from sqlalchemy import select
 from atoll.failures import InvalidError
 from atoll.json_types import Json
 from volume.errors import NoHostError, StateError
-from volume.model import backups
-from volume.protocol import GIB, BackUp, End, Forget, Restore
+from volume.model import BackupRow, DiskRow, backups
+from volume.protocol import GIB, BackUp, Delete, DeleteBackup, Restore
 from volume.service import backends, snapshots, tasks, usage, volumes
 from volume.service.scheduler import Request
 from volume.service.tasks import Purpose
@@ -24,12 +24,8 @@ from volume.service.volumes import archive_of, data_bytes, require
 KIND = "Backup"
 
 
-def get(tx: Transaction, backup_id: str) -> Json:
-    """Return a backup that the caller sees.
-
-    Raises:
-        MissingError: there is none.
-    """
+def get(tx: Transaction, backup_id: str) -> BackupRow:
+    """Return a backup that the caller can see; raises NotFoundError."""
     return tx.get(backups, backup_id, KIND)
 
 
@@ -40,20 +36,22 @@ def create(
     *,
     is_forced: bool = False,
     is_incremental: bool = False,
-    **shown: Any,
-) -> Json:
-    """Begin to back up a volume, or a snapshot of it.
+    **columns: Any,
+) -> BackupRow:
+    """Start a backup of a volume, or of one of its snapshots.
 
     Raises:
-        MissingError: there is none.
-        InvalidError: it is in use, or has no backup that this one could add to.
-        TooLargeError: the project may have no more.
+        InvalidError: the volume is in use, or has no earlier backup for an incremental one.
+        TooLargeError: the project would exceed a quota.
     """
-    source = volume = volumes.get(tx, volume_id)
+    volume = volumes.get(tx, volume_id)
+    source: DiskRow = volume
     if snapshot_id:
-        source = require("snapshot", snapshots.get(tx, snapshot_id), "back up", "available")
-        if source["volume_id"] != volume_id:
-            raise StateError("volume", f"Snapshot {snapshot_id} is not one of volume {volume_id}.")
+        source = snapshot = snapshots.get(tx, snapshot_id)
+        if require("snapshot", snapshot, "back up", "available")["volume_id"] != volume_id:
+            raise StateError(
+                "volume", f"Snapshot {snapshot_id} does not belong to volume {volume_id}."
+            )
     elif volume["status"] == "in-use" and not is_forced:
         raise StateError("volume", "Backing up an in-use volume must use the force flag.")
     else:
@@ -61,7 +59,7 @@ def create(
     if is_incremental and not tx.where(backups, volume_id=volume_id, status="available"):
         raise StateError("backup", "No backups available to do an incremental backup.")
     usage.check(tx, backups=1, backup_gigabytes=source["size_gib"])
-    id_, host = tx.new_id(), backends.worker(tx, source["host"])
+    id_, host = tx.new_id(), backends.live_member(tx, source["host"])
     backup = tx.create(
         backups,
         id=id_,
@@ -74,29 +72,31 @@ def create(
         archive_project_id=tx.caller.project_id,
         archive_id=id_,
         volume_metadata=volume["metadata"],
-        **{name: volume[name] for name in ("is_bootable", "image_metadata", "zone")},
-        **shown,
+        is_bootable=volume["is_bootable"],
+        image_metadata=volume["image_metadata"],
+        zone=volume["zone"],
+        **columns,
     )
-    disk_id = tasks.freeze(tx, host, source, id_)
-    order = BackUp(
+    disk_id = tasks.temporary_clone(tx, host, source, id_)
+    task = BackUp(
         disk_id=disk_id,
         size_bytes=source["size_gib"] * GIB,
         archive=archive_of(backup),
         is_full=not is_incremental,
         volume_id=volume_id,
     )
-    tasks.give(tx, host, order, id_, Purpose.BACKUP)
-    tasks.give(tx, host, End(disk_id=disk_id))
+    tasks.enqueue(tx, host, task, id_, Purpose.BACKUP)
+    tasks.enqueue(tx, host, Delete(disk_id=disk_id))
     return backup
 
 
-def adopt(tx: Transaction, record: Json) -> Json:
-    """Have a backup again whose record was exported; it is available once a rehearsal passed.
+def adopt(tx: Transaction, record: Json) -> BackupRow:
+    """Import an exported backup record. The backup becomes available once a rehearsal passes.
 
     Raises:
-        InvalidError: it is there.
-        TooLargeError: the project may have no more.
-        NoHostError: there is no room for the rehearsal.
+        InvalidError: the backup exists.
+        TooLargeError: the project would exceed a quota.
+        NoHostError: no back end has the capacity for the rehearsal.
     """
     if tx.find(backups, record["id"]):
         raise InvalidError("Invalid backup: Backup already exists in database.")
@@ -107,29 +107,23 @@ def adopt(tx: Transaction, record: Json) -> Json:
 
 
 def delete(tx: Transaction, backup_id: str, *, is_forced: bool = False) -> None:
-    """Delete a backup. Restores that have begun are finished first.
-
-    Raises:
-        MissingError: there is none.
-        StateError: it is being made.
-    """
+    """Delete a backup after any running restores; raises StateError while it is being created."""
     backup = get(tx, backup_id)
     if not is_forced:
         require("backup", backup, "be deleted", "available", "error")
-    tasks.withdraw(tx, backup_id)
+    tasks.cancel_all(tx, backup_id)
     tx.remove(backups, backup_id)
     if not tx.where(backups, archive_id=backup["archive_id"]):
-        host = max(backends.known(tx).values(), key=lambda one: one.heard_ms)
-        tasks.give(tx, host.name, Forget(archive=archive_of(backup)))
+        host = max(backends.by_name(tx).values(), key=lambda one: one.heard_ms)
+        tasks.enqueue(tx, host.name, DeleteBackup(archive=archive_of(backup)))
 
 
 def rehearse(tx: Transaction, backup_id: str) -> None:
-    """Restore a backup to a scratch disk and compare hashes, unless that is under way.
+    """Restore a backup to a temporary disk and compare hashes, unless a rehearsal is running.
 
     Raises:
-        MissingError: there is none.
-        StateError: it is not available.
-        NoHostError: there is no room for the scratch disk.
+        StateError: the backup is not available.
+        NoHostError: no back end has the capacity for the temporary disk.
     """
     backup = require("backup", get(tx, backup_id), "rehearse", "available")
     if backup["rehearsal"] != "running":
@@ -137,33 +131,34 @@ def rehearse(tx: Transaction, backup_id: str) -> None:
 
 
 def rehearse_next(tx: Transaction, interval_ms: int) -> int:
-    """Begin the rehearsal that is most overdue, one at a time; return how many began."""
+    """Start the most overdue rehearsal unless one is running; return how many were started."""
     if tx.where(backups, rehearsal="running"):
         return 0
     is_due = backups.c.status == "available", backups.c.rehearsed_at < tx.now(-interval_ms)
-    backup = tx.row(select(backups).where(*is_due).order_by(backups.c.rehearsed_at).limit(1))
-    if backup is None or not any(one.is_up for one in backends.known(tx).values()):
+    query = select(backups).where(*is_due).order_by(backups.c.rehearsed_at).limit(1)
+    backup = tx.row(query, BackupRow)
+    if backup is None or not any(one.is_up for one in backends.by_name(tx).values()):
         return 0
     try:
         _rehearse(tx, backup)
-    except NoHostError as error:  # or it would keep all others from their turn
+    except NoHostError as error:  # or this backup would block the rehearsals of all others
         end_rehearsal(tx, backup, str(error))
     return 1
 
 
-def end_rehearsal(tx: Transaction, backup: Json, problem: str) -> None:
-    """Date the proof, or the reason why there is none."""
+def end_rehearsal(tx: Transaction, backup: BackupRow, problem: str) -> None:
+    """Record the time and result of a rehearsal; an empty `problem` means that it passed."""
     values = {"rehearsed_at": tx.now(), "rehearsal_problem": problem}
     if backup["status"] == "creating":
         values |= {"status": "error" if problem else "available", "problem": problem}
     tx.change(backups, backup["id"], rehearsal="failed" if problem else "passed", **values)
 
 
-def _rehearse(tx: Transaction, backup: Json) -> None:
+def _rehearse(tx: Transaction, backup: BackupRow) -> None:
     id_, disk_id, archive = backup["id"], tx.new_id(), archive_of(backup)
     size_bytes = backup["size_gib"] * GIB
-    host = backends.place(tx, Request(size_bytes=data_bytes(backup))).name
-    order = Restore(disk_id=disk_id, size_bytes=size_bytes, archive=archive, is_rehearsal=True)
-    tasks.give(tx, host, order, id_, Purpose.REHEARSAL)
-    tasks.give(tx, host, End(disk_id=disk_id))
+    host = backends.schedule(tx, Request(size_bytes=data_bytes(backup))).name
+    task = Restore(disk_id=disk_id, size_bytes=size_bytes, archive=archive, is_rehearsal=True)
+    tasks.enqueue(tx, host, task, id_, Purpose.REHEARSAL)
+    tasks.enqueue(tx, host, Delete(disk_id=disk_id))
     tx.change(backups, id_, rehearsal="running")

@@ -1,7 +1,7 @@
-"""Revert, reimage, restore and migrate: a volume gets another disk.
+"""Revert, reimage, restore and migrate: the operations that replace a volume's disk.
 
-The new disk is made beside the old one, and takes its place in one transaction. So a failure at any
-point leaves the volume with the data that it had.
+The new disk is created beside the old one and swapped in by one transaction, so a failure at any
+point leaves the volume's data unchanged.
 """
 
 from __future__ import annotations
@@ -13,7 +13,8 @@ from atoll.json_types import Json
 from volume import model
 from volume.clients.images import Image
 from volume.errors import StateError
-from volume.protocol import GIB, Archive, BackUp, Clone, End, Forget, Restore
+from volume.model import BackupRow, VolumeRow, VolumeTypeRow
+from volume.protocol import GIB, Archive, BackUp, Clone, Delete, DeleteBackup, Restore
 from volume.service import attachments, backends, image_cache, qos, tasks, types, usage, volumes
 from volume.service.scheduler import Request, mismatch
 from volume.service.tasks import Purpose
@@ -26,19 +27,18 @@ STATES = {
     Purpose.RESTORE: ("restoring-backup", "error_restoring"),
     Purpose.MIGRATE: ("maintenance", "available"),
 }
-"""The state of a volume meanwhile, and after a failure."""
+"""For each operation, the volume's status while it runs and after it has failed."""
 
 
 def revert(tx: Transaction, volume_id: str, snapshot_id: str) -> None:
-    """Begin to make a volume what its latest snapshot is.
+    """Start to revert a volume to its latest snapshot.
 
     Raises:
-        MissingError: there is no such volume.
-        InvalidError: it is in use, or that is not its latest snapshot.
+        InvalidError: the volume is in use, or the snapshot is not its latest.
     """
     volume = _idle(tx, volume_id, "revert", "available", "error")
-    taken = tx.where(model.snapshots, volume_id=volume_id)
-    latest = max(taken, key=lambda one: one["created_at"], default=None)
+    snapshots = tx.where(model.snapshots, volume_id=volume_id)
+    latest = max(snapshots, key=lambda one: one["created_at"], default=None)
     if latest is None or latest["id"] != snapshot_id:
         raise InvalidError(
             f"Specified snapshot {snapshot_id} is None or not the latest one of volume {volume_id}."
@@ -49,29 +49,28 @@ def revert(tx: Transaction, volume_id: str, snapshot_id: str) -> None:
 
 
 def reimage(tx: Transaction, volume_id: str, image: Image, *states: str) -> None:
-    """Begin to make a volume what an image is.
+    """Start to replace a volume's content with an image.
 
     Args:
-        tx: the transaction.
-        image: what it becomes.
-        states: of attached volumes that are allowed, too.
+        states: statuses in which the volume may be reimaged although it is attached.
 
     Raises:
-        MissingError: there is no such volume.
-        InvalidError: it is in use, or too small.
+        InvalidError: the volume is in use, or too small.
     """
     volume = volumes.get(tx, volume_id)
     if volume["status"] not in states:
         _idle(tx, volume_id, "reimage", "available", "error")
     image.check_fit(volume["size_gib"])
-    backend = backends.get(tx, backends.worker(tx, volume["host"]))
+    backend = backends.get(tx, backends.live_member(tx, volume["host"]))
     base = image_cache.ensure(tx, backend, image, volume["size_gib"])
     clone = Clone(**_disk(tx, volume), source_id=base["id"])
-    _begin(tx, volume, Purpose.REIMAGE, clone, is_bootable=True, image_metadata=dict(image.facts))
+    _begin(
+        tx, volume, Purpose.REIMAGE, clone, is_bootable=True, image_metadata=dict(image.metadata)
+    )
 
 
-def restore(tx: Transaction, volume_id: str, backup: Json) -> Json:
-    """Begin to make a volume what a backup is; raises as `reimage`."""
+def restore(tx: Transaction, volume_id: str, backup: BackupRow) -> VolumeRow:
+    """Start to restore a backup to a volume; raises as `reimage`."""
     require("backup", backup, "restore", "available")
     volume = _idle(tx, volume_id, "restore a backup", "available", "error_restoring")
     if volume["size_gib"] < backup["size_gib"]:
@@ -80,7 +79,7 @@ def restore(tx: Transaction, volume_id: str, backup: Json) -> Json:
             f"volume size {volume['size_gib']} is too small to restore backup of size "
             f"{backup['size_gib']}.",
         )
-    backends.check_room(tx, volume["host"], volumes.data_bytes(backup))
+    backends.check_capacity(tx, volume["host"], volumes.data_bytes(backup))
     _begin(
         tx,
         volume,
@@ -94,12 +93,11 @@ def restore(tx: Transaction, volume_id: str, backup: Json) -> Json:
 
 
 def migrate(tx: Transaction, volume_id: str, destination: str) -> None:
-    """Begin to move a volume to another back end.
+    """Start to migrate a volume to another back end.
 
     Raises:
-        MissingError: there is no such volume or back end.
-        InvalidError: it is in use, has snapshots, or is there already.
-        NoHostError: that back end cannot have it.
+        InvalidError: the volume is in use, has snapshots, or is on that back end already.
+        NoHostError: the back end cannot take it.
     """
     volume, pool = _movable(tx, volume_id), backends.get(tx, destination).pool
     if pool == backends.get(tx, volume["host"]).pool:
@@ -108,7 +106,7 @@ def migrate(tx: Transaction, volume_id: str, destination: str) -> None:
 
 
 def retype(tx: Transaction, volume_id: str, new_type: str, *, may_migrate: bool) -> None:
-    """Give a volume another type, and another back end if that needs one; raises as `migrate`."""
+    """Change a volume's type, and migrate it if the type requires that; raises as `migrate`."""
     volume = require("volume", volumes.get(tx, volume_id), "retype", "available", "in-use")
     old, new = types.of(tx, volume), types.usable(types.named(tx, new_type))
     if new["id"] == old["id"]:
@@ -128,54 +126,56 @@ def retype(tx: Transaction, volume_id: str, new_type: str, *, may_migrate: bool)
         raise InvalidError(f"Retype requires migration but is not allowed: its back end {reason}.")
 
 
-def finish(tx: Transaction, volume: Json, disk_id: str, host: str, changes: Json) -> None:
-    """Put the new disk in the old one's place, also for those that the volume is served to."""
+def finish(tx: Transaction, volume: VolumeRow, disk_id: str, host: str, changes: Json) -> None:
+    """Swap in a volume's new disk, delete the old one, and reopen the volume's exports."""
     served = tx.where(model.attachments, volume_id=volume["id"], is_served=True)
-    for one in served:
-        volumes.close(tx, volume, one)
-    tasks.give(tx, volume["host"], End(disk_id=volume["disk_id"]))
-    changes = {**changes, "disk_id": disk_id, "host": host}
-    tx.change(model.volumes, volume["id"], **changes)
-    for one in served:
-        attachments.open_export(tx, volume | changes, one)
-    attachments.settle(tx, volume["id"])
+    for attachment in served:
+        volumes.close(tx, volume, attachment)
+    tasks.enqueue(tx, volume["host"], Delete(disk_id=volume["disk_id"]))
+    tx.change(model.volumes, volume["id"], **{**changes, "disk_id": disk_id, "host": host})
+    volume = tx.get(model.volumes, volume["id"])
+    for attachment in served:
+        attachments.open_export(tx, volume, attachment)
+    attachments.update_status(tx, volume["id"])
 
 
-def _move(tx: Transaction, volume: Json, kind: Json, *pools: str) -> None:
-    """Carry a volume through the store, which all hosts reach, as a backup."""
+def _move(tx: Transaction, volume: VolumeRow, volume_type: VolumeTypeRow, *pools: str) -> None:
+    """Migrate a volume as a temporary backup in the object store, which all hosts can reach."""
     size_bytes = volume["size_gib"] * GIB
-    request = Request(size_bytes=size_bytes, specs=kind["extra_specs"], within=pools)
-    source, target = backends.worker(tx, volume["host"]), backends.place(tx, request)
+    request = Request(size_bytes=size_bytes, specs=volume_type["extra_specs"], within=pools)
+    source, target = backends.live_member(tx, volume["host"]), backends.schedule(tx, request)
     archive = Archive(project_id=volume["project_id"], id=tx.new_id())
     storing = BackUp(disk_id=volume["disk_id"], size_bytes=size_bytes, archive=archive)
-    tasks.give(tx, source, storing, volume["id"])
-    changes = {"type_id": kind["id"], "zone": target.zone, "migration_status": "success"}
+    tasks.enqueue(tx, source, storing, volume["id"])
+    changes = {"type_id": volume_type["id"], "zone": target.zone, "migration_status": "success"}
     restoring = Restore(**_disk(tx, volume), archive=archive)
     _begin(tx, {**volume, "host": target.name}, Purpose.MIGRATE, restoring, **changes)
-    tasks.give(tx, target.name, Forget(archive=archive))
+    tasks.enqueue(tx, target.name, DeleteBackup(archive=archive))
     tx.change(model.volumes, volume["id"], migration_status="migrating")
 
 
-def _movable(tx: Transaction, volume_id: str) -> Json:
+def _movable(tx: Transaction, volume_id: str) -> VolumeRow:
     volume = _idle(tx, volume_id, "migrate", "available")
     if volume["group_id"] or volumes.has_snapshots(tx, volume_id):
         raise StateError("volume", "A volume that migrates must have no snapshots and no group.")
     return volume
 
 
-def _idle(tx: Transaction, volume_id: str, doing: str, *states: str) -> Json:
-    volume = require("volume", volumes.get(tx, volume_id), doing, *states)
+def _idle(tx: Transaction, volume_id: str, action: str, *states: str) -> VolumeRow:
+    volume = require("volume", volumes.get(tx, volume_id), action, *states)
     if attachments.of_volumes(tx, volume_id):
-        raise StateError("volume", f"Volume {volume_id} must be detached to {doing}.")
+        raise StateError("volume", f"Volume {volume_id} must be detached to {action}.")
     return volume
 
 
-def _disk(tx: Transaction, volume: Json) -> Json:
+def _disk(tx: Transaction, volume: VolumeRow) -> Json:
     return {"disk_id": tx.new_id(), "size_bytes": volume["size_gib"] * GIB}
 
 
 def _begin(
-    tx: Transaction, volume: Json, why: Purpose, order: Clone | Restore, **changes: Any
+    tx: Transaction, volume: VolumeRow, purpose: Purpose, task: Clone | Restore, **changes: Any
 ) -> None:
-    tasks.give(tx, backends.worker(tx, volume["host"]), order, volume["id"], why, **changes)
-    tx.change(model.volumes, volume["id"], status=STATES[why][0], deadline_ms=0)
+    tasks.enqueue(
+        tx, backends.live_member(tx, volume["host"]), task, volume["id"], purpose, **changes
+    )
+    tx.change(model.volumes, volume["id"], status=STATES[purpose][0], deadline_ms=0)

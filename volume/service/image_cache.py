@@ -1,90 +1,87 @@
-"""Bases: an image is converted once for each pool, and its volumes are clones of that disk.
+"""The cache of bases. A base is an image converted to a disk, once per pool; volumes clone it.
 
-They are the hosts' cache of images: over its limit, a pool drops the least recently used.
+A pool that exceeds its limit evicts its least recently used bases.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable
 
-from sqlalchemy import select
-
-from atoll.json_types import Json
 from volume.clients.images import Image
-from volume.model import bases
-from volume.protocol import GIB, End, Import
+from volume.model import BaseRow, bases
+from volume.protocol import GIB, Delete, Import
 from volume.service import backends, tasks
 from volume.service.scheduler import Backend, Request
 from volume.service.tasks import Purpose
 from volume.service.transaction import Transaction
 
 
-def ensure(tx: Transaction, backend: Backend, image: Image, size_gib_max: int) -> Json:
-    """Return the base of an image on a back end. It may be cloned at once: orders keep their turn.
+def ensure(tx: Transaction, backend: Backend, image: Image, size_gib_max: int) -> BaseRow:
+    """Return an image's base on a back end, and queue its creation if there is none.
 
-    Args:
-        tx: the transaction.
-        backend: where it is needed.
-        image: that it is made of.
-        size_gib_max: at which the conversion is stopped.
+    A clone of it may be queued at once, because tasks on one disk run in order. The conversion
+    fails if the disk would exceed `size_gib_max`.
     """
     used = {"size_bytes": image.disk_size_bytes, "used_ms": tx.now_ms}
     for row in tx.where(bases, image_id=image.id, pool=backend.pool):
         if row["status"] != "error":
             tx.change(bases, row["id"], **used)
-            return row | used
+            return tx.get(bases, row["id"])
         delete(tx, row)
-    order = Import(
+    task = Import(
         disk_id=tx.new_id(),
         size_bytes=size_gib_max * GIB,
         image_id=image.id,
         image_size_bytes=image.size_bytes,
-        place=image.place,
+        place=image.location,
         digest=image.digest,
         is_raw=image.is_raw,
         is_wrapped=image.is_wrapped,
     )
-    tasks.give(tx, backend.name, order, order.disk_id, Purpose.BASE)
-    told = {"image_id": image.id, "pool": backend.pool}
-    return tx.create(bases, id=order.disk_id, status="creating", **told, **used)
+    tasks.enqueue(tx, backend.name, task, task.disk_id, Purpose.BASE)
+    columns = {"image_id": image.id, "pool": backend.pool}
+    return tx.create(bases, id=task.disk_id, status="creating", **columns, **used)
 
 
-def prepare(tx: Transaction, image: Image, host: str = "") -> Json:
-    """Have the base of an image where volumes go by default: those of a host, or of any.
+def prepare(tx: Transaction, image: Image, host: str = "") -> BaseRow:
+    """Create an image's base on the default back end of `host`, or of any host.
 
     Raises:
-        NoHostError: there is no room for it.
+        NoHostError: no back end has the capacity.
     """
-    backend = backends.place(tx, Request(size_bytes=image.size_bytes, host=host))
+    backend = backends.schedule(tx, Request(size_bytes=image.size_bytes, host=host))
     return ensure(tx, backend, image, max(1, image.size_gib_min))
 
 
-def listed(tx: Transaction) -> list[Json]:
+def listed(tx: Transaction) -> list[BaseRow]:
     """Return all bases."""
-    return tx.rows(select(bases))
+    return tx.where(bases)
 
 
-def surplus(found: Iterable[Json], size_bytes_max: int, pinned: Collection[str] = ()) -> list[Json]:
-    """Return the bases that have to go, so that each pool is within a limit.
+def surplus(
+    candidates: Iterable[BaseRow], size_bytes_max: int, pinned: Collection[str] = ()
+) -> list[BaseRow]:
+    """Return the bases to evict so that each pool is within a limit.
 
-    Those of pinned images stay. So does a pool's most recently used, or an image over the limit
-    would be converted for every volume.
+    The bases of pinned images are kept. So is each pool's most recently used base, or an image
+    larger than the limit would be converted again for every volume.
     """
     ready = sorted(
-        (one for one in found if one["status"] == "available"), key=lambda one: one["used_ms"]
+        (base for base in candidates if base["status"] == "available"),
+        key=lambda base: base["used_ms"],
     )
-    latest = {one["pool"]: one for one in ready}
-    held: Counter[str] = Counter()
-    for one in ready:
-        held[one["pool"]] += one["size_bytes"]
-    going = []
-    for one in ready:
-        stays = one["image_id"] in pinned or one is latest[one["pool"]]
-        if held[one["pool"]] > size_bytes_max and not stays:
-            held[one["pool"]] -= one["size_bytes"]
-            going.append(one)
-    return going
+    latest = {base["pool"]: base for base in ready}
+    used_bytes: Counter[str] = Counter()
+    for base in ready:
+        used_bytes[base["pool"]] += base["size_bytes"]
+    evicted = []
+    for base in ready:
+        stays = base["image_id"] in pinned or base is latest[base["pool"]]
+        if used_bytes[base["pool"]] > size_bytes_max and not stays:
+            used_bytes[base["pool"]] -= base["size_bytes"]
+            evicted.append(base)
+    return evicted
 
 
 def evict(tx: Transaction, image_id: str) -> None:
@@ -93,7 +90,7 @@ def evict(tx: Transaction, image_id: str) -> None:
         delete(tx, base)
 
 
-def delete(tx: Transaction, base: Mapping[str, str]) -> None:
-    """Delete a base; its clones stay."""
+def delete(tx: Transaction, base: BaseRow) -> None:
+    """Delete a base; its clones are not affected."""
     tx.remove(bases, base["id"])
-    tasks.give(tx, backends.get(tx, base["pool"]).name, End(disk_id=base["id"]))
+    tasks.enqueue(tx, backends.get(tx, base["pool"]).name, Delete(disk_id=base["id"]))

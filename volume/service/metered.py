@@ -1,30 +1,29 @@
-"""What volumes use, for metering: their size. The disks of a server count as a part of it."""
+"""Reports the sizes of volumes to metering. Hidden volumes are metered as part of their server."""
 
 from __future__ import annotations
 
 from sqlalchemy import select
 
-from atoll.json_types import Json
 from atoll.times import parse_time_ms
 from atoll.usage import Usage, tell_usage
-from volume.model import volumes
+from volume.model import VolumeRow, volumes
 from volume.service.transaction import Transaction
 
 
-def tell(tx: Transaction, volume: Json, *, is_gone: bool = False) -> None:
-    """Tell what a volume uses now."""
+def report(tx: Transaction, volume: VolumeRow, *, is_gone: bool = False) -> None:
+    """Notify metering of a volume's current size, or of its deletion."""
     if not volume["is_hidden"]:
         tell_usage(tx.connection, usage_of(volume, is_gone=is_gone))
 
 
 def list_usage(tx: Transaction) -> list[Usage]:
-    """Return what volumes use."""
+    """Return the usage of all volumes."""
     counted = select(volumes).where(volumes.c.is_hidden.is_(False), volumes.c.disk_id != "")
-    return [usage_of(row) for row in tx.rows(counted)]
+    return [usage_of(row) for row in tx.rows(counted, VolumeRow)]
 
 
-def usage_of(volume: Json, *, is_gone: bool = False) -> Usage:
-    """Return what a volume uses."""
+def usage_of(volume: VolumeRow, *, is_gone: bool = False) -> Usage:
+    """Return the usage record of a volume."""
     return Usage(
         kind="volume",
         id=volume["id"],

@@ -1,4 +1,4 @@
-"""Which back end gets a new disk, and why the others were left out. Pure.
+"""Chooses the back end for a new disk, and explains why others were rejected. Does no I/O.
 
 Extra specs are matched as in Cinder's "CapabilitiesFilter".
 """
@@ -9,11 +9,11 @@ import operator
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field, replace
 
-from volume.errors import NoHostError, NoRoomError, UnfitTypeError
+from volume.errors import NoCapacityError, NoHostError, UnfitTypeError
 from volume.protocol import GIB
 
 OVER_SUBSCRIPTION_MAX = 20
-"""Thin volumes may add up to so many times a back end's size."""
+"""The sizes of thin volumes may add up to this multiple of a back end's capacity."""
 BACKEND_NAME, ZONES = "volume_backend_name", "RESKEY:availability_zones"
 CONSISTENT = "consistent_group_snapshot_enabled"
 _COMPARISONS: Mapping[str, Callable[..., bool]] = {
@@ -32,10 +32,11 @@ class Backend:
     """A driver on a host; see `volume.protocol.Report`.
 
     Attributes:
-        is_enabled: whether it may get new disks.
-        is_frozen: whether nothing may be created or deleted there.
-        is_up: whether its agent was heard of lately.
-        provisioned_bytes: the sizes of the volumes in its pool, added up.
+        is_enabled: whether it takes new disks.
+        is_frozen: whether creating and deleting disks on it is forbidden.
+        is_up: whether its agent has reported recently.
+        heard_ms: the time of its last report.
+        provisioned_bytes: the total size of the volumes in its pool.
     """
 
     name: str
@@ -53,22 +54,22 @@ class Backend:
 
     @property
     def host(self) -> str:
-        """The machine."""
+        """The name of the host that runs the back end."""
         return self.name.partition("@")[0]
 
     @property
     def pool(self) -> str:
-        """The same for all back ends that have the same disks."""
+        """The name common to all back ends that share these disks."""
         return self.cluster or self.name
 
     @property
     def shares_blocks(self) -> bool:
-        """Whether clones take no time and no room, which those of a cluster do."""
+        """Whether clones are instant and take no capacity, as in a cluster."""
         return bool(self.cluster)
 
     @property
     def capabilities(self) -> dict[str, object]:
-        """What extra specs can ask for, in Cinder's names."""
+        """The capabilities that extra specs are matched against, under Cinder's names."""
         return {
             BACKEND_NAME: self.name.partition("@")[2],
             "vendor_name": "Atoll",
@@ -92,15 +93,13 @@ class Backend:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Request:
-    """What a disk needs. What is empty is no condition.
+    """The requirements of a new disk. An empty field is no constraint.
 
     Attributes:
-        size_bytes: of room.
-        specs: the extra specs of its type.
-        zone: that it must be in.
-        host: that must be able to serve it.
-        within: pools that it must be in: those of its source, its group, and `same_host`.
-        outside: pools that it must not be in: those of `different_host`.
+        specs: the extra specs of its volume type.
+        host: a host that must be able to export the disk.
+        within: required pools, from its source, its group and the hint `same_host`.
+        outside: forbidden pools, from the hint `different_host`.
     """
 
     size_bytes: int = 0
@@ -112,79 +111,83 @@ class Request:
 
 
 def pool_name(backend: str) -> str:
-    """Return what Cinder calls the one pool of a back end: "HOST@DRIVER#DRIVER"."""
+    """Return Cinder's name for a back end's only pool: "HOST@DRIVER#DRIVER"."""
     return f"{backend}#{backend.partition('@')[2]}"
 
 
 def choose(backends: Collection[Backend], request: Request) -> Backend:
-    """Return the back end with the most room among those that can have a disk.
+    """Return the suitable back end with the most free capacity.
+
+    Each error lists why each back end was rejected.
 
     Raises:
-        UnfitTypeError: none is what the extra specs ask for.
-        NoRoomError: one could have a smaller disk.
-        NoHostError: none can have it now. All give the reason for each back end.
+        UnfitTypeError: no back end matches the extra specs.
+        NoCapacityError: only the disk's size is in the way.
+        NoHostError: no back end is suitable for another reason.
     """
     if not backends:
-        raise NoHostError("No host keeps volumes.")
-    reasons = {one.name: _objection(one, request) for one in backends}
+        raise NoHostError("No host runs a volume back end.")
+    reasons = {one.name: _rejection(one, request) for one in backends}
     if fit := [one for one in backends if not reasons[one.name]]:
         return max(fit, key=lambda one: one.free_bytes)
-    told = "; ".join(f"{name} {reason}" for name, reason in reasons.items()) + "."
-    if not all(_objection(one, replace(request, size_bytes=0)) for one in backends):
-        raise NoRoomError(told)
+    message = "; ".join(f"{name} {reason}" for name, reason in reasons.items()) + "."
+    if not all(_rejection(one, replace(request, size_bytes=0)) for one in backends):
+        raise NoCapacityError(message)
     is_unfit = all(mismatch(one, request.specs) for one in backends)
-    raise UnfitTypeError(told) if is_unfit else NoHostError(told)
+    raise UnfitTypeError(message) if is_unfit else NoHostError(message)
 
 
-def _objection(one: Backend, request: Request) -> str:
-    """Return why a back end cannot have a disk, or nothing."""
+def _rejection(backend: Backend, request: Request) -> str:
+    """Return why a back end cannot take a disk, or "" if it can."""
     is_named = request.within or any(key.endswith(BACKEND_NAME) for key in request.specs)
-    promised_bytes = one.provisioned_bytes + request.size_bytes
+    promised_bytes = backend.provisioned_bytes + request.size_bytes
     needed_gib = -(-request.size_bytes // GIB)
     objections = (
-        (request.zone not in ("", one.zone), f"is in the zone {one.zone}"),
-        (request.host not in ("", one.host), f"is not on the host {request.host}"),
-        (set(request.within) - {one.pool}, "does not have the volumes that it must be with"),
-        (one.pool in request.outside, "has a volume that it must not be with"),
-        (not (one.is_default or is_named), "takes only volumes whose type names it"),
-        (one.is_frozen, "is frozen"),
-        (not one.is_enabled, "is disabled"),
-        (not one.is_up, "does not answer"),
+        (request.zone not in ("", backend.zone), f"is in the zone {backend.zone}"),
+        (request.host not in ("", backend.host), f"is not on the host {request.host}"),
+        (set(request.within) - {backend.pool}, "does not have the volumes that it must be with"),
+        (backend.pool in request.outside, "has a volume that it must not be with"),
+        (not (backend.is_default or is_named), "takes only volumes whose type names it"),
+        (backend.is_frozen, "is frozen"),
+        (not backend.is_enabled, "is disabled"),
+        (not backend.is_up, "does not respond"),
         (
-            one.free_bytes < request.size_bytes,
-            f"has {one.free_bytes // GIB} GiB left, and {needed_gib} are needed",
+            backend.free_bytes < request.size_bytes,
+            f"has {backend.free_bytes // GIB} GiB left, and {needed_gib} are needed",
         ),
         (
-            promised_bytes > one.size_bytes * OVER_SUBSCRIPTION_MAX,
+            promised_bytes > backend.size_bytes * OVER_SUBSCRIPTION_MAX,
             f"would have volumes of more than {OVER_SUBSCRIPTION_MAX} times its size",
         ),
     )
-    return mismatch(one, request.specs) or next((why for is_so, why in objections if is_so), "")
+    return mismatch(backend, request.specs) or next(
+        (reason for applies, reason in objections if applies), ""
+    )
 
 
 def mismatch(backend: Backend, specs: Mapping[str, str | None]) -> str:
-    """Return which extra spec a back end does not meet, or nothing."""
-    has = backend.capabilities
-    for key, wanted in specs.items():
+    """Return how a back end fails to match the extra specs, or "" if it matches."""
+    capabilities = backend.capabilities
+    for key, spec in specs.items():
         name = key.removeprefix("capabilities:")
-        if wanted is None:
+        if spec is None:
             continue
-        if key == ZONES and backend.zone not in map(str.strip, wanted.split(",")):
+        if key == ZONES and backend.zone not in map(str.strip, spec.split(",")):
             return f"is in the zone {backend.zone}"
-        if (key, wanted) == ("provisioning:type", "thick"):
+        if (key, spec) == ("provisioning:type", "thick"):
             return "has thin volumes only"
-        if ":" in name or (name in ("multiattach", CONSISTENT) and not matches(True, wanted)):
-            continue  # no demand on the back end
-        if name not in has:
+        if ":" in name or (name in ("multiattach", CONSISTENT) and not matches(True, spec)):
+            continue  # not a requirement on the back end
+        if name not in capabilities:
             return f"has no capability {name}"
-        if not matches(has[name], wanted):
-            return f"has {name}={has[name]}, and the type asks for {wanted}"
+        if not matches(capabilities[name], spec):
+            return f"has {name}={capabilities[name]}, and the type asks for {spec}"
     return ""
 
 
-def matches(value: object, wanted: str) -> bool:
+def matches(value: object, spec: str) -> bool:
     """Return whether a capability meets an extra spec such as "<is> True" or ">= 10"."""
-    match wanted.split():
+    match spec.split():
         case ["<is>", truth]:
             return str(value).lower() == truth.lower()
         case ["<in>", part]:
@@ -198,4 +201,4 @@ def matches(value: object, wanted: str) -> bool:
                 return _COMPARISONS[sign](float(str(value)), float(number))
             except ValueError:
                 return False
-    return str(value) == wanted
+    return str(value) == spec

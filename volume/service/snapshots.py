@@ -1,4 +1,4 @@
-"""Snapshots: each is a disk of its own, a clone of the volume as it was."""
+"""Volume snapshots. Each is an independent disk, cloned from the volume."""
 
 from __future__ import annotations
 
@@ -6,9 +6,8 @@ from collections.abc import Mapping
 
 from sqlalchemy import select
 
-from atoll.json_types import Json
 from volume.errors import StateError
-from volume.model import snapshots
+from volume.model import SnapshotRow, snapshots
 from volume.protocol import GIB, Clone
 from volume.service import backends, tasks, usage, volumes
 from volume.service.tasks import Purpose
@@ -17,19 +16,15 @@ from volume.service.transaction import Transaction
 KIND = "Snapshot"
 
 
-def get(tx: Transaction, snapshot_id: str) -> Json:
-    """Return a snapshot that the caller sees.
-
-    Raises:
-        MissingError: there is none.
-    """
+def get(tx: Transaction, snapshot_id: str) -> SnapshotRow:
+    """Return a snapshot that the caller can see; raises NotFoundError."""
     return tx.get(snapshots, snapshot_id, KIND)
 
 
-def of_project(tx: Transaction) -> list[Json]:
+def of_project(tx: Transaction) -> list[SnapshotRow]:
     """Return the snapshots of the caller's project."""
     mine = select(snapshots).where(snapshots.c.project_id == tx.caller.project_id)
-    return tx.rows(mine.order_by(snapshots.c.created_at, snapshots.c.id))
+    return tx.rows(mine.order_by(snapshots.c.created_at, snapshots.c.id), SnapshotRow)
 
 
 def create(
@@ -42,32 +37,27 @@ def create(
     is_forced: bool = False,
     snapshot_id: str = "",
     frozen_id: str = "",
-) -> Json:
-    """Begin to make a snapshot of a volume.
+) -> SnapshotRow:
+    """Start to create a snapshot of a volume.
 
     Args:
-        tx: the transaction.
-        name: for people.
-        description: for people.
-        metadata: for people and programs.
         is_forced: whether the volume may be in use.
-        snapshot_id: that it is to have; empty for any.
-        frozen_id: a disk that stands in for the volume's.
+        snapshot_id: empty to generate one.
+        frozen_id: a temporary disk to clone instead of the volume's own.
 
     Raises:
-        MissingError: there is no such volume.
-        StateError: it is in use, or not made yet.
-        TooLargeError: the project may have no more.
-        NoHostError: its back end has no room.
+        StateError: the volume is in use, or still being created.
+        TooLargeError: the project would exceed a quota.
+        NoHostError: the back end lacks the capacity.
     """
     states = ("available", "in-use") if is_forced else ("available",)
     volume = volumes.require("volume", volumes.get(tx, volume_id), "take a snapshot", *states)
-    size_gib, host = volume["size_gib"], backends.worker(tx, volume["host"])
+    size_gib, host = volume["size_gib"], backends.live_member(tx, volume["host"])
     usage.check(tx, volume["type_id"], snapshots=1, gigabytes=size_gib)
     backends.check_clone(tx, host, size_gib)
     id_ = snapshot_id or tx.new_id()
     clone = Clone(disk_id=id_, size_bytes=size_gib * GIB, source_id=frozen_id or volume["disk_id"])
-    tasks.give(tx, host, clone, id_, Purpose.SNAPSHOT)
+    tasks.enqueue(tx, host, clone, id_, Purpose.SNAPSHOT)
     return tx.create(
         snapshots,
         id=id_,
@@ -86,11 +76,10 @@ def create(
 def delete(
     tx: Transaction, snapshot_id: str, *, is_forced: bool = False, keeps_disk: bool = False
 ) -> None:
-    """Delete a snapshot; volumes that were made of it stay.
+    """Delete a snapshot; volumes that were created from it are not affected.
 
     Raises:
-        MissingError: there is none.
-        InvalidError: it is not made yet, is part of a group's, or its back end is frozen.
+        InvalidError: it is still being created, belongs to a group, or its back end is frozen.
     """
     snapshot = get(tx, snapshot_id)
     if not is_forced:
@@ -101,5 +90,5 @@ def delete(
             )
         backends.check_thawed(tx, snapshot["host"])
     if not keeps_disk:
-        tasks.end_disk(tx, snapshot)
+        tasks.delete_disk(tx, snapshot)
     tx.remove(snapshots, snapshot_id)

@@ -1,4 +1,4 @@
-"""Transactions on the tables of volumes, and waiting for what they come to say."""
+"""Runs the volume service's transactions."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ from volume.service.transaction import Transaction
 from volume.settings import VolumeSettings
 
 START_S = 30.0
-"""For so long after the start, what needs a back end waits for the first report of one."""
+"""For this long after the start, a request that needs a back end waits for its first report."""
 
 P = ParamSpec("P")
 T = TypeVar("T")
 
 
-class Tables(TransactionRunner[Transaction]):
+class VolumeRunner(TransactionRunner[Transaction]):
     """Runs the functions of `volume.service`, each in a transaction."""
 
     def __init__(self, database: Database, world: World, settings: VolumeSettings) -> None:
@@ -68,4 +68,6 @@ class Tables(TransactionRunner[Transaction]):
 
 
 def _default_backend(tx: Transaction) -> Backend | None:
-    return next((one for one in backends.known(tx).values() if one.is_default and one.is_up), None)
+    return next(
+        (one for one in backends.by_name(tx).values() if one.is_default and one.is_up), None
+    )

@@ -1,4 +1,4 @@
-"""The queue of what back ends are to do. An order commits with the change that needs it."""
+"""The queue of tasks for back ends. A task is committed with the change that needs it."""
 
 from __future__ import annotations
 
@@ -7,21 +7,26 @@ from typing import Any
 
 from sqlalchemy import ColumnElement, select
 
-from atoll.json_types import Json
-from volume.model import orders
-from volume.protocol import GIB, ORDER, Clone, End, Making, Order, due
+from volume.model import DiskRow, TaskRow, tasks
+from volume.protocol import GIB, TASK, Clone, Delete, NewDisk, Task, due
 from volume.service.transaction import Transaction
 
 DEADLINE_MS = 12 * 3600 * 1000
-"""An order that a living back end has not finished by then fails."""
-_ALL = select(orders).order_by(orders.c.number)
+"""A task fails if a live back end has not finished it after this time."""
+_ALL = select(tasks).order_by(tasks.c.number)
+
+
+class QueuedTask(TaskRow):
+    """A row of the queue, with its parsed body."""
+
+    task: Task
 
 
 class Purpose(Enum):
-    """What waits for an order. Users read it in messages."""
+    """The operation that a task belongs to. The values are stored, and appear in user messages."""
 
     STEP = "step"
-    """Only later orders do."""
+    """An intermediate step: only later tasks depend on it."""
     VOLUME = "create volume"
     SNAPSHOT = "create snapshot"
     BASE = "convert image"
@@ -37,30 +42,27 @@ class Purpose(Enum):
     UPLOAD = "copy volume to image"
 
 
-def give(
+def enqueue(
     tx: Transaction,
     host: str,
-    order: Order,
+    task: Task,
     subject_id: str = "",
     purpose: Purpose = Purpose.STEP,
     /,
     **values: Any,
 ) -> None:
-    """Have a back end do something, after all earlier orders that use the same disks.
+    """Queue a task for the back end `host`, behind all earlier tasks that use the same disks.
 
     Args:
-        tx: the transaction.
-        host: the back end.
-        order: what it is to do.
-        subject_id: the volume, snapshot, backup or other thing that it is done for.
-        purpose: what is done with that once the order has ended.
-        values: for the subject's row, as the purpose needs them.
+        subject_id: the volume, snapshot, backup or other resource that waits for the task.
+        purpose: selects how the task's outcome is applied to the subject.
+        values: column values that are needed to apply the outcome.
     """
     tx.insert(
-        orders,
+        tasks,
         id=tx.new_id(),
         host=host,
-        body=order.model_dump(mode="json"),
+        body=task.model_dump(mode="json"),
         subject_id=subject_id,
         purpose=purpose.value,
         changes=values,
@@ -70,54 +72,54 @@ def give(
     tx.woken.add(host)
 
 
-def waiting(tx: Transaction, *conditions: ColumnElement[bool]) -> list[Json]:
-    """Return orders, the oldest first; `order` is the parsed body."""
-    rows = tx.rows(_ALL.where(*conditions) if conditions else _ALL)
-    return [{**row, "order": ORDER.validate_python(row["body"])} for row in rows]
+def queued(tx: Transaction, *conditions: ColumnElement[bool]) -> list[QueuedTask]:
+    """Return the queued tasks that meet the conditions, oldest first."""
+    rows = tx.rows(_ALL.where(*conditions) if conditions else _ALL, TaskRow)
+    return [{**row, "task": TASK.validate_python(row["body"])} for row in rows]
 
 
-def of_subject(tx: Transaction, subject_id: str) -> list[Json]:
-    """Return the orders that something waits for."""
-    return waiting(tx, orders.c.subject_id == subject_id)
+def of_subject(tx: Transaction, subject_id: str) -> list[QueuedTask]:
+    """Return the tasks that a resource waits for."""
+    return queued(tx, tasks.c.subject_id == subject_id)
 
 
-def ready(tx: Transaction) -> list[Json]:
-    """Return the orders that may be worked on now."""
-    rows = {row["id"]: row for row in waiting(tx)}
-    ids = due((id_, row["order"]) for id_, row in rows.items())
+def ready(tx: Transaction) -> list[QueuedTask]:
+    """Return the tasks that may run now."""
+    rows = {row["id"]: row for row in queued(tx)}
+    ids = due((id_, row["task"]) for id_, row in rows.items())
     return [rows[id_] for id_ in ids if rows[id_]["retry_ms"] <= tx.now_ms]
 
 
-def drop(tx: Transaction, row: Json) -> None:
-    """Take an order back. The disk that it may have made by now is removed."""
-    tx.remove(orders, row["id"])
+def cancel(tx: Transaction, row: QueuedTask) -> None:
+    """Cancel a task, and delete the disk that it may already have created."""
+    tx.remove(tasks, row["id"])
     tx.woken.add(row["host"])
-    if isinstance(row["order"], Making):
-        give(tx, row["host"], End(disk_id=row["order"].disk_id))
+    if isinstance(row["task"], NewDisk):
+        enqueue(tx, row["host"], Delete(disk_id=row["task"].disk_id))
 
 
-def withdraw(tx: Transaction, subject_id: str) -> None:
-    """Take back all orders that something waits for."""
+def cancel_all(tx: Transaction, subject_id: str) -> None:
+    """Cancel all tasks that a resource waits for."""
     for row in of_subject(tx, subject_id):
-        drop(tx, row)
+        cancel(tx, row)
 
 
-def move(tx: Transaction, row: Json, host: str) -> None:
-    """Give an order to another back end; it keeps its place in the queue."""
-    tx.change(orders, row["id"], host=host, retry_ms=0)
+def move(tx: Transaction, row: QueuedTask, host: str) -> None:
+    """Reassign a task to another back end; it keeps its position in the queue."""
+    tx.change(tasks, row["id"], host=host, retry_ms=0)
     tx.woken.add(host)
 
 
-def end_disk(tx: Transaction, owner: Json) -> None:
-    """Remove the disk of a volume or snapshot, and whatever is being made for it."""
-    withdraw(tx, owner["id"])
+def delete_disk(tx: Transaction, owner: DiskRow) -> None:
+    """Cancel the tasks of a volume or snapshot, and delete its disk."""
+    cancel_all(tx, owner["id"])
     if owner["disk_id"]:
-        give(tx, owner["host"], End(disk_id=owner["disk_id"]))
+        enqueue(tx, owner["host"], Delete(disk_id=owner["disk_id"]))
 
 
-def freeze(tx: Transaction, host: str, volume: Json, subject_id: str) -> str:
-    """Clone a volume's disk for slow reading; return the clone, which the caller must end."""
+def temporary_clone(tx: Transaction, host: str, volume: DiskRow, subject_id: str) -> str:
+    """Clone a disk for slow reading, and return the clone's id. The caller must delete it."""
     size_bytes = volume["size_gib"] * GIB
     clone = Clone(disk_id=tx.new_id(), size_bytes=size_bytes, source_id=volume["disk_id"])
-    give(tx, host, clone, subject_id)
+    enqueue(tx, host, clone, subject_id)
     return clone.disk_id

@@ -4,19 +4,17 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from sqlalchemy import Table
-
 from atoll.agent.loop import wake_up
-from atoll.json_types import Json
 from atoll.sql import notify, transaction
+from atoll.sql.typed_table import RowT, TypedTable
 from atoll.times import TimeFormat
-from volume.errors import MissingError
+from volume.errors import NotFoundError
 from volume.protocol import CHANGED
 
 
 @dataclass(kw_only=True, eq=False)
 class Transaction(transaction.Transaction):
-    """A transaction.
+    """A transaction that wakes the agents whose tasks it changed.
 
     Attributes:
         client_deadline_ms: the deadline, since 1970, of a state that starts to wait for a client.
@@ -28,11 +26,11 @@ class Transaction(transaction.Transaction):
     client_deadline_ms: int
     woken: set[str] = field(default_factory=set)
 
-    def not_found(self, kind: str, id_: str) -> MissingError:
+    def not_found(self, kind: str, id_: str) -> NotFoundError:
         """Return the error in Cinder's wording."""
-        return MissingError(kind, id_)
+        return NotFoundError(kind, id_)
 
-    def late(self, table: Table) -> list[Json]:
+    def late(self, table: TypedTable[RowT]) -> list[RowT]:
         """Return the rows whose deadline has passed."""
         return self.where(table, table.c.deadline_ms.between(1, self.now_ms))
 

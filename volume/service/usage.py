@@ -1,4 +1,4 @@
-"""How much of everything a project has, and whether it may have more."""
+"""Counts a project's usage, and checks it against the quotas."""
 
 from __future__ import annotations
 
@@ -10,10 +10,9 @@ from types import MappingProxyType
 from sqlalchemy import bindparam, func, select
 
 from atoll.failures import TooLargeError
-from atoll.json_types import Json
 from atoll.quotas import admit, limit_of, remaining
-from volume.errors import NoSpaceLeftError, TooLargeVolumeError, TooManyThingsError
-from volume.model import backups, groups, snapshots, types, volumes
+from volume.errors import CountQuotaError, SizeQuotaError, TooLargeVolumeError
+from volume.model import VolumeRow, backups, groups, snapshots, types, volumes
 from volume.service.transaction import Transaction
 
 QUOTAS: Mapping[str, int] = MappingProxyType(
@@ -27,7 +26,7 @@ QUOTAS: Mapping[str, int] = MappingProxyType(
         "groups": 10,
     }
 )
-"""What a project may have until an operator says else: what Cinder gives."""
+"""The default quotas, which are Cinder's."""
 BY_TYPE = ("volumes", "snapshots", "gigabytes")
 """Also counted for each volume type, as "volumes_NAME"."""
 _COUNTS = {
@@ -43,40 +42,36 @@ _COUNTS = {
 
 
 def used(tx: Transaction, project_id: str) -> Counter[str]:
-    """Return what a project has of what counts; the disks of its servers are the servers'."""
-    found: Counter[str] = Counter()
+    """Return a project's usage by quota name. Hidden volumes are not counted."""
+    usage: Counter[str] = Counter()
     for name, query in _COUNTS.items():
-        for kind, number, size_gib in tx.connection.execute(query, {"project_id": project_id}):
-            for suffix in ("", f"_{kind}"):
-                found.update({f"{name}{suffix}": number, f"gigabytes{suffix}": int(size_gib)})
+        for type_name, number, size_gib in tx.connection.execute(query, {"project_id": project_id}):
+            for suffix in ("", f"_{type_name}"):
+                usage.update({f"{name}{suffix}": number, f"gigabytes{suffix}": int(size_gib)})
     sizes = select(backups.c.size_gib).where(backups.c.project_id == project_id)
     for size_gib in tx.connection.scalars(sizes):
-        found.update(backups=1, backup_gigabytes=size_gib)
-    found["groups"] = len(tx.where(groups, project_id=project_id))
-    return found
+        usage.update(backups=1, backup_gigabytes=size_gib)
+    usage["groups"] = len(tx.where(groups, project_id=project_id))
+    return usage
 
 
-def of_volume(tx: Transaction, volume: Json) -> dict[str, int]:
-    """Return what a volume counts for, with its snapshots."""
+def of_volume(tx: Transaction, volume: VolumeRow) -> dict[str, int]:
+    """Return the quota usage of a volume and its snapshots."""
     sizes = [one["size_gib"] for one in tx.where(snapshots, volume_id=volume["id"])]
     return {"volumes": 1, "snapshots": len(sizes), "gigabytes": volume["size_gib"] + sum(sizes)}
 
 
-def check(tx: Transaction, type_id: str = "", /, **more: int) -> None:
-    """See that the caller's project may have more, in all and of a volume type.
-
-    Raises:
-        TooLargeError: it may not.
-    """
+def check(tx: Transaction, type_id: str | None = "", /, **more: int) -> None:
+    """Raise TooLargeError if `more` exceeds the project's quotas, in total or for a volume type."""
     _check(tx, more)
     if type_id:
         check_type(tx, type_id, more)
 
 
 def check_type(tx: Transaction, type_id: str, more: Mapping[str, int]) -> None:
-    """See that the caller's project may have more of a volume type; raises as `check`."""
-    (kind,) = tx.where(types, id=type_id)
-    _check(tx, {f"{name}_{kind['name']}": amount for name, amount in more.items()})
+    """Raise TooLargeError if `more` exceeds the project's quotas for a volume type."""
+    (volume_type,) = tx.where(types, id=type_id)
+    _check(tx, {f"{name}_{volume_type['name']}": amount for name, amount in more.items()})
 
 
 def _check(tx: Transaction, more: Mapping[str, int]) -> None:
@@ -85,12 +80,12 @@ def _check(tx: Transaction, more: Mapping[str, int]) -> None:
 
 def _over_quota(name: str, requested: int, in_use: int, limit: int) -> TooLargeError:
     if name.startswith(("gigabytes", "backup_gigabytes")):
-        return NoSpaceLeftError(name, requested, in_use, limit)
-    return TooManyThingsError(name, limit)
+        return SizeQuotaError(name, requested, in_use, limit)
+    return CountQuotaError(name, limit)
 
 
 def check_size(tx: Transaction, size_gib: int) -> None:
-    """See that a volume may be so large; raises as `check`."""
+    """Raise TooLargeError if a size exceeds the project's limit for one volume."""
     limit = limit_of(tx.caller.quotas, "per_volume_gigabytes")
     if remaining(limit, size_gib) < 0:
         raise TooLargeVolumeError(size_gib, limit)

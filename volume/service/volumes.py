@@ -1,24 +1,37 @@
-"""Volumes: created, extended and deleted.
+"""Creates, extends and deletes volumes.
 
-A new volume waits for its back end. Extending and deleting are done when the transaction commits,
-and the back end follows before it does anything else with the disk.
+A new volume is "creating" until its back end reports. Extension and deletion take effect at the
+commit; the back end applies them before any later task on the same disk.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import TypeVar
 
 from sqlalchemy import select
 
 from atoll.failures import InvalidError
-from atoll.json_types import Json
 from atoll.sql.transaction import SYSTEM
 from storage.volume.backups import CHUNK_BYTES
 from volume.clients.images import Image
-from volume.errors import MissingError, StateError, UnfitTypeError
-from volume.model import attachments, backups, groups, snapshots, transfers, volumes
-from volume.protocol import GIB, Archive, Clone, Close, Create, Grow, Order, Restore
+from volume.errors import NotFoundError, StateError, UnfitTypeError
+from volume.model import (
+    AttachmentRow,
+    BackupRow,
+    DiskRow,
+    OwnedRow,
+    VolumeRow,
+    VolumeTypeRow,
+    attachments,
+    backups,
+    groups,
+    snapshots,
+    transfers,
+    volumes,
+)
+from volume.protocol import GIB, Archive, Clone, Close, Create, Grow, Restore, Task
 from volume.service import backends, image_cache, messages, metered, tasks, types, usage
 from volume.service.scheduler import Backend, Request
 from volume.service.tasks import Purpose
@@ -27,29 +40,24 @@ from volume.service.transaction import Transaction
 KIND = "Volume"
 FAILED = ("error", "error_restoring", "error_extending", "error_deleting")
 
+OwnedT = TypeVar("OwnedT", bound=OwnedRow)
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NewVolume:
-    """A volume that is asked for.
+    """A request for a volume. At most one of its four sources may be set.
 
     Attributes:
-        id: that it is to have; empty for any.
-        size_gib: of it; None for that of its source.
-        name: for people.
-        description: for people.
-        metadata: for people and programs.
-        type: name or id of its type; None for that of its source, or the default.
-        zone: that it is to be in; empty for any.
-        snapshot_id: that it begins with, or
-        source_id: the volume that it begins with, or
-        backup_id: that it begins with, or
-        image: that it begins with.
-        frozen_id: a disk that stands in for that of the source volume.
-        group_id: that it joins.
-        host: that must be able to serve it.
-        near: ids of volumes that it must share a back end with.
-        far: ids of volumes that it must not.
-        is_hidden: whether it is a server's own, which counts as a part of that.
+        id: empty to generate one.
+        size_gib: None for the size of the source.
+        type: name or id of the volume type; None for the source's type, or the default.
+        zone: empty for any availability zone.
+        source_id: the volume to clone.
+        frozen_id: a temporary disk to clone instead of that volume's own.
+        host: a host that must be able to export the volume.
+        near: ids of volumes whose back end it must share.
+        far: ids of volumes whose back end it must avoid.
+        is_hidden: whether it is a server's own disk, which users and quotas do not see.
     """
 
     id: str = ""
@@ -71,55 +79,64 @@ class NewVolume:
     is_hidden: bool = False
 
 
-def get(tx: Transaction, volume_id: str) -> Json:
-    """Return a volume that the caller sees.
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Origin:
+    """What a new volume inherits from its image, snapshot, source volume or backup."""
+
+    size_gib: int = 0
+    type_id: str = ""
+    is_bootable: bool = False
+    image_metadata: Mapping[str, str] = field(default_factory=dict)
+    metadata: Mapping[str, str] = field(default_factory=dict)
+    disk: DiskRow | None = None
+    archive: Archive | None = None
+
+
+def get(tx: Transaction, volume_id: str) -> VolumeRow:
+    """Return a volume that the caller can see; raises NotFoundError."""
+    volume = tx.get(volumes, volume_id, KIND)
+    if volume["is_hidden"] and tx.caller is not SYSTEM:
+        raise NotFoundError(KIND, volume_id)
+    return volume
+
+
+def require(kind: str, row: OwnedT, action: str, *states: str) -> OwnedT:
+    """Return a volume, snapshot, backup or group if its status is one of `states`.
 
     Raises:
-        MissingError: there is none.
-    """
-    found = tx.get(volumes, volume_id, KIND)
-    if found["is_hidden"] and tx.caller is not SYSTEM:
-        raise MissingError(KIND, volume_id)
-    return found
-
-
-def require(kind: str, row: Json, doing: str, *states: str) -> Json:
-    """Return a volume, snapshot, backup or group that is in one of some states.
-
-    Raises:
-        StateError: it is not, or its state was reset although it has no disk.
+        StateError: it has another status, or has no disk because only its status was reset.
     """
     if row["status"] not in states:
         raise StateError(
             kind,
-            f"{kind.capitalize()} {row['id']} status must be {' or '.join(states)} to {doing}, but "
-            f"the current status is {row['status']}.",
+            f"{kind.capitalize()} {row['id']} status must be {' or '.join(states)} to {action}, "
+            f"but the current status is {row['status']}.",
         )
     if row.get("disk_id") == "":
         raise StateError(kind, f"{kind.capitalize()} {row['id']} was never created.")
     return row
 
 
-def of_project(tx: Transaction) -> list[Json]:
-    """Return the volumes of the caller's project, without those that are parts of servers."""
+def of_project(tx: Transaction) -> list[VolumeRow]:
+    """Return the volumes of the caller's project, except the hidden ones."""
     mine = select(volumes).where(volumes.c.project_id == tx.caller.project_id)
-    shown = mine.where(volumes.c.is_hidden.is_(False))
-    return tx.rows(shown.order_by(volumes.c.created_at, volumes.c.id))
+    visible = mine.where(volumes.c.is_hidden.is_(False))
+    return tx.rows(visible.order_by(volumes.c.created_at, volumes.c.id), VolumeRow)
 
 
-def create(tx: Transaction, new: NewVolume) -> Json:
-    """Begin to make a volume for the caller's project.
+def create(tx: Transaction, new: NewVolume) -> VolumeRow:
+    """Start to create a volume in the caller's project.
 
-    As in Cinder, one whose type fits no back end is in state "error", with a message.
+    As in Cinder, a volume whose type matches no back end gets the status "error" and a message.
 
     Raises:
-        MissingError: its source, type or group is not there.
-        InvalidError: its size or zone cannot be.
-        TooLargeError: the project may have no more.
-        NoHostError: no back end has room for it.
+        NotFoundError: its source, type or group does not exist.
+        InvalidError: its size or zone is invalid.
+        TooLargeError: the project would exceed a quota.
+        NoHostError: no back end can take it.
     """
     origin = _origin(tx, new)
-    inherited = None if new.type else tx.find(types.TABLE, origin.get("type_id", ""))
+    inherited = None if new.type else tx.find(types.TABLE, origin.type_id)
     kind = types.usable(inherited or types.named(tx, new.type))
     size_gib = _size(new, origin)
     usage.check_size(tx, size_gib)
@@ -133,48 +150,63 @@ def create(tx: Transaction, new: NewVolume) -> Json:
         description=new.description,
         status="error",
         size_gib=size_gib,
-        metadata={**origin.get("volume_metadata", {}), **new.metadata},
+        metadata={**origin.metadata, **new.metadata},
         type_id=kind["id"],
-        is_bootable=origin.get("is_bootable", False),
+        is_bootable=origin.is_bootable,
         is_hidden=new.is_hidden,
-        image_metadata=origin.get("image_metadata", {}),
+        image_metadata=dict(origin.image_metadata),
         snapshot_id=new.snapshot_id,
         source_id=new.source_id,
         group_id=new.group_id,
     )
     try:
-        backend = backends.place(tx, request)
+        backend = backends.schedule(tx, request)
     except UnfitTypeError as error:
-        messages.tell(tx, "VOLUME", volume, "schedule allocate volume", str(error))
+        messages.record_for_volume(tx, volume, "schedule allocate volume", str(error))
         return volume
     id_ = volume["id"]
-    host = backends.worker(tx, origin["host"]) if "disk_id" in origin else backend.name
-    tasks.give(tx, host, _order(tx, new, origin, volume, backend), id_, Purpose.VOLUME)
-    placed = {"status": "creating", "disk_id": id_, "host": host, "zone": backend.zone}
-    tx.change(volumes, id_, **placed)
-    metered.tell(tx, volume)
-    return volume | placed
+    host = backends.live_member(tx, origin.disk["host"]) if origin.disk else backend.name
+    tasks.enqueue(tx, host, _creation_task(tx, new, origin, volume, backend), id_, Purpose.VOLUME)
+    tx.change(volumes, id_, status="creating", disk_id=id_, host=host, zone=backend.zone)
+    metered.report(tx, volume)
+    return volume | {"status": "creating", "disk_id": id_, "host": host, "zone": backend.zone}
 
 
-def _origin(tx: Transaction, new: NewVolume) -> Json:
-    """Return what a new volume takes from its source."""
+def _origin(tx: Transaction, new: NewVolume) -> _Origin:
     if new.image is not None:
-        return {"is_bootable": True, "image_metadata": dict(new.image.facts)}
+        return _Origin(is_bootable=True, image_metadata=new.image.metadata)
     if new.snapshot_id:
         snapshot = tx.get(snapshots, new.snapshot_id, "Snapshot")
         require("snapshot", snapshot, "create a volume", "available")
-        return {**tx.where(volumes, id=snapshot["volume_id"])[0], **snapshot}
+        return _clone_origin(tx.where(volumes, id=snapshot["volume_id"])[0], snapshot)
     if new.source_id:
-        hidden_too = new.is_hidden  # another service copies a server's own
+        hidden_too = new.is_hidden  # the compute service is copying a server's own disk
         source = tx.get(volumes, new.source_id, KIND) if hidden_too else get(tx, new.source_id)
-        return require("volume", source, "be cloned", "available", "in-use")
+        return _clone_origin(require("volume", source, "be cloned", "available", "in-use"), source)
     if new.backup_id:
-        return require("backup", tx.get(backups, new.backup_id, "Backup"), "restore", "available")
-    return {}
+        backup = require("backup", tx.get(backups, new.backup_id, "Backup"), "restore", "available")
+        return _Origin(
+            size_gib=backup["size_gib"],
+            is_bootable=backup["is_bootable"],
+            image_metadata=backup["image_metadata"],
+            metadata=backup["volume_metadata"],
+            archive=archive_of(backup),
+        )
+    return _Origin()
 
 
-def _size(new: NewVolume, origin: Json) -> int:
-    least: int = origin.get("size_gib", 0)
+def _clone_origin(volume: VolumeRow, disk: DiskRow) -> _Origin:
+    return _Origin(
+        size_gib=disk["size_gib"],
+        type_id=volume["type_id"] or "",
+        is_bootable=volume["is_bootable"],
+        image_metadata=volume["image_metadata"],
+        disk=disk,
+    )
+
+
+def _size(new: NewVolume, origin: _Origin) -> int:
+    least = origin.size_gib
     size_gib = least if new.size_gib is None else new.size_gib
     if size_gib < 1:
         raise InvalidError("Invalid input received: volume size must be at least 1 GB.")
@@ -189,55 +221,63 @@ def _size(new: NewVolume, origin: Json) -> int:
     return size_gib
 
 
-def _request(tx: Transaction, new: NewVolume, origin: Json, kind: Json, size_gib: int) -> Request:
-    known = backends.known(tx)
+def _request(
+    tx: Transaction, new: NewVolume, origin: _Origin, kind: VolumeTypeRow, size_gib: int
+) -> Request:
+    known = backends.by_name(tx)
     if known and new.zone and new.zone not in {one.zone for one in known.values()}:
         raise InvalidError(f"Availability zone '{new.zone}' is invalid.")
-    near = [origin, *(get(tx, one) for one in new.near)]
-    far = [get(tx, one) for one in new.far]
+    near = [get(tx, volume_id)["host"] for volume_id in new.near]
+    far = [get(tx, volume_id)["host"] for volume_id in new.far]
+    if origin.disk:
+        near.append(origin.disk["host"])
     if new.group_id:
         group = tx.get(groups, new.group_id, "Group")
         if kind["id"] not in group["volume_types"]:
             raise InvalidError(f"Volume type {kind['id']} is not supported by group {group['id']}.")
-        near.append(group)
+        near.append(group["host"])
     return Request(
         size_bytes=size_gib * GIB,
         specs=kind["extra_specs"],
         zone=new.zone,
         host=new.host,
-        within={known[one["host"]].pool for one in near if one.get("host")},
-        outside={known[one["host"]].pool for one in far if one["host"]},
+        within={known[host].pool for host in near if host},
+        outside={known[host].pool for host in far if host},
     )
 
 
-def _order(tx: Transaction, new: NewVolume, origin: Json, volume: Json, backend: Backend) -> Order:
-    disk = {"disk_id": volume["id"], "size_bytes": volume["size_gib"] * GIB}
+def _creation_task(
+    tx: Transaction, new: NewVolume, origin: _Origin, volume: VolumeRow, backend: Backend
+) -> Task:
+    disk_id, size_bytes = volume["id"], volume["size_gib"] * GIB
     if new.image:
         base = image_cache.ensure(tx, backend, new.image, volume["size_gib"])
-        return Clone(**disk, source_id=base["id"])
-    if new.backup_id:
-        return Restore(**disk, archive=archive_of(origin))
-    return Clone(**disk, source_id=new.frozen_id or origin["disk_id"]) if origin else Create(**disk)
+        return Clone(disk_id=disk_id, size_bytes=size_bytes, source_id=base["id"])
+    if origin.archive:
+        return Restore(disk_id=disk_id, size_bytes=size_bytes, archive=origin.archive)
+    if origin.disk:
+        source_id = new.frozen_id or origin.disk["disk_id"]
+        return Clone(disk_id=disk_id, size_bytes=size_bytes, source_id=source_id)
+    return Create(disk_id=disk_id, size_bytes=size_bytes)
 
 
-def archive_of(backup: Json) -> Archive:
-    """Return where a backup lies."""
+def archive_of(backup: BackupRow) -> Archive:
+    """Return the location of a backup's data."""
     return Archive(project_id=backup["archive_project_id"], id=backup["archive_id"])
 
 
-def data_bytes(backup: Json) -> int:
-    """Return how much restoring a backup writes, at most."""
-    return int(backup["object_count"]) * CHUNK_BYTES
+def data_bytes(backup: BackupRow) -> int:
+    """Return the most bytes that restoring a backup writes."""
+    return backup["object_count"] * CHUNK_BYTES
 
 
 def extend(tx: Transaction, volume_id: str, size_gib: int, *, may_be_used: bool = True) -> None:
-    """Let a volume grow.
+    """Extend a volume.
 
     Raises:
-        MissingError: there is none.
-        InvalidError: it is busy, or as large already.
-        TooLargeError: the project may have no more.
-        NoHostError: its back end has no room.
+        InvalidError: its status does not allow it, or the new size is not larger.
+        TooLargeError: the project would exceed a quota.
+        NoHostError: its back end lacks the capacity.
     """
     states = ("available", "in-use") if may_be_used else ("available",)
     volume = require("volume", get(tx, volume_id), "extend", *states)
@@ -249,33 +289,37 @@ def extend(tx: Transaction, volume_id: str, size_gib: int, *, may_be_used: bool 
         )
     usage.check_size(tx, size_gib)
     usage.check(tx, volume["type_id"], gigabytes=more)
-    backends.check_room(tx, volume["host"], more * GIB)
+    backends.check_capacity(tx, volume["host"], more * GIB)
     tx.change(volumes, volume_id, size_gib=size_gib)
     grow = Grow(disk_id=volume["disk_id"], size_bytes=size_gib * GIB)
-    host = backends.worker(tx, volume["host"])
-    tasks.give(tx, host, grow, volume_id, Purpose.EXTEND, size_gib=volume["size_gib"])
-    metered.tell(tx, {**volume, "size_gib": size_gib})
+    host = backends.live_member(tx, volume["host"])
+    tasks.enqueue(tx, host, grow, volume_id, Purpose.EXTEND, size_gib=volume["size_gib"])
+    metered.report(tx, {**volume, "size_gib": size_gib})
 
 
 def has_snapshots(tx: Transaction, volume_id: str) -> bool:
     """Return whether a volume has snapshots."""
-    of_it = select(snapshots.c.id).where(snapshots.c.volume_id == volume_id)
-    return tx.row(of_it) is not None
+    query = select(snapshots.c.id).where(snapshots.c.volume_id == volume_id)
+    return tx.row(query) is not None
 
 
 def delete(
     tx: Transaction, volume_id: str, *, is_forced: bool = False, keeps_disk: bool = False
 ) -> None:
-    """Delete a volume; its back end removes the disk as soon as nobody needs that.
+    """Delete a volume. Its back end deletes the disk once no earlier task needs it.
 
     Raises:
-        MissingError: there is none.
-        InvalidError: it is in use, has snapshots, or its back end is frozen.
+        InvalidError: the volume is in use or has snapshots, or its back end is frozen.
     """
     volume = get(tx, volume_id)
-    held = tx.where(attachments, volume_id=volume_id)
-    is_held = any(one["is_guarded"] or not 0 < one["deadline_ms"] <= tx.now_ms for one in held)
-    is_free = volume["status"] in ("available", *FAILED) and not is_held and not volume["group_id"]
+    attached = tx.where(attachments, volume_id=volume_id)
+    is_attached = any(
+        attachment["is_guarded"] or not 0 < attachment["deadline_ms"] <= tx.now_ms
+        for attachment in attached
+    )
+    is_free = (
+        volume["status"] in ("available", *FAILED) and not is_attached and not volume["group_id"]
+    )
     if has_snapshots(tx, volume_id) or not (is_free or is_forced):
         raise StateError(
             "volume",
@@ -286,23 +330,25 @@ def delete(
         )
     if not is_forced and not volume["is_hidden"]:
         backends.check_thawed(tx, volume["host"])
-    for one in held:
-        close(tx, volume, one)
+    for attachment in attached:
+        close(tx, volume, attachment)
     if not keeps_disk:
-        tasks.end_disk(tx, volume)
-    tx.remove(transfers, *(one["id"] for one in tx.where(transfers, volume_id=volume_id)))
+        tasks.delete_disk(tx, volume)
+    tx.remove(
+        transfers, *(attachment["id"] for attachment in tx.where(transfers, volume_id=volume_id))
+    )
     tx.remove(volumes, volume_id)
-    metered.tell(tx, volume, is_gone=True)
+    metered.report(tx, volume, is_gone=True)
 
 
-def close(tx: Transaction, volume: Json, attachment: Json) -> None:
-    """End the export of an attachment, if it has one; until it is gone nobody gets the disk."""
-    tasks.withdraw(tx, attachment["id"])
+def close(tx: Transaction, volume: VolumeRow, attachment: AttachmentRow) -> None:
+    """Close an attachment's export, if it has one. Later tasks on the disk wait for that."""
+    tasks.cancel_all(tx, attachment["id"])
     if attachment["is_served"]:
-        order = Close(disk_id=volume["disk_id"], export_id=attachment["id"])
-        tasks.give(tx, backends.worker(tx, backend_on(attachment["host"], volume)), order)
+        task = Close(disk_id=volume["disk_id"], export_id=attachment["id"])
+        tasks.enqueue(tx, backends.live_member(tx, backend_on(attachment["host"], volume)), task)
 
 
-def backend_on(host: str, volume: Json) -> str:
-    """Return the name of the back end that would serve a volume on a host."""
+def backend_on(host: str, volume: VolumeRow) -> str:
+    """Return the name of the back end that would export a volume on a host."""
     return f"{host}@{volume['host'].partition('@')[2]}"

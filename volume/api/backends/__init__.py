@@ -1,1 +1,1 @@
-"""Back ends as administrators see them: services, clusters, pools, and disks to adopt."""
+"""The administrators' APIs for back ends: services, clusters, pools and manageable disks."""

@@ -1,4 +1,4 @@
-"""Where volumes can be: zones, pools with their room and capabilities, and what hosts hold."""
+"""Availability zones, pools with their capacity and capabilities, and hosts."""
 
 from __future__ import annotations
 
@@ -14,53 +14,53 @@ from volume.service import backends, types
 from volume.service.scheduler import BACKEND_NAME, mismatch, pool_name
 from volume.service.transaction import Transaction
 
-_HELD = ("volume_count", "total_volume_gb", "snapshot_count", "total_snapshot_gb")
+_USAGE = ("volume_count", "total_volume_gb", "snapshot_count", "total_snapshot_gb")
 
 
 @transaction
 def list_zones(tx: Transaction, _call: Call[None]) -> ResponseBody:
     """List availability zones."""
-    known = backends.known(tx).values()
-    living = {one.zone for one in known if one.is_up and one.is_enabled}
+    known = backends.by_name(tx).values()
+    available = {one.zone for one in known if one.is_up and one.is_enabled}
     zones = sorted({one.zone for one in known})
-    shown = [{"zoneName": zone, "zoneState": {"available": zone in living}} for zone in zones]
-    return {"availabilityZoneInfo": shown}
+    view = [{"zoneName": zone, "zoneState": {"available": zone in available}} for zone in zones]
+    return {"availabilityZoneInfo": view}
 
 
 @transaction
 def list_pools(tx: Transaction, call: Call[None]) -> ResponseBody:
-    """List pools by name, capability or `volume_type`; with `detail=true` their room, too."""
+    """List pools by name, capability or `volume_type`; with `detail=true` also their capacity."""
     specs: Json = {key: value for key, value in call.query.items() if key != "detail"}
     name = specs.pop("name", None)
-    if kind := specs.pop("volume_type", None):
-        specs |= types.named(tx, kind)["extra_specs"]
-    shown = {}
-    for one in sorted(backends.measured(tx), key=lambda one: one.is_up):
-        if name in (None, pool_name(one.name)) and not mismatch(one, specs):
+    if volume_type := specs.pop("volume_type", None):
+        specs |= types.named(tx, volume_type)["extra_specs"]
+    view = {}
+    for backend in sorted(backends.measured(tx), key=lambda backend: backend.is_up):
+        if name in (None, pool_name(backend.name)) and not mismatch(backend, specs):
             detail: Json = {
-                "capabilities": one.capabilities
-                | {"timestamp": format_time_ms(one.heard_ms, Transaction.TIME_FORMAT)}
+                "capabilities": backend.capabilities
+                | {"timestamp": format_time_ms(backend.heard_ms, Transaction.TIME_FORMAT)}
             }
-            shown[one.pool] = {"name": pool_name(one.name)} | (
+            view[backend.pool] = {"name": pool_name(backend.name)} | (
                 detail if call.query.flag("detail") else {}
             )
-    return {"pools": list(shown.values())}
+    return {"pools": list(view.values())}
 
 
 @transaction
 def get_capabilities(tx: Transaction, call: Call[None]) -> ResponseBody:
-    """Show what extra specs can ask of a back end."""
+    """Show the capabilities of a back end that extra specs can match."""
     backend = backends.get(tx, call.path["host"])
-    has, same = backend.capabilities, (BACKEND_NAME, "vendor_name", "driver_version")
+    capabilities, same = backend.capabilities, (BACKEND_NAME, "vendor_name", "driver_version")
     return {
-        **{name: has[name] for name in (*same, "storage_protocol")},
+        **{name: capabilities[name] for name in (*same, "storage_protocol")},
         **dict.fromkeys(("description", "display_name", "visibility")),
         "namespace": f"OS::Storage::Capabilities::{backend.name}",
         "pool_name": backend.pool,
         "replication_targets": [],
         "properties": {
             name: {"title": name, "description": f"It is {value}.", "type": "boolean"}
-            for name, value in has.items()
+            for name, value in capabilities.items()
             if isinstance(value, bool)
         },
     }
@@ -69,7 +69,7 @@ def get_capabilities(tx: Transaction, call: Call[None]) -> ResponseBody:
 @transaction
 def list_hosts(tx: Transaction, call: Call[None]) -> ResponseBody:
     """List the back ends as hosts."""
-    shown = [
+    view = [
         {
             "host_name": one.name,
             "service": BINARY,
@@ -78,26 +78,26 @@ def list_hosts(tx: Transaction, call: Call[None]) -> ResponseBody:
             "service-state": "enabled" if one.is_enabled else "disabled",
             "last-update": format_time_ms(one.heard_ms, Transaction.TIME_FORMAT),
         }
-        for one in backends.known(tx).values()
+        for one in backends.by_name(tx).values()
         if call.query.get("zone", one.zone) == one.zone
     ]
-    return {"hosts": shown}
+    return {"hosts": view}
 
 
 @transaction
 def get_host(tx: Transaction, call: Call[None]) -> ResponseBody:
-    """Show how much a back end holds, in all and for each project."""
+    """Show a back end's usage, in total and for each project."""
     name = backends.get(tx, call.path["host"]).name
-    held: defaultdict[str, Counter[str]] = defaultdict(Counter, {"(total)": Counter()})
+    usage: defaultdict[str, Counter[str]] = defaultdict(Counter, {"(total)": Counter()})
     for kind, table in (("volume", model.volumes), ("snapshot", model.snapshots)):
         for row in tx.where(table, host=name):
             for owner in ("(total)", row["project_id"]):
-                held[owner].update({f"{kind}_count": 1, f"total_{kind}_gb": row["size_gib"]})
-    shown = [
-        {"resource": {"host": name, "project": owner, **{key: str(sums[key]) for key in _HELD}}}
-        for owner, sums in held.items()
+                usage[owner].update({f"{kind}_count": 1, f"total_{kind}_gb": row["size_gib"]})
+    view = [
+        {"resource": {"host": name, "project": owner, **{key: str(sums[key]) for key in _USAGE}}}
+        for owner, sums in usage.items()
     ]
-    return {"host": shown}
+    return {"host": view}
 
 
 ROUTES = (

@@ -1,1 +1,1 @@
-"""Groups of volumes, by their present API and their older one."""
+"""Volume groups, and the older API of consistency groups."""

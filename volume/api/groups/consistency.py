@@ -1,26 +1,27 @@
-"""Consistency groups and their snapshots: the older API, for the groups of one type."""
+"""The legacy API of consistency groups and their snapshots. They are groups of a special type."""
 
 from __future__ import annotations
 
 from typing import Annotated, Any
 
 from pydantic import AliasChoices, BeforeValidator, Field
-from sqlalchemy import Table, select
+from sqlalchemy import select
 
 from atoll.failures import InvalidError
 from atoll.json_types import Json
+from atoll.sql.typed_table import RowT, TypedTable
 from atoll.web import Call, ResponseBody, enclosed
 from volume import model
 from volume.api.bodies import Closed, Id, Name, Named, OptionalId, OptionalText
-from volume.api.calls import charged, operation, told, transaction
+from volume.api.calls import body_of, charged, operation, pick, transaction
 from volume.api.groups.groups import SAME, GroupChanges, brief, change
 from volume.api.listing import Lister, is_detailed
-from volume.errors import MissingError
+from volume.errors import NotFoundError
+from volume.model import GroupRow, GroupSnapshotRow
 from volume.service import groups
 from volume.service.transaction import Transaction
 
 _GROUPS, _SNAPSHOTS = model.groups, model.group_snapshots
-_KINDS = {_GROUPS: "ConsistencyGroup", _SNAPSHOTS: "CgSnapshot"}
 _GROUP_LISTER = Lister("consistencygroups", _GROUPS, ("name", "status"))
 _SNAPSHOT_LISTER = Lister("cgsnapshots", _SNAPSHOTS, ("name", "status", "consistencygroup_id"))
 
@@ -30,7 +31,7 @@ def _split(value: object) -> object:
 
 
 class NewConsistencyGroup(Named):
-    """A new consistency group; its types may be one text with commas."""
+    """A new consistency group. Its types may be one comma-separated string."""
 
     volume_types: Annotated[
         list[Name], Field(min_length=1, max_length=100), BeforeValidator(_split)
@@ -39,7 +40,7 @@ class NewConsistencyGroup(Named):
 
 
 class ConsistencySource(Named):
-    """What a new consistency group is a clone of."""
+    """The source of a cloned consistency group."""
 
     source_cgid: OptionalId = None
     cgsnapshot_id: OptionalId = None
@@ -52,7 +53,7 @@ class Force(Closed):
 
 
 class ConsistencyDeletion(Closed):
-    """A deletion; openstacksdk spells its member with an underscore."""
+    """The body of a deletion. openstacksdk spells its member with an underscore."""
 
     consistencygroup: Force = Field(
         default_factory=Force,
@@ -66,32 +67,40 @@ class NewCgSnapshot(Named):
     consistencygroup_id: Id
 
 
-def get(tx: Transaction, id_: str, table: Table = _GROUPS) -> Json:
-    """Return a consistency group, or a snapshot of one; raises MissingError if there is none."""
-    row = tx.get(table, id_, _KINDS[table])
+def get(tx: Transaction, id_: str) -> GroupRow:
+    """Return a consistency group; raises NotFoundError."""
+    return _get(tx, _GROUPS, id_, "ConsistencyGroup")
+
+
+def _get_snapshot(tx: Transaction, id_: str) -> GroupSnapshotRow:
+    return _get(tx, _SNAPSHOTS, id_, "CgSnapshot")
+
+
+def _get(tx: Transaction, table: TypedTable[RowT], id_: str, kind: str) -> RowT:
+    row = tx.get(table, id_, kind)
     if row["type_id"] != groups.consistency_type(tx):
-        raise MissingError(_KINDS[table], id_)
+        raise NotFoundError(kind, id_)
     return row
 
 
 def among(tx: Transaction, group_ids: set[str]) -> set[str]:
-    """Return which of some groups are consistency groups."""
+    """Return those of the given group ids that are consistency groups."""
     if not group_ids:
         return set()
     of_type = select(_GROUPS.c.id).filter_by(type_id=groups.consistency_type(tx))
     return set(tx.connection.scalars(of_type.where(_GROUPS.c.id.in_(group_ids))))
 
 
-def _show(row: Json) -> Json:
-    return {name: row[name] for name in (*SAME, "volume_types")} | {
+def _show(row: GroupRow) -> Json:
+    return pick(row, *SAME, "volume_types") | {
         "availability_zone": row["zone"],
         "source_cgid": row["source_id"] or None,
         "cgsnapshot_id": row["snapshot_id"] or None,
     }
 
 
-def _show_snapshot(row: Json) -> Json:
-    return {name: row[name] for name in SAME} | {"consistencygroup_id": row["group_id"]}
+def _show_snapshot(row: GroupSnapshotRow) -> Json:
+    return pick(row, *SAME) | {"consistencygroup_id": row["group_id"]}
 
 
 @transaction
@@ -104,9 +113,9 @@ def list_groups(tx: Transaction, call: Call[None]) -> ResponseBody:
 @charged()
 def create_group(tx: Transaction, call: Call[Any]) -> ResponseBody:
     """Create an empty consistency group."""
-    asked: NewConsistencyGroup = told(call)
-    zone = asked.availability_zone or ""
-    row = groups.create_consistent(tx, asked.volume_types, zone, **asked.names())
+    params: NewConsistencyGroup = body_of(call)
+    zone = params.availability_zone or ""
+    row = groups.create_consistent(tx, params.volume_types, zone, **params.names())
     return {"consistencygroup": _show(row)}
 
 
@@ -114,12 +123,12 @@ def create_group(tx: Transaction, call: Call[Any]) -> ResponseBody:
 def clone_group(tx: Transaction, call: Call[Any]) -> ResponseBody:
     """Create a consistency group from another one, or from a snapshot of one."""
     call.require("volume:create_volume")
-    asked: ConsistencySource = told(call)
-    source_id, snapshot_id = asked.source_cgid or "", asked.cgsnapshot_id or ""
+    params: ConsistencySource = body_of(call)
+    source_id, snapshot_id = params.source_cgid or "", params.cgsnapshot_id or ""
     if bool(source_id) == bool(snapshot_id):
         raise InvalidError("Either 'cgsnapshot_id' or 'source_cgid' must be provided.")
-    get(tx, source_id or snapshot_id, _GROUPS if source_id else _SNAPSHOTS)
-    return {"consistencygroup": _show(groups.clone(tx, source_id, snapshot_id, **asked.names()))}
+    (get if source_id else _get_snapshot)(tx, source_id or snapshot_id)
+    return {"consistencygroup": _show(groups.clone(tx, source_id, snapshot_id, **params.names()))}
 
 
 @transaction
@@ -131,13 +140,13 @@ def get_group(tx: Transaction, call: Call[None]) -> ResponseBody:
 @transaction
 def update_group(tx: Transaction, call: Call[Any]) -> None:
     """Rename a consistency group, or add and remove volumes."""
-    change(tx, get(tx, call.path["consistencygroup_id"])["id"], told(call))
+    change(tx, get(tx, call.path["consistencygroup_id"])["id"], body_of(call))
 
 
 @transaction
 def delete_group(tx: Transaction, call: Call[Any]) -> None:
     """Delete a consistency group."""
-    is_forced = call.request.method == "POST" and told(call).force
+    is_forced = call.request.method == "POST" and body_of(call).force
     groups.delete(tx, get(tx, call.path["consistencygroup_id"])["id"], with_volumes=is_forced)
 
 
@@ -150,41 +159,43 @@ def list_snapshots(tx: Transaction, call: Call[None]) -> ResponseBody:
 
 @charged(_GROUPS, "consistencygroup_id")
 def create_snapshot(tx: Transaction, call: Call[Any]) -> ResponseBody:
-    """Create a snapshot of all volumes of a consistency group, at one moment."""
+    """Create a snapshot of all volumes of a consistency group, at the same instant."""
     call.require("volume:create_snapshot")
-    group = get(tx, told(call).consistencygroup_id)
-    return {"cgsnapshot": _show_snapshot(groups.snapshot(tx, group["id"], **told(call).names()))}
+    group = get(tx, body_of(call).consistencygroup_id)
+    return {"cgsnapshot": _show_snapshot(groups.snapshot(tx, group["id"], **body_of(call).names()))}
 
 
 @transaction
 def get_snapshot(tx: Transaction, call: Call[None]) -> ResponseBody:
     """Show a snapshot of a consistency group."""
-    return {"cgsnapshot": _show_snapshot(get(tx, call.path["cgsnapshot_id"], _SNAPSHOTS))}
+    return {"cgsnapshot": _show_snapshot(_get_snapshot(tx, call.path["cgsnapshot_id"]))}
 
 
 @transaction
 def delete_snapshot(tx: Transaction, call: Call[None]) -> None:
     """Delete a snapshot of a consistency group."""
-    groups.delete_snapshot(tx, get(tx, call.path["cgsnapshot_id"], _SNAPSHOTS)["id"])
+    groups.delete_snapshot(tx, _get_snapshot(tx, call.path["cgsnapshot_id"])["id"])
 
 
 _ONE, _SNAPSHOT = "consistencygroups/{consistencygroup_id}", "cgsnapshots/{cgsnapshot_id}"
-_MAY = "update_group"
+_PERMISSION = "update_group"
 _NEW = enclosed("consistencygroup", NewConsistencyGroup)
 _SOURCE = enclosed("consistencygroup-from-src", ConsistencySource)
 _NEW_SNAPSHOT = enclosed("cgsnapshot", NewCgSnapshot)
 ROUTES = (
     operation("GET consistencygroups", list_groups, "get_group"),
     operation("GET consistencygroups/detail", list_groups, "get_group"),
-    operation("POST consistencygroups", create_group, _MAY, _NEW, 202),
-    operation("POST consistencygroups/create_from_src", clone_group, _MAY, _SOURCE, 202),
+    operation("POST consistencygroups", create_group, _PERMISSION, _NEW, 202),
+    operation("POST consistencygroups/create_from_src", clone_group, _PERMISSION, _SOURCE, 202),
     operation(f"GET {_ONE}", get_group, "get_group"),
-    operation(f"PUT {_ONE}", update_group, _MAY, enclosed("consistencygroup", GroupChanges), 202),
-    operation(f"POST {_ONE}/delete", delete_group, _MAY, ConsistencyDeletion, 202),
-    operation(f"DELETE {_ONE}", delete_group, _MAY, status=202),
+    operation(
+        f"PUT {_ONE}", update_group, _PERMISSION, enclosed("consistencygroup", GroupChanges), 202
+    ),
+    operation(f"POST {_ONE}/delete", delete_group, _PERMISSION, ConsistencyDeletion, 202),
+    operation(f"DELETE {_ONE}", delete_group, _PERMISSION, status=202),
     operation("GET cgsnapshots", list_snapshots, "get_group"),
     operation("GET cgsnapshots/detail", list_snapshots, "get_group"),
-    operation("POST cgsnapshots", create_snapshot, _MAY, _NEW_SNAPSHOT, 202),
+    operation("POST cgsnapshots", create_snapshot, _PERMISSION, _NEW_SNAPSHOT, 202),
     operation(f"GET {_SNAPSHOT}", get_snapshot, "get_group"),
-    operation(f"DELETE {_SNAPSHOT}", delete_snapshot, _MAY, status=202),
+    operation(f"DELETE {_SNAPSHOT}", delete_snapshot, _PERMISSION, status=202),
 )

@@ -1,4 +1,4 @@
-"""Groups of volumes, and their snapshots. No back end replicates."""
+"""The API of volume groups and group snapshots. Replication is not supported."""
 
 from __future__ import annotations
 
@@ -12,9 +12,10 @@ from atoll.json_types import Json
 from atoll.web import Call, ResponseBody, enclosed
 from volume import model
 from volume.api.bodies import Closed, Id, Name, Named, Nothing, OptionalId, OptionalText
-from volume.api.calls import action, charged, operation, told, transaction
+from volume.api.calls import action, body_of, charged, operation, pick, transaction
 from volume.api.listing import Lister, is_detailed
 from volume.errors import StateError
+from volume.model import GroupRow, GroupSnapshotRow, OwnedRow
 from volume.service import groups, reconcile
 from volume.service.transaction import Transaction
 
@@ -32,7 +33,7 @@ class NewGroup(Named):
 
 
 class GroupSource(Named):
-    """What a new group is a clone of."""
+    """The source of a cloned group."""
 
     source_group_id: OptionalId = None
     group_snapshot_id: OptionalId = None
@@ -52,7 +53,7 @@ class GroupDeletion(Closed):
 
 
 class GroupStatus(Closed):
-    """A state that an administrator gives."""
+    """The status that an administrator sets."""
 
     status: Literal["creating", "available", "in-use", "deleting", "error", "error_deleting"]
 
@@ -63,14 +64,14 @@ class NewGroupSnapshot(Named):
     group_id: Id
 
 
-def brief(row: Json) -> Json:
-    """Return a group or its snapshot as short listings have it."""
+def brief(row: OwnedRow) -> Json:
+    """Return the view of a group or group snapshot in a listing without details."""
     return {"id": row["id"], "name": row["name"]}
 
 
-def _show(tx: Transaction, call: Call[Any], row: Json) -> Json:
-    shown = {
-        **{name: row[name] for name in (*SAME, "volume_types")},
+def _show(tx: Transaction, call: Call[Any], row: GroupRow) -> Json:
+    view = {
+        **pick(row, *SAME, "volume_types"),
         "availability_zone": row["zone"],
         "group_type": row["type_id"],
         **call.since(14, group_snapshot_id=row["snapshot_id"] or None),
@@ -79,13 +80,13 @@ def _show(tx: Transaction, call: Call[Any], row: Json) -> Json:
         **call.since(58, project_id=row["project_id"]),
     }
     if call.at_least(25) and call.query.flag("list_volume"):
-        shown["volumes"] = [one["id"] for one in groups.members(tx, row["id"])]
-    return shown
+        view["volumes"] = [one["id"] for one in groups.members(tx, row["id"])]
+    return view
 
 
-def _show_snapshot(call: Call[Any], row: Json) -> Json:
-    shown = {name: row[name] for name in (*SAME, "group_id")} | {"group_type_id": row["type_id"]}
-    return shown | call.since(58, project_id=row["project_id"])
+def _show_snapshot(call: Call[Any], row: GroupSnapshotRow) -> Json:
+    view = pick(row, *SAME, "group_id") | {"group_type_id": row["type_id"]}
+    return view | call.since(58, project_id=row["project_id"])
 
 
 @transaction
@@ -97,9 +98,9 @@ def list_groups(tx: Transaction, call: Call[None]) -> ResponseBody:
 @charged()
 def create_group(tx: Transaction, call: Call[Any]) -> ResponseBody:
     """Create an empty group."""
-    asked: NewGroup = told(call)
-    zone = asked.availability_zone or ""
-    row = groups.create(tx, asked.group_type, asked.volume_types, zone, **asked.names())
+    params: NewGroup = body_of(call)
+    zone = params.availability_zone or ""
+    row = groups.create(tx, params.group_type, params.volume_types, zone, **params.names())
     return {"group": brief(row)}
 
 
@@ -107,11 +108,11 @@ def create_group(tx: Transaction, call: Call[Any]) -> ResponseBody:
 def clone_group(tx: Transaction, call: Call[Any]) -> ResponseBody:
     """Create a group from another one, or from a group's snapshot."""
     call.require("volume:create_volume")
-    asked: GroupSource = told(call)
-    source_id, snapshot_id = asked.source_group_id or "", asked.group_snapshot_id or ""
+    params: GroupSource = body_of(call)
+    source_id, snapshot_id = params.source_group_id or "", params.group_snapshot_id or ""
     if bool(source_id) == bool(snapshot_id):
         raise InvalidError("Either 'group_snapshot_id' or 'source_group_id' must be provided.")
-    return {"group": brief(groups.clone(tx, source_id, snapshot_id, **asked.names()))}
+    return {"group": brief(groups.clone(tx, source_id, snapshot_id, **params.names()))}
 
 
 @transaction
@@ -123,36 +124,36 @@ def get_group(tx: Transaction, call: Call[None]) -> ResponseBody:
 @transaction
 def update_group(tx: Transaction, call: Call[Any]) -> None:
     """Rename a group, or add and remove volumes."""
-    change(tx, call.path["group_id"], told(call))
+    change(tx, call.path["group_id"], body_of(call))
 
 
-def change(tx: Transaction, group_id: str, asked: GroupChanges) -> None:
-    """Do what a request asks; raises as `groups.change`."""
-    if not asked.model_dump(exclude_none=True):
+def change(tx: Transaction, group_id: str, params: GroupChanges) -> None:
+    """Apply the changes in a request to a group; raises as `groups.change`."""
+    if not params.model_dump(exclude_none=True):
         raise InvalidError("Name, description, add_volumes and remove_volumes are all empty.")
     joining, leaving = (
         set((ids or "").replace(",", " ").split())
-        for ids in (asked.add_volumes, asked.remove_volumes)
+        for ids in (params.add_volumes, params.remove_volumes)
     )
-    names = {name: value for name, value in asked.names().items() if value is not None}
+    names = {name: value for name, value in params.names().items() if value is not None}
     groups.change(tx, group_id, joining, leaving, **names)
 
 
 @transaction
 def delete_group(tx: Transaction, call: Call[Any]) -> None:
     """Delete a group."""
-    groups.delete(tx, call.path["group_id"], with_volumes=told(call).with_volumes)
+    groups.delete(tx, call.path["group_id"], with_volumes=body_of(call).with_volumes)
 
 
 @transaction
 def reset_group(tx: Transaction, call: Call[Any]) -> None:
-    """Set the state of a group by hand."""
-    reconcile.reset(tx, model.groups, groups.get(tx, call.path["group_id"]), told(call).status)
+    """Reset the status of a group."""
+    reconcile.reset(tx, model.groups, groups.get(tx, call.path["group_id"]), body_of(call).status)
 
 
 @transaction
 def refuse_replication(tx: Transaction, call: Call[Any]) -> None:
-    """Refuse, as for any group whose type is not replicated."""
+    """Reject a replication action, because no group type is replicated."""
     group = groups.get(tx, call.path["group_id"])
     raise StateError("group type", f"Group {group['id']} does not support replication.")
 
@@ -168,7 +169,7 @@ def list_snapshots(tx: Transaction, call: Call[None]) -> ResponseBody:
 def create_snapshot(tx: Transaction, call: Call[Any]) -> ResponseBody:
     """Create a snapshot of each volume of a group."""
     call.require("volume:create_snapshot")
-    row = groups.snapshot(tx, told(call).group_id, **told(call).names())
+    row = groups.snapshot(tx, body_of(call).group_id, **body_of(call).names())
     return {"group_snapshot": brief(row) | {"group_type_id": row["type_id"]}}
 
 
@@ -187,12 +188,16 @@ def delete_snapshot(tx: Transaction, call: Call[None]) -> None:
 
 @transaction
 def reset_snapshot(tx: Transaction, call: Call[Any]) -> None:
-    """Set the state of a group's snapshot by hand."""
+    """Reset the status of a group snapshot."""
     row = groups.get_snapshot(tx, call.path["group_snapshot_id"])
-    reconcile.reset(tx, model.group_snapshots, row, told(call).status)
+    reconcile.reset(tx, model.group_snapshots, row, body_of(call).status)
 
 
-_ONE, _SNAPSHOT, _MAY = "groups/{group_id}", "group_snapshots/{group_snapshot_id}", "update_group"
+_ONE, _SNAPSHOT, _PERMISSION = (
+    "groups/{group_id}",
+    "group_snapshots/{group_snapshot_id}",
+    "update_group",
+)
 _REPLICATION = (
     "enable_replication",
     "disable_replication",
@@ -203,17 +208,22 @@ _NEW_SNAPSHOT = enclosed("group_snapshot", NewGroupSnapshot)
 ROUTES = (
     operation("GET groups", list_groups, "get_group", since=13),
     operation("GET groups/detail", list_groups, "get_group", since=13),
-    operation("POST groups", create_group, _MAY, enclosed("group", NewGroup), 202, since=13),
-    action("groups", "create-from-src", clone_group, _MAY, GroupSource, since=14),
+    operation("POST groups", create_group, _PERMISSION, enclosed("group", NewGroup), 202, since=13),
+    action("groups", "create-from-src", clone_group, _PERMISSION, GroupSource, since=14),
     operation(f"GET {_ONE}", get_group, "get_group", since=13),
-    operation(f"PUT {_ONE}", update_group, _MAY, enclosed("group", GroupChanges), 202, since=13),
-    action(_ONE, "delete", delete_group, _MAY, GroupDeletion, since=13),
+    operation(
+        f"PUT {_ONE}", update_group, _PERMISSION, enclosed("group", GroupChanges), 202, since=13
+    ),
+    action(_ONE, "delete", delete_group, _PERMISSION, GroupDeletion, since=13),
     action(_ONE, "reset_status", reset_group, "reset_status", GroupStatus, since=20),
-    *(action(_ONE, name, refuse_replication, _MAY, Nothing, since=38) for name in _REPLICATION),
+    *(
+        action(_ONE, name, refuse_replication, _PERMISSION, Nothing, since=38)
+        for name in _REPLICATION
+    ),
     operation("GET group_snapshots", list_snapshots, "get_group", since=14),
     operation("GET group_snapshots/detail", list_snapshots, "get_group", since=14),
-    operation("POST group_snapshots", create_snapshot, _MAY, _NEW_SNAPSHOT, 202, since=14),
+    operation("POST group_snapshots", create_snapshot, _PERMISSION, _NEW_SNAPSHOT, 202, since=14),
     operation(f"GET {_SNAPSHOT}", get_snapshot, "get_group", since=14),
-    operation(f"DELETE {_SNAPSHOT}", delete_snapshot, _MAY, status=202, since=14),
+    operation(f"DELETE {_SNAPSHOT}", delete_snapshot, _PERMISSION, status=202, since=14),
     action(_SNAPSHOT, "reset_status", reset_snapshot, "reset_status", GroupStatus, since=19),
 )

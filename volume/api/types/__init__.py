@@ -1,1 +1,1 @@
-"""Types of volumes and of groups, and what belongs to them: specs, access, encryption and QoS."""
+"""Volume types and group types, with their extra specs, access lists, encryption and QoS specs."""

@@ -1,4 +1,4 @@
-"""Which projects see a private volume type, and which type is a project's default."""
+"""Access to private volume types, and projects' default types."""
 
 from __future__ import annotations
 
@@ -11,15 +11,16 @@ from atoll.json_types import Json
 from atoll.web import Call, ResponseBody, enclosed
 from volume import model
 from volume.api.bodies import Closed, Name
-from volume.api.calls import VERSION, action, caller_of, operation, told, transaction
-from volume.errors import MissingError
+from volume.api.calls import VERSION, action, body_of, caller_of, operation, transaction
+from volume.errors import NotFoundError
 from volume.facade import Volumes
+from volume.model import VolumeTypeRow
 from volume.service import types
 from volume.service.transaction import Transaction
 
 
 class ProjectAccess(Closed):
-    """A project that sees a private type."""
+    """A project that gains or loses access to a private type."""
 
     project: Annotated[str, Field(min_length=1, max_length=64)]
 
@@ -30,7 +31,7 @@ class DefaultType(Closed):
     volume_type: Name
 
 
-def _private(tx: Transaction, call: Call[Any]) -> Json:
+def _private(tx: Transaction, call: Call[Any]) -> VolumeTypeRow:
     row = types.get(tx, call.path["type_id"])
     if row["is_public"]:
         raise InvalidError("Type access modification is not applicable to public volume type.")
@@ -39,18 +40,18 @@ def _private(tx: Transaction, call: Call[Any]) -> Json:
 
 @transaction
 def list_access(tx: Transaction, call: Call[None]) -> ResponseBody:
-    """List the projects that see a private type."""
+    """List the projects that have access to a private type."""
     row = types.get(tx, call.path["type_id"])
     if row["is_public"]:
-        raise MissingError("Access list of the public volume type", row["id"])
-    shown = [{"volume_type_id": row["id"], "project_id": one} for one in row["projects"]]
-    return {"volume_type_access": shown}
+        raise NotFoundError("Access list of the public volume type", row["id"])
+    view = [{"volume_type_id": row["id"], "project_id": one} for one in row["projects"]]
+    return {"volume_type_access": view}
 
 
 @transaction
 def add_access(tx: Transaction, call: Call[Any]) -> None:
-    """Let a project see a private type."""
-    row, project_id = _private(tx, call), told(call).project
+    """Give a project access to a private type."""
+    row, project_id = _private(tx, call), body_of(call).project
     if project_id in row["projects"]:
         raise ConflictError(
             f"Volume type access for {row['id']} / {project_id} combination already exists."
@@ -60,10 +61,10 @@ def add_access(tx: Transaction, call: Call[Any]) -> None:
 
 @transaction
 def remove_access(tx: Transaction, call: Call[Any]) -> None:
-    """Let a project see a private type no longer."""
-    row, project_id = _private(tx, call), told(call).project
+    """Revoke a project's access to a private type."""
+    row, project_id = _private(tx, call), body_of(call).project
     if project_id not in row["projects"]:
-        raise MissingError(f"Volume type access for {row['id']} /", project_id)
+        raise NotFoundError(f"Volume type access for {row['id']} /", project_id)
     row["projects"].remove(project_id)
     tx.change(model.types, row["id"], projects=row["projects"])
 
@@ -91,7 +92,7 @@ async def set_default(state: Volumes, call: Call[Any]) -> ResponseBody:
     await state.identity.check_project(project_id)
 
     def change(tx: Transaction) -> Json:
-        kind = types.named(tx, told(call).volume_type)
+        kind = types.named(tx, body_of(call).volume_type)
         tx.remove(model.default_types, project_id)
         return tx.create(model.default_types, id=project_id, type_id=kind["id"])
 
@@ -100,18 +101,18 @@ async def set_default(state: Volumes, call: Call[Any]) -> ResponseBody:
 
 @transaction
 def unset_default(tx: Transaction, call: Call[None]) -> None:
-    """Give a project the cloud's default type."""
+    """Unset a project's default type, so that the cloud's default applies."""
     tx.remove(model.default_types, call.path["target_id"])
 
 
-_ONE, _MAY = "types/{type_id}", "update_type"
+_ONE, _PERMISSION = "types/{type_id}", "update_type"
 _DEFAULT, _BODY = f"{VERSION}/default-types/{{target_id}}", enclosed("default_type", DefaultType)
 ROUTES = (
-    operation(f"GET {_ONE}/os-volume-type-access", list_access, _MAY),
-    action(_ONE, "addProjectAccess", add_access, _MAY, ProjectAccess),
-    action(_ONE, "removeProjectAccess", remove_access, _MAY, ProjectAccess),
-    operation(f"GET {VERSION}/default-types", list_defaults, _MAY, since=62),
-    operation(f"GET {_DEFAULT}", get_default, _MAY, since=62),
-    operation(f"PUT {_DEFAULT}", set_default, _MAY, _BODY, since=62),
-    operation(f"DELETE {_DEFAULT}", unset_default, _MAY, status=204, since=62),
+    operation(f"GET {_ONE}/os-volume-type-access", list_access, _PERMISSION),
+    action(_ONE, "addProjectAccess", add_access, _PERMISSION, ProjectAccess),
+    action(_ONE, "removeProjectAccess", remove_access, _PERMISSION, ProjectAccess),
+    operation(f"GET {VERSION}/default-types", list_defaults, _PERMISSION, since=62),
+    operation(f"GET {_DEFAULT}", get_default, _PERMISSION, since=62),
+    operation(f"PUT {_DEFAULT}", set_default, _PERMISSION, _BODY, since=62),
+    operation(f"DELETE {_DEFAULT}", unset_default, _PERMISSION, status=204, since=62),
 )

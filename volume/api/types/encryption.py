@@ -1,4 +1,4 @@
-"""What a type says of encryption. No back end encrypts, so no volume can have such a type."""
+"""The encryption of volume types. No back end encrypts, so volumes of such a type are rejected."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from atoll.json_types import Json
 from atoll.web import Call, ResponseBody, enclosed
 from volume import model
 from volume.api.bodies import Open, OptionalText
-from volume.api.calls import operation, told, transaction
-from volume.errors import MissingError
+from volume.api.calls import body_of, operation, transaction
+from volume.errors import NotFoundError
 from volume.service import types
 from volume.service.transaction import Transaction
 
 
 class Encryption(Open):
-    """How the volumes of a type are to be encrypted."""
+    """The encryption settings of a type."""
 
     provider: OptionalText = None
     control_location: Literal["front-end", "back-end"] = "front-end"
@@ -31,9 +31,9 @@ def _of(tx: Transaction, call: Call[Any]) -> Json:
 
 
 def _existing(tx: Transaction, call: Call[Any]) -> Json:
-    if not (found := _of(tx, call)):
-        raise MissingError("Volume type encryption for type", call.path["type_id"])
-    return found
+    if not (encryption := _of(tx, call)):
+        raise NotFoundError("Volume type encryption for type", call.path["type_id"])
+    return encryption
 
 
 @transaction
@@ -45,45 +45,53 @@ def get_encryption(tx: Transaction, call: Call[None]) -> ResponseBody:
 @transaction
 def get_item(tx: Transaction, call: Call[None]) -> ResponseBody:
     """Show one attribute of the encryption of a type."""
-    found, key = _existing(tx, call), call.path["key"]
-    if key not in found:
-        raise MissingError("Encryption item", key)
-    return {key: found[key]}
+    encryption, key = _existing(tx, call), call.path["key"]
+    if key not in encryption:
+        raise NotFoundError("Encryption item", key)
+    return {key: encryption[key]}
 
 
 @transaction
 def create_encryption(tx: Transaction, call: Call[Any]) -> ResponseBody:
-    """Say that a type is encrypted; volumes of it are refused from then on."""
+    """Set the encryption of a type. New volumes of that type are then rejected."""
     type_id = call.path["type_id"]
     types.OF_VOLUMES.check_unused(tx, type_id)
     if _of(tx, call):
         raise InvalidError(f"Volume type encryption for type {type_id} already exists.")
-    if not told(call).provider:
+    if not body_of(call).provider:
         raise InvalidError("Invalid input received: provider must be defined.")
-    made = {**told(call).model_dump(), "volume_type_id": type_id, "encryption_id": tx.new_id()}
-    tx.change(model.types, type_id, encryption=made)
-    return {"encryption": made}
+    encryption = {
+        **body_of(call).model_dump(),
+        "volume_type_id": type_id,
+        "encryption_id": tx.new_id(),
+    }
+    tx.change(model.types, type_id, encryption=encryption)
+    return {"encryption": encryption}
 
 
 @transaction
 def update_encryption(tx: Transaction, call: Call[Any]) -> ResponseBody:
     """Change the encryption of a type."""
-    changes = told(call).model_dump(exclude_unset=True)
+    changes = body_of(call).model_dump(exclude_unset=True)
     tx.change(model.types, call.path["type_id"], encryption=_existing(tx, call) | changes)
     return {"encryption": changes}
 
 
 @transaction
 def delete_encryption(tx: Transaction, call: Call[None]) -> None:
-    """Say that a type is not encrypted."""
+    """Delete the encryption of a type."""
     tx.change(model.types, _existing(tx, call)["volume_type_id"], encryption=None)
 
 
-_PATH, _MAY, _BODY = "types/{type_id}/encryption", "update_type", enclosed("encryption", Encryption)
+_PATH, _PERMISSION, _BODY = (
+    "types/{type_id}/encryption",
+    "update_type",
+    enclosed("encryption", Encryption),
+)
 ROUTES = (
     operation(f"GET {_PATH}", get_encryption, "get_type"),
-    operation(f"POST {_PATH}", create_encryption, _MAY, _BODY),
+    operation(f"POST {_PATH}", create_encryption, _PERMISSION, _BODY),
     operation(f"GET {_PATH}/{{key}}", get_item, "get_type"),
-    operation(f"PUT {_PATH}/{{key}}", update_encryption, _MAY, _BODY),
-    operation(f"DELETE {_PATH}/{{key}}", delete_encryption, _MAY, status=202),
+    operation(f"PUT {_PATH}/{{key}}", update_encryption, _PERMISSION, _BODY),
+    operation(f"DELETE {_PATH}/{{key}}", delete_encryption, _PERMISSION, status=202),
 )

@@ -1,10 +1,10 @@
-"""Types and their specs, which are the same for volumes and for groups but for their names."""
+"""The API of volume types and group types, which differ only in the names in their bodies."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Generic
 
 from pydantic import AliasChoices, Field, RootModel
 
@@ -12,13 +12,14 @@ from atoll.failures import InvalidError
 from atoll.json_types import Json
 from atoll.web import Call, ResponseBody, Route, enclosed
 from volume.api.bodies import Metadata, Name, Open, OptionalText, merged
-from volume.api.calls import operation, told, transaction
+from volume.api.calls import body_of, operation, pick, transaction
 from volume.api.listing import Lister
-from volume.errors import MissingError
+from volume.errors import NotFoundError
 from volume.facade import Volumes
+from volume.model import TypeRow
 from volume.service import types
 from volume.service.transaction import Transaction
-from volume.service.types import Types
+from volume.service.types import Types, TypeT
 
 _ACCESS = "os-volume-type-access:is_public"
 
@@ -35,7 +36,7 @@ class NewType(Open):
 
 
 class TypeChanges(Open):
-    """What of a type can be changed."""
+    """The changeable attributes of a type."""
 
     name: Name | None = None
     description: OptionalText = None
@@ -47,37 +48,39 @@ class Spec(RootModel[Metadata]):
 
 
 @dataclass(frozen=True, slots=True)
-class _Operations:
-    """The operations on one kind of types; `name` and `specs` are members of their bodies."""
+class _Operations(Generic[TypeT]):
+    """The handlers for volume types or group types. `name` and `specs` are keys of their bodies."""
 
-    kinds: Types
+    kinds: Types[TypeT]
     name: str
     specs: str
 
     def find(self, tx: Transaction, call: Call[None]) -> ResponseBody:
         """List types."""
-        asked = call.query.get("is_public", "").lower()
-        is_public = None if asked == "none" else not asked or call.query.flag("is_public")
-        table, seen = self.kinds.table, self.kinds.seen(tx, is_public=is_public)
+        params = call.query.get("is_public", "").lower()
+        is_public = None if params == "none" else not params or call.query.flag("is_public")
+        table, seen = self.kinds.table, self.kinds.visible(tx, is_public=is_public)
         lister = Lister(f"{self.name}s", table, ("name", "extra_specs"), ("is_public",))
         only = table.c.id.in_([one["id"] for one in seen])
         return lister.answer(tx, call, lambda row: self._show(tx, row), only)
 
     def create(self, tx: Transaction, call: Call[Any]) -> ResponseBody:
         """Create a type."""
-        shown = self._show(tx, self.kinds.create(tx, told(call).model_dump(exclude_none=True)))
-        shown.pop("qos_specs_id", None)
-        return {self.name: shown}
+        view = self._show(tx, self.kinds.create(tx, body_of(call).model_dump(exclude_none=True)))
+        view.pop("qos_specs_id", None)
+        return {self.name: view}
 
     def get(self, tx: Transaction, call: Call[None]) -> ResponseBody:
-        """Show a type; `default` is that of volumes that ask for none."""
-        is_default = call.path["type_id"] == "default" and self.kinds is types.OF_VOLUMES
+        """Show a type. The id `default` selects the default volume type."""
+        is_default = (
+            call.path["type_id"] == "default" and self.kinds.table is types.OF_VOLUMES.table
+        )
         row = types.named(tx, None) if is_default else self._row(tx, call)
         return {self.name: self._show(tx, row)}
 
     def update(self, tx: Transaction, call: Call[Any]) -> ResponseBody:
         """Change a type."""
-        if not (changes := told(call).model_dump(exclude_none=True)):
+        if not (changes := body_of(call).model_dump(exclude_none=True)):
             raise InvalidError("Specify a name, description, is_public or a combination thereof.")
         return {self.name: self._brief(self.kinds.change(tx, call.path["type_id"], **changes))}
 
@@ -91,7 +94,7 @@ class _Operations:
 
     def add_specs(self, tx: Transaction, call: Call[Any]) -> ResponseBody:
         """Add specs to a type."""
-        return {self.specs: self._add(tx, call, told(call))}
+        return {self.specs: self._add(tx, call, body_of(call))}
 
     def get_spec(self, tx: Transaction, call: Call[None]) -> ResponseBody:
         """Show a spec of a type."""
@@ -109,33 +112,33 @@ class _Operations:
         self.kinds.change(tx, row["id"], extra_specs=row["extra_specs"])
 
     def routes(self, path: str, created: int, minor: int) -> Iterator[Route[Volumes, Any]]:
-        one, may = f"{path}/{{type_id}}", "update_type"
+        one, update = f"{path}/{{type_id}}", "update_type"
         specs = f"{one}/{self.specs}"
         for name, function, permission, body, status in (
             (f"GET {path}", self.find, "list_types", None, 200),
             (f"POST {path}", self.create, "create_type", enclosed(self.name, NewType), created),
             (f"GET {one}", self.get, "get_type", None, 200),
-            (f"PUT {one}", self.update, may, enclosed(self.name, TypeChanges), 200),
+            (f"PUT {one}", self.update, update, enclosed(self.name, TypeChanges), 200),
             (f"DELETE {one}", self.delete, "delete_type", None, 202),
             (f"GET {specs}", self.list_specs, "get_type", None, 200),
-            (f"POST {specs}", self.add_specs, may, enclosed(self.specs, Metadata), created),
+            (f"POST {specs}", self.add_specs, update, enclosed(self.specs, Metadata), created),
             (f"GET {specs}/{{key}}", self.get_spec, "get_type", None, 200),
-            (f"PUT {specs}/{{key}}", self.set_spec, may, Spec, 200),
-            (f"DELETE {specs}/{{key}}", self.delete_spec, may, None, 202),
+            (f"PUT {specs}/{{key}}", self.set_spec, update, Spec, 200),
+            (f"DELETE {specs}/{{key}}", self.delete_spec, update, None, 202),
         ):
             yield operation(name, transaction(function), permission, body, status, minor)
 
-    def _row(self, tx: Transaction, call: Call[Any]) -> Json:
+    def _row(self, tx: Transaction, call: Call[Any]) -> TypeRow:
         return self.kinds.get(tx, call.path["type_id"])
 
-    def _brief(self, row: Json) -> Json:
-        shown = {name: row[name] for name in ("id", "name", "description", "is_public")}
-        return shown | {self.specs: row["extra_specs"]}
+    def _brief(self, row: TypeRow) -> Json:
+        view = pick(row, "id", "name", "description", "is_public")
+        return view | {self.specs: row["extra_specs"]}
 
-    def _show(self, tx: Transaction, row: Json) -> Json:
-        if self.kinds is types.OF_GROUPS:
+    def _show(self, tx: Transaction, row: TypeRow) -> Json:
+        if self.kinds.table is types.OF_GROUPS.table:
             return self._brief(row)
-        limited = {"qos_specs_id": row["qos_id"] or None} if tx.caller.is_admin else {}
+        limited = {"qos_specs_id": row.get("qos_id") or None} if tx.caller.is_admin else {}
         return self._brief(row) | {_ACCESS: row["is_public"]} | limited
 
     def _add(self, tx: Transaction, call: Call[Any], specs: dict[str, str]) -> dict[str, str]:
@@ -143,9 +146,9 @@ class _Operations:
         self.kinds.change(tx, row["id"], extra_specs=merged(row["extra_specs"], specs))
         return specs
 
-    def _take(self, row: Json, key: str) -> object:
+    def _take(self, row: TypeRow, key: str) -> object:
         if key not in row["extra_specs"]:
-            raise MissingError(f"{self.kinds.kind} {row['id']}: spec", key)
+            raise NotFoundError(f"{self.kinds.kind} {row['id']}: spec", key)
         return row["extra_specs"].pop(key)
 
 

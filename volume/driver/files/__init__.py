@@ -1,1 +1,1 @@
-"""Disks that are files in a folder, served by `qemu-storage-daemon` over NBD."""
+"""The `files` driver: disks are files in a folder, exported by `qemu-storage-daemon`."""

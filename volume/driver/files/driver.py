@@ -1,11 +1,10 @@
-"""Keeps disks as files in a folder: `disks/ID.raw` or `disks/ID.qcow2`.
+"""Stores disks as files in a folder: `disks/ID.raw` or `disks/ID.qcow2`.
 
-What has another name there is half made. A disk's name tells its format, never its content, which
-a guest wrote. What serves a disk has a folder elsewhere, see `export`.
+Files with other names are incomplete. The format is taken from the name, never from the content,
+which a guest controls. Exports have their own folder; see `export`.
 
-The folder may be on NFS, and hang with its server. So each verb first gets there in a thread.
-
-Where the file system shares blocks (XFS, Btrfs), a clone takes no time and no room at first.
+The folder may be on NFS and hang with its server, so each operation first touches it in a thread.
+On file systems with reflinks (XFS, Btrfs), a clone is instant and initially takes no space.
 """
 
 from __future__ import annotations
@@ -27,7 +26,7 @@ from volume.driver.blocks import Blocks, create_file, open_file
 from volume.driver.files.export import Export, sockets_folder
 from volume.driver.files.program import run
 from volume.driver.interface import DriverError, check_fit
-from volume.protocol import Open, Room
+from volume.protocol import Capacity, Open
 
 DEADLINE_S = 3600.0
 THREADS_MAX = 8
@@ -44,13 +43,12 @@ class FilesDriver:
     is_shared = False
 
     def __init__(self, folder: Path, exports: Path, world: World, disk_format: str = "raw") -> None:
-        """Take a folder. At its first use, disks that were half made are removed.
+        """Use a folder. Incomplete disks in it are deleted at the first operation.
 
         Args:
-            folder: of this driver alone.
-            exports: the folder of what serves disks.
-            world: files, sockets and threads.
-            disk_format: of new disks, "raw" or "qcow2".
+            folder: must not be shared with another driver.
+            exports: the folder for the state of export processes.
+            disk_format: the format of new disks, "raw" or "qcow2".
         """
         self._disks, self._exports = folder / "disks", exports
         self._suffix = f".{disk_format}"
@@ -69,44 +67,44 @@ class FilesDriver:
     def _prepare(self) -> None:
         self._files.make_folder(self._disks)
         for name in self._files.entries(self._disks):
-            is_held = name.startswith(".")  # NFS renames what is deleted while it is open
-            if not is_held and not name.endswith((_RAW, _QCOW2)):
+            is_open = name.startswith(".")  # NFS renames what is deleted while it is open
+            if not is_open and not name.endswith((_RAW, _QCOW2)):
                 self._files.unlink(self._disks / name)
         self._is_prepared = True
 
-    async def _look(self, work: Callable[..., T], *arguments: object) -> T:
-        """Read something in the folder. On cancel: the thread is left behind."""
-        with _told():
+    async def _in_thread(self, function: Callable[..., T], *arguments: object) -> T:
+        """Run a function that reads the folder in a thread. On cancel: the thread is abandoned."""
+        with _driver_errors():
             async with self._preparing:
                 if not self._is_prepared:
                     await self._world.threads.run(self._prepare)
-            return await self._world.threads.run_apart(work, *arguments)
+            return await self._world.threads.run_apart(function, *arguments)
 
-    async def room(self) -> Room:
-        """Return how much there can be."""
-        found = await self._look(os.statvfs, self._disks)
-        return Room(
-            size_bytes=found.f_blocks * found.f_frsize, free_bytes=found.f_bavail * found.f_frsize
+    async def capacity(self) -> Capacity:
+        """Return the total and the free capacity."""
+        stats = await self._in_thread(os.statvfs, self._disks)
+        return Capacity(
+            size_bytes=stats.f_blocks * stats.f_frsize, free_bytes=stats.f_bavail * stats.f_frsize
         )
 
     async def find(self) -> Mapping[str, int]:
         """Return the sizes of all disks."""
 
-        def work() -> dict[str, int]:
+        def sizes() -> dict[str, int]:
             paths = (self._disks / name for name in self._files.entries(self._disks))
             return {path.stem: _size(path) for path in paths if path.suffix in (_RAW, _QCOW2)}
 
-        return await self._look(work)
+        return await self._in_thread(sizes)
 
     async def create(self, disk_id: str, size_bytes: int) -> None:
-        """Have a disk of zeroes."""
+        """Create an empty disk."""
         async with self.filling(disk_id, size_bytes):
             pass
 
     async def clone(self, disk_id: str, size_bytes: int, source_id: str) -> None:
-        """Have a disk that begins as another one; what serves that one copies it, if anything."""
+        """Clone a disk. If it is exported, its export process does the copying."""
         source = await self._path(source_id)
-        async with self._making(disk_id) as raw:
+        async with self._creating(disk_id) as raw:
             check_fit(_size(source), size_bytes)
             if exports := self._exports_of(source_id):
                 await create_file(raw, _size(source), self._world)
@@ -122,25 +120,25 @@ class FilesDriver:
             os.truncate(raw, size_bytes)
 
     async def clone_together(self, sources: Mapping[str, str]) -> None:
-        """Refuse: each disk is served by a process of its own."""
-        raise DriverError("Files cannot be cloned at one moment.")
+        """Raise DriverError: separate processes export the disks, so there is no common instant."""
+        raise DriverError("The files driver cannot clone several disks at once.")
 
     async def stamps(self, disk_id: str, chunk_bytes: int) -> Mapping[int, str]:
-        """Return none: files keep no record of changes."""
+        """Return no stamps, because files do not track changes."""
         await trio.lowlevel.checkpoint()
         return {}
 
     @asynccontextmanager
     async def filling(self, disk_id: str, size_bytes: int) -> AsyncIterator[Blocks]:
-        """Yield zeroes that become a disk."""
-        async with self._making(disk_id) as raw:
+        """Yield a zeroed file that becomes a disk on success."""
+        async with self._creating(disk_id) as raw:
             await create_file(raw, size_bytes, self._world)
             with open_file(raw, self._world) as blocks:
                 yield blocks
 
     @asynccontextmanager
     async def reading(self, disk_id: str) -> AsyncIterator[Blocks]:
-        """Yield the bytes of a disk."""
+        """Open a disk for reading."""
         path = await self._path(disk_id)
         with self._scratch() as raw:
             if path.suffix == _QCOW2:
@@ -149,63 +147,63 @@ class FilesDriver:
                 yield blocks
 
     async def grow(self, disk_id: str, size_bytes: int) -> None:
-        """Have a disk at least so large."""
+        """Extend a disk to at least a size."""
         path = await self._path(disk_id)
-        if await self._look(_size, path) < size_bytes:
+        if await self._in_thread(_size, path) < size_bytes:
             async with self._paused(disk_id):
-                words = ("qemu-img", "resize", "-q", "-f", path.suffix[1:], path, str(size_bytes))
-                await run(*words, deadline_s=DEADLINE_S)
+                command = ("qemu-img", "resize", "-q", "-f", path.suffix[1:], path, str(size_bytes))
+                await run(*command, deadline_s=DEADLINE_S)
                 await self._sync(path)
 
     async def delete(self, disk_id: str) -> None:
-        """Have no such disk."""
+        """Delete a disk and its exports."""
         for export in self._exports_of(disk_id):
             await self.unexport(disk_id, export.id)
-        with _told():
+        with _driver_errors():
             await self._world.threads.run(self._files.unlink, await self._path(disk_id))
 
-    async def export(self, order: Open) -> str:
-        """Serve a disk by a process of its own, which is nobody's child."""
-        export, path = self._export(order.export_id), await self._path(order.disk_id)
+    async def export(self, task: Open) -> str:
+        """Export a disk from a daemon process of its own."""
+        export, path = self._export(task.export_id), await self._path(task.disk_id)
         async with self._serving:
-            if others := [one for one in self._exports_of(order.disk_id) if one.id != export.id]:
-                raise DriverError(f"The disk is served for the attachment {others[0].id}.")
-            with _told():
+            if others := [one for one in self._exports_of(task.disk_id) if one.id != export.id]:
+                raise DriverError(f"The disk is already exported for attachment {others[0].id}.")
+            with _driver_errors():
                 path.stat()
-                if export.disk_id() != order.disk_id:  # it had the disk that this one replaces
+                if export.disk_id() != task.disk_id:  # it exported the disk that this one replaces
                     await export.end()
-                export.record(order)
+                export.record(task)
                 await export.start(path)
         return export.uri
 
     async def is_connected(self, disk_id: str, export_id: str) -> bool:
         """Return whether an export has a client."""
         async with self._serving:
-            with _told():
+            with _driver_errors():
                 return self._export(export_id).is_connected()
 
     async def throttle(self, disk_id: str, limits: Limits) -> None:
-        """Change the limits of a disk that is served."""
+        """Change the I/O limits of an exported disk."""
         for export in self._exports_of(disk_id):
-            if (order := export.order()).limits != limits:
+            if (task := export.task()).limits != limits:
                 async with self._paused(disk_id):
-                    export.record(order.model_copy(update={"limits": limits}))
+                    export.record(task.model_copy(update={"limits": limits}))
 
     async def unexport(self, disk_id: str, export_id: str) -> None:
-        """Serve a disk no longer."""
+        """Close an export."""
         export = self._export(export_id)
         async with self._serving:
-            with _told():
+            with _driver_errors():
                 if export.disk_id() in ("", disk_id):
                     await export.end()
 
     async def revive(self) -> None:
-        """Serve again the exports whose process has died."""
+        """Restart the exports whose process has died."""
         problems = []
         async with self._serving:
             for export in map(self._export, self._files.entries(self._exports)):
                 try:
-                    with _told():
+                    with _driver_errors():
                         if (disk_id := export.disk_id()) and not export.is_served():
                             await export.start(await self._path(disk_id))
                 except DriverError as error:
@@ -215,9 +213,9 @@ class FilesDriver:
 
     @asynccontextmanager
     async def _paused(self, disk_id: str) -> AsyncIterator[None]:
-        """Stop what serves a disk for a moment; guests wait, and connect anew."""
+        """Stop a disk's export processes during the block. Guests wait and then reconnect."""
         async with self._serving:
-            with _told():
+            with _driver_errors():
                 for export in self._exports_of(disk_id):
                     await export.stop()
                 yield
@@ -225,8 +223,8 @@ class FilesDriver:
                     await export.start(await self._path(disk_id))
 
     @asynccontextmanager
-    async def _making(self, disk_id: str) -> AsyncIterator[Path]:
-        """Yield a path for a raw file, which becomes a disk when all went well."""
+    async def _creating(self, disk_id: str) -> AsyncIterator[Path]:
+        """Yield the path for a raw file that becomes a disk on success."""
         path = await self._path(disk_id)
         with self._scratch() as raw, self._scratch() as packed:
             yield raw
@@ -234,15 +232,15 @@ class FilesDriver:
                 return
             if path.suffix == _QCOW2:
                 await _convert(raw, "raw", packed, "qcow2")
-            made = raw if path.suffix == _RAW else packed
-            await self._sync(made)
-            await self._world.threads.run(self._files.rename, made, path)
+            complete = raw if path.suffix == _RAW else packed
+            await self._sync(complete)
+            await self._world.threads.run(self._files.rename, complete, path)
             await self._world.threads.run(self._files.sync_folder, self._disks)
 
     @contextmanager
     def _scratch(self) -> Iterator[Path]:
         path = self._disks / f"{self._world.random.randbytes(8).hex()}.part"
-        with _told():
+        with _driver_errors():
             try:
                 yield path
             finally:
@@ -261,7 +259,7 @@ class FilesDriver:
 
     async def _path(self, disk_id: str) -> Path:
         paths = [self._disks / f"{disk_id}{suffix}" for suffix in (self._suffix, _RAW, _QCOW2)]
-        return await self._look(next, filter(Path.exists, paths), paths[0])
+        return await self._in_thread(next, filter(Path.exists, paths), paths[0])
 
 
 def _size(path: Path) -> int:
@@ -277,8 +275,8 @@ async def _convert(source: Path, source_format: str, target: Path, target_format
 
 
 @contextmanager
-def _told() -> Iterator[None]:
-    """Say why something failed as drivers do."""
+def _driver_errors() -> Iterator[None]:
+    """Convert file system and QMP errors to DriverError."""
     try:
         yield
     except FileNotFoundError as error:

@@ -1,15 +1,17 @@
-"""One disk served for one attachment, by a process that is nobody's child.
+"""The export of one disk for one attachment, by a `qemu-storage-daemon` process.
+
+Each export has a folder with these files:
 
     disk     the disk's id
-    order    how it is served, as JSON; without it, writable and without limits
-    pid      of the process, written by itself
-    qmp      the socket that it is told things by
+    order    the `Open` task as JSON; if missing, the export is writable and unlimited
+    pid      written by the daemon
+    qmp      the daemon's control socket
 
-QEMU locks the file that it serves, so no second process can write to it.
+QEMU locks the exported file, so no second process can write to it.
 
-The sockets that guests connect to stand together in the folder `sockets`, named by the attachment.
-A guest gets there by a descriptor that the agent of guests hands it when it starts, also for disks
-that are plugged in later. It can open only the sockets that were granted to its user.
+The NBD sockets are in the folder `sockets`, named by attachment id. The compute agent passes each
+guest a descriptor of that folder at boot, which also covers disks that are attached later. A guest
+can open only the sockets that were granted to its user.
 """
 
 from __future__ import annotations
@@ -33,27 +35,26 @@ from volume.protocol import Open
 PROGRAM = "qemu-storage-daemon"
 START_DEADLINE_S = 20.0
 STOP_DEADLINE_S = 5.0
-"""After which a process that does not end by itself is killed."""
-LOOK_S = 0.1
+"""A daemon that has not exited this long after SIGTERM is killed."""
+POLL_S = 0.1
 _SIZE_BYTES_MAX = 4096
 _LISTENERS = 2  # NBD and QMP
 _NODE, _TARGET, _JOB = "disk", "copy", "copy"
 
 
 def sockets_folder(exports: Path) -> Path:
-    """Return where the sockets of exports stand, beside the folder of exports."""
+    """Return the folder of the NBD sockets, which is beside the folder of exports."""
     return exports.with_name("sockets")
 
 
 class Export:
-    """An export, which may be there or not.
+    """A handle for an export, which need not exist.
 
     Attributes:
-        uri: by which clients on this host get there.
+        uri: the NBD URI for clients on this host.
     """
 
     def __init__(self, folder: Path, world: World) -> None:
-        """Take its folder."""
         self.id = folder.name
         self._folder = folder
         self._socket = sockets_folder(folder.parent) / self.id
@@ -61,43 +62,39 @@ class Export:
         self._files = world.disk
 
     def disk_id(self) -> str:
-        """Return whose bytes are served; nothing where there is no such export."""
+        """Return the id of the exported disk, or "" if the export does not exist."""
         return self._read("disk")
 
-    def order(self) -> Open:
-        """Return how the disk is served."""
+    def task(self) -> Open:
+        """Return the task that the export was opened with."""
         if recorded := self._read("order"):
             return Open.model_validate_json(recorded)
         return Open(disk_id=self.disk_id(), export_id=self.id)
 
-    def record(self, order: Open) -> None:
-        """Write down what is served and how, for each start from now on."""
+    def record(self, task: Open) -> None:
+        """Store the disk and the options that `start` uses."""
         self._files.make_folder(self._folder)
-        self._files.replace(self._folder / "order", order.model_dump_json().encode())
-        self._files.replace(self._folder / "disk", order.disk_id.encode())
+        self._files.replace(self._folder / "order", task.model_dump_json().encode())
+        self._files.replace(self._folder / "disk", task.disk_id.encode())
 
     def is_served(self) -> bool:
-        """Return whether the process lives."""
+        """Return whether the daemon is running."""
         pid = self._pid()
         try:
             command = Path(f"/proc/{pid}/cmdline").read_bytes() if pid else b""
         except (FileNotFoundError, ProcessLookupError):
             return False
-        return self.id.encode() in command  # else the number is another's by now
+        return self.id.encode() in command  # otherwise the pid was reused
 
     def is_connected(self) -> bool:
-        """Return whether the process has a connection. QMP has no command that tells."""
+        """Return whether the daemon has a client. QMP has no command for this."""
         if not self.is_served():
             return False
         descriptors = Path(f"/proc/{self._pid()}/fd").iterdir()
         return sum(str(one.readlink()).startswith("socket:") for one in descriptors) > _LISTENERS
 
     async def start(self, disk: Path) -> None:
-        """Serve a disk, unless that is done. On cancel: it may be served.
-
-        Raises:
-            DriverError: it cannot be served.
-        """
+        """Start the daemon if needed; raises DriverError. On cancel: it may be running."""
         if self.is_served():
             await trio.lowlevel.checkpoint()
             return
@@ -111,19 +108,15 @@ class Export:
         Grants(self._socket.parent).restrict_socket(self.id)
 
     async def stop(self) -> None:
-        """End the process. On cancel: it may be there yet.
-
-        Raises:
-            DriverError: the kernel does not let its process end.
-        """
+        """Stop the daemon; raises DriverError if it survives SIGKILL. On cancel: it may run on."""
         for number in (signal.SIGTERM, signal.SIGKILL):
             if self.is_served():
                 await self._signal(number)
         if self.is_served():
-            raise DriverError(f"The process {self._pid()}, which serves the disk, does not end.")
+            raise DriverError(f"The disk's export process {self._pid()} does not exit.")
 
     async def end(self) -> None:
-        """Have no such export; raises as `stop`."""
+        """Stop the daemon and delete the export's files; raises as `stop`."""
         await self.stop()
         self._files.unlink(self._socket)
         for name in self._files.entries(self._folder):
@@ -132,12 +125,9 @@ class Export:
             self._folder.rmdir()
 
     async def copy(self, target: Path) -> None:
-        """Copy the disk as it is now to a file of its size, while clients go on writing.
+        """Copy the disk's current content to a file of the same size, while clients keep writing.
 
-        On cancel, and on failure: the file holds anything.
-
-        Raises:
-            QmpError: it fails.
+        After a cancellation or a QmpError, the file's content is undefined.
         """
         async with open_monitor(self._folder / "qmp") as monitor:
             await _clear(monitor)
@@ -146,19 +136,19 @@ class Export:
                 await monitor.execute("blockdev-add", {**node, "discard": "unmap"})
                 job = {"job-id": _JOB, "device": _NODE, "target": _TARGET, "sync": "full"}
                 await monitor.execute("blockdev-backup", {**job, "auto-dismiss": False})
-                while (found := (await monitor.execute("query-jobs"))[0])["status"] != "concluded":
-                    await trio.sleep(LOOK_S)
+                while (state := (await monitor.execute("query-jobs"))[0])["status"] != "concluded":
+                    await trio.sleep(POLL_S)
             finally:
                 with trio.CancelScope(shield=True, deadline=trio.current_time() + STOP_DEADLINE_S):
                     await _clear(monitor)
-            if "error" in found:
-                raise RefusedError(found["error"])
+            if "error" in state:
+                raise RefusedError(state["error"])
 
     def _command(self, disk: Path) -> list[str]:
-        socket = Path(os.path.relpath(self._socket, self._folder))  # short enough for an address
-        file, order = f"file.driver=file,file.filename={_comma(disk)}", self.order()
-        throttles, top = _throttles(order.limits)
-        writable = "off" if order.is_read_only else "on"
+        socket = Path(os.path.relpath(self._socket, self._folder))  # a socket's path must be short
+        file, task = f"file.driver=file,file.filename={_comma(disk)}", self.task()
+        throttles, top = _throttles(task.limits)
+        writable = "off" if task.is_read_only else "on"
         return [
             *(PROGRAM, "--daemonize", "--pidfile", "pid"),
             *("--chardev", "socket,id=qmp,path=qmp,server=on,wait=off", "--monitor", "chardev=qmp"),
@@ -169,7 +159,7 @@ class Export:
         ]
 
     async def _signal(self, number: signal.Signals) -> None:
-        """Send a signal to the process, and wait a while for its end."""
+        """Send a signal to the daemon, and wait up to `STOP_DEADLINE_S` for it to exit."""
         try:
             process = os.pidfd_open(self._pid())
         except ProcessLookupError:
@@ -194,35 +184,35 @@ class Export:
 
 
 async def _clear(monitor: Monitor) -> None:
-    """Have no copying under way, also none that somebody began who is gone."""
+    """Cancel any copy job, including one that a dead agent started."""
     while jobs := await monitor.execute("query-jobs"):
         is_over = jobs[0]["status"] == "concluded"
         await monitor.execute("job-dismiss" if is_over else "job-cancel", {"id": _JOB})
         if not is_over:
-            await trio.sleep(LOOK_S)
+            await trio.sleep(POLL_S)
     nodes = await monitor.execute("query-named-block-nodes")
     if any(node["node-name"] == _TARGET for node in nodes):
         await monitor.execute("blockdev-del", {"node-name": _TARGET})
 
 
 def _throttles(limits: Limits) -> tuple[list[str], str]:
-    """Return the options of a filter for each limit, and the node on top of them.
+    """Return the options for one throttle filter per limit, and the name of the topmost node.
 
-    One filter takes no limit on the total together with one on reads or writes.
+    A single filter cannot limit both the total and reads or writes.
     """
-    words, below = [], _NODE
+    options, below = [], _NODE
     for name, rate in asdict(limits).items():
         if rate["per_s"]:
             way, unit = name.split("_")
             key = f"limits.{'bps' if unit == 'bytes' else unit}-{way}"
             bucket = f"{key}={rate['per_s']},{key}-max={max(rate.values())}"
             node = f"node-name={name},throttle-group={name},file={below},discard=unmap"
-            words += ["--object", f"throttle-group,id={name},{bucket}"]
-            words += ["--blockdev", f"driver=throttle,{node}"]
+            options += ["--object", f"throttle-group,id={name},{bucket}"]
+            options += ["--blockdev", f"driver=throttle,{node}"]
             below = name
-    return words, below
+    return options, below
 
 
 def _comma(path: Path) -> str:
-    """Return a path as QEMU's options take it."""
+    """Escape a path for QEMU's option syntax."""
     return str(path).replace(",", ",,")

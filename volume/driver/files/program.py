@@ -1,4 +1,4 @@
-"""Runs QEMU's programs and the system's, and tells why they fail."""
+"""Runs external programs, and turns their failures into DriverError."""
 
 from __future__ import annotations
 
@@ -10,20 +10,15 @@ from volume.driver.interface import DriverError
 
 
 async def run(*command: str | Path, deadline_s: float, folder: Path | None = None) -> None:
-    """Run a program to its end. On cancel: it is ended.
-
-    Args:
-        command: with its arguments.
-        deadline_s: after which it is ended.
-        folder: that it runs in.
+    """Run a program in `folder` and wait for it. On cancel: it is terminated.
 
     Raises:
-        DriverError: it fails, with the last that it said, or takes too long.
+        DriverError: it exceeds the deadline, or fails; the message is its last line of stderr.
     """
     with trio.move_on_after(deadline_s) as scope:
         done = await trio.run_process(command, cwd=folder, capture_stderr=True, check=False)
     if scope.cancelled_caught:
-        raise DriverError(f"{command[0]} was not done within {deadline_s:g} s.")
+        raise DriverError(f"{command[0]} did not finish within {deadline_s:g} s.")
     if done.returncode:
-        said = (done.stderr or b"").decode(errors="replace").strip().splitlines()
-        raise DriverError(said[-1] if said else f"{command[0]}: exit code {done.returncode}")
+        lines = (done.stderr or b"").decode(errors="replace").strip().splitlines()
+        raise DriverError(lines[-1] if lines else f"{command[0]}: exit code {done.returncode}")

@@ -1,4 +1,4 @@
-"""The two ends of an image, which are all that its inspection needs, and what they say."""
+"""The head and tail of an image, which are all that inspection needs, and its result."""
 
 from __future__ import annotations
 
@@ -12,23 +12,22 @@ from atoll.failures import InvalidError
 TAIL_SIZE_BYTES: Final = 1024
 _HEAD_SIZE_BYTES: Final = 2 * 2**20
 _VHDX_HEAD_SIZE_BYTES: Final = 16 * 2**20
-"""Its metadata may stand behind a log and the table of all blocks."""
+"""VHDX metadata can follow a log and the block allocation table."""
 
 
 class UnsafeImageError(InvalidError):
-    """The image asks for files that are not its own, or can be taken for two things."""
+    """The image refers to other files, or is valid in two formats."""
 
 
 @dataclass(frozen=True, slots=True)
 class Content:
-    """What an image is.
+    """The result of inspecting an image.
 
     Attributes:
-        disk_format: as Glance names it.
-        virtual_size: bytes of the disk that it stands for; None if only its head was seen, and
-            that does not say.
+        disk_format: under Glance's name.
+        virtual_size: in bytes; None if only the head was seen and does not contain it.
         container_format: "bare", "compressed" or "ova".
-        properties: what an OVA's description says.
+        properties: from an OVA's descriptor.
     """
 
     disk_format: str
@@ -42,9 +41,7 @@ class Sample:
     """The first and the last bytes of an image.
 
     Attributes:
-        head: the first ones.
-        tail: the last ones.
-        is_whole: whether tail and size are known.
+        is_whole: whether `tail` and `size_bytes` are known.
     """
 
     head: bytes = b""
@@ -54,40 +51,32 @@ class Sample:
 
     @property
     def head_bytes_missing(self) -> int:
-        """How many more bytes the head takes."""
+        """How many more bytes `head` needs."""
         is_vhdx = self.head.startswith(b"vhdxfile")
         return max(0, (_VHDX_HEAD_SIZE_BYTES if is_vhdx else _HEAD_SIZE_BYTES) - len(self.head))
 
     def add(self, data: bytes) -> None:
-        """Take the next bytes of the image."""
+        """Add the next bytes of the image."""
         if self.head_bytes_missing:
             self.head += data
         self.tail = (self.tail + data[-TAIL_SIZE_BYTES:])[-TAIL_SIZE_BYTES:]
         self.size_bytes += len(data)
 
     def fields(self, layout: str, offset: int) -> tuple[Any, ...]:
-        """Return fields of a header, in a layout of `struct`.
-
-        Raises:
-            InvalidError: they lie behind the head.
-        """
+        """Unpack header fields by a `struct` layout; raises InvalidError beyond `head`."""
         if offset + struct.calcsize(layout) > len(self.head):
             raise InvalidError(f"The image is cut off, or damaged: no header is at byte {offset}.")
         return struct.unpack_from(layout, self.head, offset)
 
     def table(self, layout: str, offset: int, count: int) -> list[int]:
-        """Return those numbers of a table that lie in the head; raises as `must_reach`."""
+        """Return the entries of a table that are within `head`; raises as `must_reach`."""
         width = struct.calcsize(layout)
         self.must_reach(offset + count * width)
         known = self.head[offset : offset + count * width]
         return [one for (one,) in struct.iter_unpack(layout, known[: len(known) // width * width])]
 
     def must_reach(self, size_bytes: int) -> None:
-        """Check that the image is as long as its header says.
-
-        Raises:
-            InvalidError: it is shorter.
-        """
+        """Raise InvalidError if the image is shorter than a size that its header requires."""
         if self.is_whole and size_bytes > self.size_bytes:
             raise InvalidError(
                 f"The image is cut off: it has {self.size_bytes} bytes, "

@@ -1,4 +1,4 @@
-"""Checksums as clients name them, and as distributions publish them."""
+"""Parses checksums, as clients pass them and as distributions publish them."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Final
 from atoll.failures import InvalidError
 
 ALGORITHMS: Final = {32: "md5", 40: "sha1", 64: "sha256", 96: "sha384", 128: "sha512"}
-"""By the number of hexadecimal digits."""
+"""The algorithm for each number of hexadecimal digits."""
 _HASH: Final = r"(?P<hash>[0-9a-fA-F]{128}|[0-9a-fA-F]{64})"
 _LINES: Final = (
     re.compile(rf"{_HASH}(\s+\*?(?P<name>.*))?"),  # of GNU, or the hash alone
@@ -17,11 +17,7 @@ _LINES: Final = (
 
 
 def read_checksum(text: str) -> dict[str, str]:
-    """Return algorithm → hash for "sha256:HEX", and nothing for no text.
-
-    Raises:
-        InvalidError: it has another form.
-    """
+    """Parse "sha256:HEX" into {algorithm: hash}, or "" into {}; raises InvalidError."""
     if not text:
         return {}
     algorithm, _, value = text.strip().lower().partition(":")
@@ -32,9 +28,9 @@ def read_checksum(text: str) -> dict[str, str]:
 
 
 def read_checksum_file(text: str) -> dict[str, str]:
-    """Return file name → "sha256:HEX" or "sha512:HEX"; a hash that stands alone has an empty name.
+    """Map file names to "sha256:HEX" or "sha512:HEX". A hash without a file gets the name "".
 
-    Other lines, such as comments and a signature, are passed over.
+    Other lines, such as comments and a signature, are ignored.
     """
     matches = (form.fullmatch(line.strip()) for line in text.splitlines() for form in _LINES)
     return {

@@ -1,4 +1,4 @@
-"""Reads the description in an OVA ("Open Virtualization Format", DMTF DSP0243) as properties."""
+"""Converts an OVA's descriptor ("Open Virtualization Format", DMTF DSP0243) to properties."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from typing import Final, NoReturn
 from xml.etree.ElementTree import Element, TreeBuilder
 from xml.parsers import expat
 
+from atoll.disk_images.sample import UnsafeImageError
 from atoll.failures import InvalidError
-from image.content.sample import UnsafeImageError
 
 VALUE_LENGTH_MAX: Final = 255
 DEPTH_MAX: Final = 64
@@ -33,7 +33,7 @@ def read_description(data: bytes) -> dict[str, str]:
     """Return the properties of the machine that an OVF document describes.
 
     Raises:
-        InvalidError: it is no such document, or refers to files outside of its archive.
+        InvalidError: the document is invalid, or refers to files outside its archive.
     """
     root = _parse(data)
     for file in root.iterfind("References/File"):
@@ -41,22 +41,22 @@ def read_description(data: bytes) -> dict[str, str]:
             raise UnsafeImageError(f"The OVA's description refers to {href[:100]!r}, outside it.")
     if root.find(".//Disk[@parentRef]") is not None:
         raise UnsafeImageError("The OVA's disk has a parent; flatten it before you upload it.")
-    found = {name: root.findtext(f".//{path}", "").strip() for name, path in _TEXTS.items()}
+    properties = {name: root.findtext(f".//{path}", "").strip() for name, path in _TEXTS.items()}
     for system in root.iter("VirtualSystem"):
-        found["ovf_name"] = found["ovf_name"] or system.get("id", "")
+        properties["ovf_name"] = properties["ovf_name"] or system.get("id", "")
     for item in root.iterfind(".//VirtualHardwareSection/Item"):
         kind = item.findtext("ResourceType", "").strip()
         amount = item.findtext("VirtualQuantity", "").strip()
         if not re.fullmatch(r"[0-9]{1,18}", amount):
             continue
         if kind == _PROCESSOR:
-            found.setdefault("ovf_vcpus", amount)
+            properties.setdefault("ovf_vcpus", amount)
         elif kind == _MEMORY and (power := _power(item)) is not None:
-            found.setdefault("ovf_memory_mib", str(int(amount) << power >> 20))
+            properties.setdefault("ovf_memory_mib", str(int(amount) << power >> 20))
     uefi = (".//Config[@key='firmware'][@value='efi']", ".//Firmware[@type='EFI']")
-    if any(root.find(path) is not None for path in uefi):  # as VMware and VirtualBox say it
-        found["hw_firmware_type"] = "uefi"
-    return {name: value[:VALUE_LENGTH_MAX] for name, value in found.items() if value}
+    if any(root.find(path) is not None for path in uefi):  # VMware's and VirtualBox's markers
+        properties["hw_firmware_type"] = "uefi"
+    return {name: value[:VALUE_LENGTH_MAX] for name, value in properties.items() if value}
 
 
 def _power(item: Element) -> int | None:
@@ -67,7 +67,7 @@ def _power(item: Element) -> int | None:
 
 
 def _parse(data: bytes) -> Element:
-    """Return a document without its namespaces, which differ between versions and makers."""
+    """Parse a document and drop its namespaces, which differ between versions and vendors."""
     depth = count = 0
 
     def local(name: str) -> str:
@@ -96,7 +96,7 @@ def _parse(data: bytes) -> Element:
     parser.EndElementHandler = end
     parser.CharacterDataHandler = builder.data
     try:
-        declared = _ENCODING.match(data := data.lstrip())  # expat has none of East Asia's
+        declared = _ENCODING.match(data := data.lstrip())  # expat lacks the East Asian encodings
         if declared and codecs.lookup(declared[1].decode()).name in _QUADRATIC_CODECS:
             raise LookupError(f"{declared[1][:20].decode()} is no character set")
         parser.Parse(data.decode(declared[1].decode()) if declared else data, True)

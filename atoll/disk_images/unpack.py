@@ -1,7 +1,7 @@
-"""Takes a disk out of what it is wrapped in: gzip, xz, Zstandard, a tar archive, an OVA.
+"""Unpacks a disk image from gzip, xz, Zstandard, a tar archive or an OVA.
 
-Everything is read once from front to back, in bounded memory. No name in an archive is ever used as
-a path.
+The input is read once, sequentially, in bounded memory. Names in an archive are never used as
+paths.
 """
 
 from __future__ import annotations
@@ -15,14 +15,14 @@ from dataclasses import replace
 from math import inf
 from typing import Any, Final, Protocol, cast
 
+from atoll.disk_images.disks import examine
+from atoll.disk_images.ovf import read_description
+from atoll.disk_images.sample import Content, Sample, UnsafeImageError
 from atoll.failures import InvalidError, TooLargeError
-from image.content.disks import examine
-from image.content.ovf import read_description
-from image.content.sample import Content, Sample, UnsafeImageError
 
 PIECE_SIZE_BYTES: Final = 2**18
 WINDOW_SIZE_BYTES_MAX: Final = 2**28
-"""Memory of xz. Zstandard has a limit of its own, 128 MiB."""
+"""The memory limit for xz. Zstandard has its own limit of 128 MiB."""
 MEMBERS_MAX: Final = 64
 DESCRIPTION_SIZE_BYTES_MAX: Final = 4 * 2**20
 _GZIP, _XZ = b"\x1f\x8b\x08", b"\xfd7zXZ\0"
@@ -31,58 +31,55 @@ _NO_DISKS: Final = (".mf", ".cert", ".nvram", ".txt", ".json")
 
 
 class Readable(Protocol):
-    """Bytes that come in order."""
+    """A sequential stream of bytes."""
 
     def read(self, size: int, /) -> bytes:
-        """Return at most so many bytes; none at the end."""
+        """Read up to `size` bytes; return b"" at the end."""
 
 
 def is_wrapped(head: bytes) -> bool:
-    """Tell by its first 512 bytes whether an image is compressed, or an archive."""
+    """Return whether an image's first 512 bytes mark it as compressed, or as an archive."""
     return head.startswith((_GZIP, _XZ, *_ZSTD)) or _is_archive(head)
 
 
 def unwrap(source: Readable, write: Callable[[bytes], object], size_bytes_max: int) -> Content:
-    """Pass the disk in an image on, and return what it is. It blocks.
-
-    Args:
-        source: the image, wrapped or not.
-        write: takes the bytes of the disk image.
-        size_bytes_max: that the image may unpack to.
+    """Unpack an image if needed, pass its disk to `write`, and return the inspection. Blocks.
 
     Raises:
-        TooLargeError: it unpacks to more.
+        TooLargeError: it unpacks to more than `size_bytes_max`.
         InvalidError: it is damaged or unsafe; see `examine`.
     """
     outer = _Layer(source)
     inner = _decompressed(outer, size_bytes_max)
     if not _is_archive(inner.head):
-        found = _disk(inner, write)
-        return replace(found, container_format="compressed") if is_wrapped(outer.head) else found
+        content = _disk(inner, write)
+        return (
+            replace(content, container_format="compressed") if is_wrapped(outer.head) else content
+        )
     try:
-        found = _archive(inner, write, size_bytes_max)
+        content = _archive(inner, write, size_bytes_max)
     except (tarfile.TarError, RecursionError, ValueError) as error:
         raise InvalidError(f"The archive cannot be unpacked: {error}.") from error
-    while inner.read(PIECE_SIZE_BYTES):  # a checksum stands at the end
+    while inner.read(PIECE_SIZE_BYTES):  # the compression's checksum is at the end
         pass
-    return found
+    return content
 
 
 class _Layer:
-    """Bytes whose beginning is known before they are read, and that end at a limit."""
+    """A stream with a size limit, whose first block is available as `head` before reading."""
 
     def __init__(
         self, source: Readable, size_bytes_max: float = inf, *damages: type[Exception]
     ) -> None:
         self._source = source
         self._damages = damages
-        self._held = b""
+        self._buffer = b""
         self.size_bytes = 0
         self.size_bytes_max = size_bytes_max
-        self._held = self.head = self.read(tarfile.BLOCKSIZE)
+        self._buffer = self.head = self.read(tarfile.BLOCKSIZE)
 
     def read(self, size: int, /) -> bytes:
-        data, self._held = self._held[:size], self._held[size:]
+        data, self._buffer = self._buffer[:size], self._buffer[size:]
         try:
             while len(data) < size and (more := self._source.read(size - len(data))):
                 data += more
@@ -95,7 +92,7 @@ class _Layer:
 
 
 class _Xz:
-    """Decompresses xz. `lzma.open` would take as much memory as a header asks for."""
+    """Decompresses xz with a memory limit. `lzma.open` allocates whatever a header requests."""
 
     def __init__(self, source: Readable) -> None:
         self._source = source
@@ -121,7 +118,7 @@ def _is_archive(head: bytes) -> bool:
 
 
 def _decompressed(layer: _Layer, size_bytes_max: int) -> _Layer:
-    file = cast(Any, layer)  # they ask for a whole file, and only read
+    file = cast(Any, layer)  # the decompressors expect a full file object, but only read
     if layer.head.startswith(_GZIP):
         damages = (EOFError, gzip.BadGzipFile, zlib.error)
         return _Layer(gzip.GzipFile(mode="rb", fileobj=file), size_bytes_max, *damages)
@@ -146,7 +143,7 @@ def _disk(layer: _Layer, write: Callable[[bytes], object]) -> Content:
 
 def _archive(layer: _Layer, write: Callable[[bytes], object], size_bytes_max: int) -> Content:
     disk, description = None, None
-    # tarfile reads an extended header whole, however long it says that it is.
+    # tarfile reads an extended header into memory, whatever its declared length.
     guard = _Layer(layer, DESCRIPTION_SIZE_BYTES_MAX)
     with tarfile.open(mode="r|", fileobj=cast(Any, guard), bufsize=PIECE_SIZE_BYTES) as archive:
         for number, member in enumerate(archive):

@@ -1,4 +1,4 @@
-"""Reads the headers of disk images: their format, their size, and whether they stand alone.
+"""Parses the headers of disk images for their format, size and references to other files.
 
 After "The QCOW2 image format" (QEMU), "Virtual Disk Format 5.0" (VMware), "Virtual Hard Disk Image
 Format Specification" and "[MS-VHDX]" (Microsoft), VirtualBox's VDI 1.1, and ECMA-119.
@@ -12,11 +12,11 @@ from pathlib import Path
 from typing import Final
 from uuid import UUID
 
+from atoll.disk_images.sample import TAIL_SIZE_BYTES, Content, Sample, UnsafeImageError
 from atoll.failures import InvalidError
-from image.content.sample import TAIL_SIZE_BYTES, Content, Sample, UnsafeImageError
 
 HEAD_SIZE_BYTES: Final = 64 * 1024
-"""So much of the beginning tells the format."""
+"""How much of an image's beginning is needed to detect its format."""
 
 _SECTOR: Final = 512
 _HAS_PARENT: Final = "The image has a parent; flatten it before you upload it."
@@ -42,23 +42,23 @@ _ISO_AT: Final = 32768
 
 
 def examine(sample: Sample) -> Content:
-    """Return what a disk image is; raw if nothing is recognized.
+    """Return the format and size of a disk image; raw if no format is recognized.
 
     Raises:
-        UnsafeImageError: it refers to other files, or is two formats at once.
-        InvalidError: it is cut off or damaged, or its header lies about its size.
+        UnsafeImageError: it refers to other files, or is valid in two formats.
+        InvalidError: it is truncated or damaged, or its header states a wrong size.
     """
     head = sample.head
     if _VMDK_DESCRIPTOR.match(head, 0, HEAD_SIZE_BYTES):
         raise UnsafeImageError("The image is a VMDK descriptor: its data is in other files.")
     if head.startswith((b"QED\0", b"COWD")):
         raise UnsafeImageError("QED and VMDK 3 may name other files; convert the image to qcow2.")
-    found = [(name, read) for name, at, magic, read in _FORMATS if head.startswith(magic, at)]
-    if len(found) > 1:
-        names = " and ".join(name for name, _ in found)
+    matches = [(name, read) for name, at, magic, read in _FORMATS if head.startswith(magic, at)]
+    if len(matches) > 1:
+        names = " and ".join(name for name, _ in matches)
         raise UnsafeImageError(f"The image has another format inside: it is both {names}.")
-    if found:
-        ((name, read),) = found
+    if matches:
+        ((name, read),) = matches
         return Content(name, read(sample))
     if sample.tail[-_SECTOR:].startswith(b"conectix"):
         return Content("vhd", _fixed_vhd(sample))
@@ -66,7 +66,7 @@ def examine(sample: Sample) -> Content:
 
 
 def examine_file(path: Path) -> Content:
-    """Return what the disk image in a file is; see `examine`. It blocks."""
+    """Run `examine` on a file. Blocks."""
     sample = Sample(size_bytes=path.stat().st_size)
     with path.open("rb") as file:
         while data := file.read(sample.head_bytes_missing):
@@ -77,13 +77,13 @@ def examine_file(path: Path) -> Content:
 
 
 def look_into(head: bytes) -> Content:
-    """Return what the first `HEAD_SIZE_BYTES` say; no format if nothing. See `examine`."""
-    found = examine(Sample(head, is_whole=False))
-    return Content("") if found.disk_format == "raw" else found
+    """Run `examine` on the first `HEAD_SIZE_BYTES`; the format is "" if none is recognized."""
+    content = examine(Sample(head, is_whole=False))
+    return Content("") if content.disk_format == "raw" else content
 
 
 def _covered(size_bytes: int, mapped_bytes: int) -> int:
-    """Return the size of a disk whose tables have room for all of it."""
+    """Return a disk's size; raises InvalidError if its allocation tables cannot map all of it."""
     if size_bytes > mapped_bytes:
         raise InvalidError(
             f"The image's header lies about its size: it says {size_bytes} bytes, "
@@ -110,8 +110,8 @@ def _qcow2(sample: Sample) -> int:
     cluster, words = 2**bits, 2 if features & _QCOW2_WIDE_ENTRIES else 1
     for table in {one & _QCOW2_OFFSET & -cluster for one in sample.table(">Q", at, count)} - {0}:
         entries = sample.table(">Q", table, cluster // 8)[::words]
-        places = [one & _QCOW2_OFFSET for one in entries if not one & _QCOW2_COMPRESSED]
-        sample.must_reach(max(places, default=0) + 1)
+        offsets = [one & _QCOW2_OFFSET for one in entries if not one & _QCOW2_COMPRESSED]
+        sample.must_reach(max(offsets, default=0) + 1)
     return _covered(size, count * cluster // (8 * words) * cluster)
 
 
@@ -166,18 +166,18 @@ def _vhdx(sample: Sample) -> int | None:
     if flags & _VHDX_HAS_PARENT:
         raise UnsafeImageError(_HAS_PARENT)
     entries = sample.table("<Q", blocks_at, blocks_bytes // 8)
-    places = [one >> 20 << 20 for one in entries if one & 7 == _VHDX_PRESENT]
-    sample.must_reach(max(places, default=0) + 1)
+    offsets = [one >> 20 << 20 for one in entries if one & 7 == _VHDX_PRESENT]
+    sample.must_reach(max(offsets, default=0) + 1)
     return _covered(size, blocks_bytes // 8 * block)
 
 
 def _vhdx_entry(sample: Sample, guid: bytes, layout: str, at: int, count: int) -> tuple[int, int]:
-    """Return offset and length of a region or of an item of metadata."""
+    """Return the offset and length of a region or metadata item."""
     entries = (sample.fields(layout, at + 32 * n) for n in range(min(count, _VHDX_ENTRIES_MAX)))
-    found = [(offset, length) for name, offset, length in entries if name == guid]
-    if len(found) != 1:
+    matches = [(offset, length) for name, offset, length in entries if name == guid]
+    if len(matches) != 1:
         raise InvalidError("The image is damaged: its VHDX metadata is missing, or there twice.")
-    return found[0]
+    return matches[0]
 
 
 def _vdi(sample: Sample) -> int:
@@ -207,4 +207,4 @@ _FORMATS: Final = (
     ("iso", _ISO_AT + 1, b"CD001", _iso),
     ("iso", _ISO_AT + 1, b"BEA01", _iso),  # UDF alone
 )
-"""Name, place of the magic number, that number, and what returns the disk's size."""
+"""For each format: its name, the magic number's offset and value, and the reader of its size."""
