@@ -94,6 +94,25 @@ async def test_an_image_of_another_project_attaches_no_volume(tmp_path):
         assert "of another project names a volume" in answer.json["badRequest"]["message"]
 
 
+async def test_a_claimed_attachment_does_not_disturb_the_hints_of_the_servers_owner(tmp_path):
+    async with two_tenants(tmp_path) as (_, owner, stranger):
+        server_id = "0d2b1f3a-1111-4222-8333-444455556666"
+        hints = {"local_to_instance": server_id}
+        body = {"volume": {"size": 1}, "OS-SCH-HNT:scheduler_hints": hints}
+
+        async def claim(tenant):
+            ids = {"volume_uuid": (await tenant.volume())["id"], "instance_uuid": server_id}
+            await tenant.create(
+                "volume/v3/attachments", "attachment", **ids, connector={"host": HOST}
+            )
+
+        await claim(stranger)
+        answer = await owner.ask("POST", "volume/v3/volumes", body)
+        assert answer.json["itemNotFound"]["message"] == f"Instance {server_id} could not be found."
+        await claim(owner)
+        await owner.do("POST", "volume/v3/volumes", body)
+
+
 async def test_a_claimed_attachment_does_not_say_where_a_server_runs(tmp_path):
     async with two_tenants(tmp_path) as (cloud, _, stranger):
         server_id = "0d2b1f3a-1111-4222-8333-444455556666"

@@ -247,7 +247,7 @@ def _host_of(tx: Transaction, server_id: str) -> str:
     """Return the host of a server, which is the host that exports its disks."""
     for attachment in tx.where(model.attachments, server_id=server_id, is_served=True):
         # A client may name any server in an attachment, so ignore those of other projects.
-        volume = tx.get(model.volumes, attachment["volume_id"], "Volume")
+        (volume,) = tx.where(model.volumes, id=attachment["volume_id"])
         is_own = volume["project_id"] == tx.caller.project_id
         if is_own or (attachment["is_guarded"] and tx.can_see(volume)):
             return attachment["host"]
