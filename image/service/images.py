@@ -230,7 +230,7 @@ def usage_of(image: ImageRow, *, is_gone: bool = False) -> Usage:
 
 def _listed_for(caller: Caller, query: Query) -> ColumnElement[bool]:
     """Return the condition that selects the images in a caller's listing."""
-    mine = images.c.owner == caller.project_id
+    mine = (images.c.owner == caller.project_id) & bool(caller.project_id)
     shared = select(members.c.image_id).where(members.c.member_id == caller.project_id)
     if query.member_status != "all":
         shared = shared.where(members.c.status == query.member_status)

@@ -54,8 +54,9 @@ def create(tx: Transaction, body: Json) -> Json:
 
 def find(tx: Transaction, page: Page) -> list[Json]:
     """Return the namespaces that the caller can see."""
-    is_seen = (namespaces.c.visibility == "public") | (namespaces.c.owner == tx.caller.project_id)
-    return NAMESPACES.list(tx.connection, page, is_seen | tx.caller.is_admin)
+    is_own = (namespaces.c.owner == tx.caller.project_id) & bool(tx.caller.project_id)
+    is_public = namespaces.c.visibility == "public"
+    return NAMESPACES.list(tx.connection, page, is_public | is_own | tx.caller.is_admin)
 
 
 def get(tx: Transaction, name: str) -> Json:

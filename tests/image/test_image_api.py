@@ -2,7 +2,10 @@
 
 import hashlib
 
+from atoll.listing import ALL
+from atoll.sql.transaction import SYSTEM, Caller
 from image.protocol import CONTAINER
+from image.service import images, metadefs
 from tests.identity.identity_cloud import IdentityCloud, Person
 from tests.image.image_calls import DATA, PATCH, RAW, change, create, names, upload
 
@@ -186,3 +189,19 @@ async def test_metadata_definitions(admin: Person, guest: Person) -> None:
     (tag,) = (await guest.get(f"{every}/b/tags?sort_key=name&marker=y"))["tags"]
     (found,) = (await guest.get(f"{every}?resource_types=My::Type"))["namespaces"]
     assert (tag["name"], found["namespace"]) == ("x", "b")
+
+
+async def test_a_reader_without_a_project_does_not_own_what_has_no_owner(cloud):
+    """A token for a domain has no project, and neither has what a system administrator creates."""
+    service, reader = cloud.apps["image"].state, Caller()
+    await service.write(SYSTEM, service.add, {"name": "secret", "visibility": "private"}, {})
+    await service.write(SYSTEM, service.add, {"name": "secret", "visibility": "shared"}, {})
+    private = {"namespace": "secret", "visibility": "private", "protected": False}
+    await service.write(SYSTEM, metadefs.create, private)
+
+    for visibility in ("", "all", "private", "shared"):
+        assert (
+            await service.read(reader, images.find, ALL, images.Query(visibility=visibility)) == []
+        )
+    assert "secret" not in [one["id"] for one in await service.read(reader, metadefs.find, ALL)]
+    assert len(await service.read(SYSTEM, images.find, ALL, images.Query())) == 2
