@@ -188,7 +188,7 @@ class Agent:
             retry.problem = "a guest with this id exists, but was not started by this cloud"
             return liveness.COMPUTE.report_s
         if target.guest and observed:
-            self._steps.grant_disks(target.guest)
+            self._steps.sync_grants(target.guest, observed)
         if target.guest and target.guest.migration:
             self._migrations.start(target.guest, target.guest.migration, observed, nursery)
             return REPEAT_S

@@ -13,7 +13,7 @@ from atoll.agent.liveness import CALL_DEADLINE_S
 from atoll.bus import Bus
 from atoll.log import get_logger
 from compute.agent import plan
-from compute.driver.interface import Driver, DriverError, Granting, Tap
+from compute.driver.interface import Driver, DriverError, Found, Granting, Phase, Tap
 from compute.driver.streams import Buffered
 from compute.protocol.desired_state import DRIVES, Guest
 
@@ -65,13 +65,20 @@ class Steps:
             case plan.GrowDisk(disk):
                 await driver.grow_disk(guest_id, disk)
 
-    def grant_disks(self, guest: Guest) -> None:
-        """Let a running guest reconnect to its disks. A failure must not keep it from stopping."""
-        if isinstance(self._driver, Granting):
-            try:
-                self._driver.grant_disks(guest)
-            except DriverError as error:
-                log.warning("a guest's disks cannot be granted", guest=guest.id, reason=str(error))
+    def sync_grants(self, guest: Guest, observed: Found) -> None:
+        """Grant a guest its desired disks, and revoke the others once it has released them.
+
+        A failure is only logged, because it must not keep the guest from stopping.
+        """
+        if not isinstance(self._driver, Granting):
+            return
+        try:
+            self._driver.grant_disks(guest)
+            if observed.phase in (Phase.RUNNING, *plan.STOPPED):  # else its devices may be unknown
+                keep = {disk.id for disk in guest.disks} | observed.devices | observed.halves
+                self._driver.revoke_disks(guest.id, keep)
+        except DriverError as error:
+            log.warning("cannot update a guest's disk grants", guest=guest.id, reason=str(error))
 
     async def receive(self, guest: Guest, stream: Buffered) -> None:
         """Receive a migrating guest, after deleting what an earlier stay on this host left."""

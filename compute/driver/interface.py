@@ -7,7 +7,7 @@ result.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Protocol, runtime_checkable
@@ -360,4 +360,11 @@ class Granting(Protocol):
 
         Raises:
             DriverError: a grant cannot be stored.
+        """
+
+    def revoke_disks(self, guest_id: str, keep: Collection[str]) -> None:
+        """Revoke a guest's grants, except those for the disks whose ids are in `keep`.
+
+        Raises:
+            DriverError: a grant cannot be deleted.
         """

@@ -278,3 +278,32 @@ async def test_after_a_power_cut_guests_start_a_few_at_a_time(
     await control.want(*(guest(disk()) for _ in range(20)))
     await trio.sleep(20)
     assert len(begun) == STARTS_AT_ONCE
+
+
+class GrantingDriver(SimulatedDriver):
+    """Like libvirt's, its `unplug` returns before the guest has released the disk."""
+
+    granted = frozenset()
+
+    def grant_disks(self, guest):
+        self.granted |= {one.id for one in guest.disks}
+
+    def revoke_disks(self, guest_id, keep):
+        self.granted &= set(keep)
+
+
+async def test_a_grant_ends_when_the_guest_has_released_the_disk(
+    lone_control, world, tmp_path, autojump_clock
+):
+    driver, root, data = GrantingDriver(), disk(), disk()
+    one = guest(root, data)
+    async with agent(lone_control, driver, world, tmp_path / "epoch"):
+        await lone_control.want(one)
+        await lone_control.phase(one, Phase.RUNNING)
+        await lone_control.want(replace(one, disks=(root,)))
+        with trio.fail_after(60):
+            while data.id in (await driver.find())[one.id].devices:
+                assert data.id in driver.granted  # it may have to reconnect to flush
+                await trio.sleep(0.01)
+        await trio.sleep(2 * liveness.COMPUTE.report_s)
+        assert driver.granted == {root.id}

@@ -83,6 +83,16 @@ async def test_only_its_guest_opens_a_disk(volumes, tmp_path: Path) -> None:
         driver.grant_disks(replace(one, disks=(mine, plugged)))
         assert [can_open(uid, disk) for disk in (mine, plugged)] == [True, True]
 
+        driver.revoke_disks(one.id, keep={mine.id})
+        assert [can_open(uid, disk) for disk in (mine, plugged)] == [True, False]
+
+        # Without its spec, only the guest's grants show that its uid is in use.
+        (tmp_path / "guests" / one.id / "spec.json").write_text("damaged")
+        third = guest()
+        stack.push_async_callback(driver.forget, third.id)
+        await driver.start(CLOUD, third, {})
+        assert not can_open(rig.process(third.id).stat().st_uid, mine)
+
         await driver.forget(one.id)  # the next guest gets this uid
         assert [can_open(uid, disk) for disk in (mine, plugged)] == [False, False]
 

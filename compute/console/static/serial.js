@@ -3,7 +3,7 @@ import { Terminal, fit } from "./xterm.js";
 
 const terminal = new Terminal({ rendererType: "dom", fontFamily: "monospace" });
 terminal.open(stage);
-terminal.element.tabIndex = terminal.textarea.tabIndex = -1; // Tab passes; the button leads in
+terminal.element.tabIndex = terminal.textarea.tabIndex = -1; // Tab skips the terminal; the button focuses it
 new ResizeObserver(() => fit(terminal)).observe(stage);
 
 const socket = connect(() => terminal.focus());

@@ -1,4 +1,4 @@
-// What both consoles share: the WebSocket at the page's own address, and the way in and out.
+// Shared by both consoles: the WebSocket at the page's own URL, and entering and leaving the console.
 
 export const stage = document.querySelector("main");
 

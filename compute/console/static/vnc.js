@@ -9,7 +9,7 @@ screen.background = "#000";
 
 const dialog = document.querySelector("dialog");
 const [text, way, paste] = ["text", "way", "paste"].map((id) => document.getElementById(id));
-let left = []; // of the text that is being typed
+let left = []; // the rest of the text that is being typed
 
 way.lastElementChild.append(...Object.entries(LAYOUTS).map(([layout, [name]]) => new Option(name, layout)));
 document.getElementById("restart").addEventListener("click", () => screen.sendCtrlAltDel());

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Iterable, Mapping
+from collections.abc import AsyncIterator, Callable, Collection, Iterable, Mapping
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import Any, TypeVar
@@ -31,7 +31,6 @@ from compute.driver.libvirt.description import (
     domain_xml,
     qemu_uid,
     serial_socket,
-    targets_of,
 )
 from compute.driver.qemu.diagnostics import diagnose
 from compute.driver.qemu.folder import DRIVE, GuestFolder, Spec
@@ -186,6 +185,13 @@ class LibvirtDriver(BasicDriver):
         except (OSError, DiskError, ValidationError) as error:
             raise DriverError(guest.id, str(error)) from error
 
+    def revoke_disks(self, guest_id: str, keep: Collection[str]) -> None:
+        """See `compute.driver.interface.Granting`."""
+        try:
+            self._guest_folder(guest_id).grants.revoke(keep)
+        except (OSError, DiskError, ValidationError) as error:
+            raise DriverError(guest_id, str(error)) from error
+
     def _allow(self, guest_id: str, disks: Iterable[Disk]) -> None:
         self._guest_folder(guest_id).grants.allow(self._uid, disks)
 
@@ -195,13 +201,7 @@ class LibvirtDriver(BasicDriver):
 
     async def unplug(self, guest_id: str, device_id: str) -> None:
         """Ask a guest to release a disk or port."""
-
-        def unplug(domain: Any) -> None:
-            domains.unplug(domain, device_id)
-            if device_id not in targets_of(domain.XMLDesc()):
-                self._guest_folder(guest_id).grants.revoke(device_id)
-
-        await self._do(guest_id, unplug)
+        await self._do(guest_id, lambda domain: domains.unplug(domain, device_id))
 
     async def grow_disk(self, guest_id: str, disk: Disk) -> None:
         """Notify a guest of a disk's new size."""

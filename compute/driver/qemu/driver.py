@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import AsyncIterator, Iterator, Mapping
+from collections.abc import AsyncIterator, Collection, Iterator, Mapping
 from contextlib import aclosing, asynccontextmanager, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -189,6 +189,11 @@ class QemuDriver:
             if folder.is_running() and (spec := folder.read()):
                 folder.grants.allow(self._users.uid(spec.user), guest.disks)
 
+    def revoke_disks(self, guest_id: str, keep: Collection[str]) -> None:
+        """See `compute.driver.interface.Granting`."""
+        with _driver_errors(guest_id):
+            self._guest_folder(guest_id).grants.revoke(keep)
+
     def grant_first_disks(self) -> None:
         """Let guests of an earlier release reconnect to their disks before control answers."""
         for folder in map(self._guest_folder, self._ids()):
@@ -204,8 +209,7 @@ class QemuDriver:
     async def unplug(self, guest_id: str, device_id: str) -> None:
         """Ask a guest to release a disk or port."""
         with _driver_errors(guest_id):
-            if await (await self._connect(guest_id)).unplug(device_id):
-                self._guest_folder(guest_id).grants.revoke(device_id)
+            await (await self._connect(guest_id)).unplug(device_id)
 
     async def read_console(self, guest_id: str, size_bytes_max: int) -> bytes:
         """Return the tail of a guest's serial console log."""
@@ -396,8 +400,7 @@ class QemuDriver:
         self, cloud: str, guest: Guest, folder: GuestFolder, folders: dict[str, int]
     ) -> Spec:
         """Return the spec for a new process. The guest keeps its previous uid if that is free."""
-        others = (self._guest_folder(id_).read() for id_ in self._ids() if id_ != guest.id)
-        taken = {spec.user for spec in others if spec is not None}
+        taken = {user for id_ in self._ids() if id_ != guest.id for user in self._users_of(id_)}
         before = folder.read()
         is_free = before is not None and before.user not in taken
         vcpus_max, memory_mib_max = room_to_grow(guest) if guest.grows else (0, 0)
@@ -412,6 +415,15 @@ class QemuDriver:
             vcpus_max=vcpus_max,
             memory_mib_max=memory_mib_max,
         )
+
+    def _users_of(self, guest_id: str) -> set[int]:
+        """Return the users that a guest occupies. If its spec is damaged, its grants name them."""
+        folder = self._guest_folder(guest_id)
+        if spec := folder.read():
+            return {spec.user}
+        with suppress(ValidationError):  # one damaged folder must not block all starts
+            return {uid - self._users.first_user for uid in folder.grants.uids()}
+        return set()
 
     def _change_seen(self) -> None:
         self._change.set()

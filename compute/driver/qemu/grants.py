@@ -6,7 +6,7 @@ created, and the record is deleted only after the grant.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
@@ -65,10 +65,14 @@ class GuestGrants:
             if grant in new or not grants.allows(uid, grant.export):
                 grants.allow(uid, grant.export)
 
-    def revoke(self, disk_id: str | None = None) -> None:
-        """Revoke the grant for one disk, or all grants."""
+    def uids(self) -> set[int]:
+        """Return the uids that hold a grant of this guest."""
+        return {grant.uid for grant in self._read()}
+
+    def revoke(self, keep: Collection[str] = ()) -> None:
+        """Revoke all grants, except those for the disks whose ids are in `keep`."""
         recorded = self._read()
-        if revoked := [grant for grant in recorded if disk_id in (None, grant.disk_id)]:
+        if revoked := [grant for grant in recorded if grant.disk_id not in keep]:
             for grant in revoked:
                 Grants(grant.sockets).revoke(grant.uid, grant.export)
             self._write(tuple(grant for grant in recorded if grant not in revoked))

@@ -191,18 +191,17 @@ class Machine:
             await self._drop_netdev(name)
             raise
 
-    async def unplug(self, device_id: str) -> bool:
-        """Ask the guest to release a device; return True once it has, and its backend is gone."""
+    async def unplug(self, device_id: str) -> None:
+        """Ask the guest to release a device, or delete its backend if it already has."""
         name = device_name(device_id)
         kind = (await self._plugged()).get(device_id)
         if kind is None:
             await self._drop_node(name)
-            return True
+            return
         if "net" in kind:
             await self._drop_netdev(name)  # stops all traffic at once, and releases the tap
         with suppress(RefusedError):  # a recent request is still pending
             await self.monitor.execute("device_del", {"id": name})
-        return False
 
     async def _plugged(self) -> Mapping[str, str]:
         """Return the QOM type of each attached disk and port, by id."""
