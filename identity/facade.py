@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Collection, Mapping
+from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
-from atoll.failures import NotFoundError
+from atoll.failures import ForbiddenError, NotFoundError
+from atoll.object_store import ObjectStore, Reader
 from atoll.policy import Caller
 from atoll.saga import Sagas
 from atoll.sql import Database, DatabaseSettings, open_database
@@ -103,6 +104,23 @@ class Identity(Authenticator):
     async def check_project(self, project_id: str) -> None:
         """Raise `NotFoundError` unless a project exists."""
         await self.read(projects.get, project_id)
+
+    async def check_object_read(
+        self, store: ObjectStore, caller: Caller, bucket: str, names: Sequence[str]
+    ) -> None:
+        """Check that a service may read objects of the caller's project on the caller's behalf.
+
+        Raises:
+            ForbiddenError: the caller has none of the store's roles, or the bucket's policy denies.
+        """
+        settings, roles = self.settings, {role.lower() for role in caller.roles}
+        owners = (*settings.operator_roles, settings.reseller_role)
+        is_owner = not roles.isdisjoint(map(str.lower, owners))
+        if not is_owner and roles.isdisjoint(map(str.lower, settings.reader_roles)):
+            needed = ", ".join((*settings.operator_roles, *settings.reader_roles))
+            raise ForbiddenError(f"Reading the bucket {bucket} requires one of the roles {needed}.")
+        reader = Reader(project_id=caller.project_id, user_id=caller.user_id, is_owner=is_owner)
+        await store.check_policy(reader, bucket, names)
 
     async def project_names(self) -> dict[str, str]:
         """Return the names of all projects by id."""

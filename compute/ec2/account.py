@@ -13,6 +13,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection
 
+from atoll import policy
 from atoll.object_store import ObjectStore
 from atoll.reconciler import Duties
 from atoll.sql import Database
@@ -26,7 +27,7 @@ from compute.ec2.listing import ListSpec, View, apply_filters, page, pick
 from compute.ec2.records import Fact
 from compute.facade import Compute
 from compute.service.transaction import Transaction
-from identity.settings import IdentitySettings
+from identity.facade import Identity
 from image.facade import Images
 from image.facade.project import ProjectImages
 from net.facade import Net
@@ -48,7 +49,6 @@ class Ec2:
     Attributes:
         region: the region name that the cloud reports.
         url: the endpoint of this API.
-        identity_settings: name the roles that may read a project's buckets.
     """
 
     database: Database
@@ -60,7 +60,7 @@ class Ec2:
     region: str
     url: str
     store: ObjectStore
-    identity_settings: IdentitySettings
+    identity: Identity
     duties: Duties
     world: World
 
@@ -70,14 +70,13 @@ class Account:
     """A user who sends a request in a project.
 
     Attributes:
-        roles: the user's roles in the project.
+        user: the authenticated user, with their roles.
         require: checks permissions of the native services; see `Call.require`.
     """
 
     ec2: Ec2
-    user_id: str
     project_id: str
-    roles: frozenset[str]
+    user: policy.Caller
     request_id: str
     require: Callable[..., None]
 
@@ -85,6 +84,11 @@ class Account:
     def id(self) -> str:
         """The project's twelve-digit AWS account id."""
         return account_id(self.project_id)
+
+    @property
+    def user_id(self) -> str:
+        """The user's id."""
+        return self.user.user_id
 
     @property
     def caller(self) -> Caller:
@@ -128,6 +132,10 @@ class Account:
         """Run a function in a write transaction of the compute service, within the quotas."""
         caller = replace(self.caller, quotas=await self.ec2.compute.quotas(self.project_id))
         return await self.ec2.compute.write(caller, function, *args, **kwargs)
+
+    async def check_object_read(self, bucket: str, names: Sequence[str]) -> None:
+        """Raise ForbiddenError unless the user may read some objects in a bucket of the project."""
+        await self.ec2.identity.check_object_read(self.ec2.store, self.user, bucket, names)
 
     async def find(self, kind: ResourceType, short_id: str) -> str:
         """Return the UUID for a short id; raises Ec2Error if it is malformed or unknown."""

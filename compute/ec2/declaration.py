@@ -35,7 +35,7 @@ from compute.ec2.image_copies import DUTY, INTERVAL_S, copy_images
 from compute.ec2.model import SCHEMA
 from compute.facade import Compute
 from identity.bootstrap import region
-from identity.settings import IdentitySettings
+from identity.facade import Identity
 from image.facade import Images
 from net.facade import Net
 from volume.facade import Volumes
@@ -75,7 +75,7 @@ async def open_ec2(context: ServiceContext) -> AsyncIterator[Ec2]:
         region=region(context.config),
         url=context.urls[NAME],
         store=context.store,
-        identity_settings=context.config[IdentitySettings],
+        identity=context.service(Identity),
         duties=context.duties,
         world=context.world,
     )

@@ -23,7 +23,6 @@ from atoll.log import get_logger
 from atoll.reconciler import Report
 from compute.ec2 import manifests, records
 from compute.ec2.account import Account, Ec2
-from compute.ec2.bucket_access import check_read
 from compute.ec2.errors import Ec2Error
 from compute.ec2.records import Fact
 from image.facade.project import HEAD_SIZE_BYTES, Bundle, ProjectImages, disk_format_of
@@ -71,10 +70,10 @@ async def start_copy(
 async def _inspect(account: Account, bucket: str, name: str) -> str | None:
     """Authorize the read, and return the disk's format; None for a bundle, which is encrypted."""
     ec2, project_id = account.ec2, account.project_id
-    await check_read(account, bucket, [name])
+    await account.check_object_read(bucket, [name])
     if manifests.is_manifest(name):
         bundle = await _bundle(ec2, project_id, bucket, name)
-        await check_read(account, bucket, [part for part, _ in bundle.parts])
+        await account.check_object_read(bucket, [part for part, _ in bundle.parts])
         return None
     head = await _head(ec2, project_id, bucket, name, HEAD_SIZE_BYTES)
     try:

@@ -27,38 +27,37 @@ Result: TypeAlias = Mapping[str, Any] | None
 Handler: TypeAlias = Callable[[Account, A], Awaitable[Result]]
 
 
-def reads(function: Handler[A], model: type[A]) -> Route[Ec2, A]:
+def reads(perform: Handler[A], model: type[A]) -> Route[Ec2, A]:
     """Return the route of a read-only action."""
-    return _route(function, model, is_change=False)
+    return _route(perform, model, is_change=False)
 
 
-def changes(function: Handler[A], model: type[A]) -> Route[Ec2, A]:
+def changes(perform: Handler[A], model: type[A]) -> Route[Ec2, A]:
     """Return the route of an action that changes resources, and is audited."""
-    return _route(function, model, is_change=True)
+    return _route(perform, model, is_change=True)
 
 
-def _route(function: Handler[A], model: type[A], *, is_change: bool) -> Route[Ec2, A]:
+def _route(perform: Handler[A], model: type[A], *, is_change: bool) -> Route[Ec2, A]:
     async def handler(ec2: Ec2, call: Call[Any]) -> ResponseBody:
         account = Account(
             ec2=ec2,
             project_id=call.own_project(),
-            user_id=call.caller.user_id,
-            roles=call.caller.roles,
+            user=call.caller,
             request_id=call.request_id,
             require=call.require,
         )
         if call.body.dry_run:
             raise DryRunError
         try:
-            result = await ec2.ids.resolve(await function(account, call.body) or {"return": True})
+            result = await ec2.ids.resolve(await perform(account, call.body) or {"return": True})
         except Failure as failure:  # Give any service's error EC2's code and short ids.
             failure.code = code_of(failure)
             failure.args = (await ec2.ids.shorten(str(failure)),)
             raise
         return {"requestId": call.request_id, **result}
 
-    handler.__name__, handler.__doc__ = function.__name__, function.__doc__
-    permission = f"ec2:{function.__name__}"
+    handler.__name__, handler.__doc__ = perform.__name__, perform.__doc__
+    permission = f"ec2:{perform.__name__}"
     return Route(
         "POST",
         "/",

@@ -63,8 +63,8 @@ def set_facts(
     """Store one fact for some resources, replacing older values."""
     forget(connection, values, name)
     rows = [
-        {"resource_id": one, "name": name.value, "project_id": project_id, "value": value}
-        for one, value in values.items()
+        {"resource_id": id_, "name": name.value, "project_id": project_id, "value": value}
+        for id_, value in values.items()
     ]
     if rows:
         connection.execute(insert(facts), rows)
@@ -92,8 +92,8 @@ def set_tags(
     """Add tags to resources, replacing those with the same keys."""
     remove_tags(connection, project_id, short_ids, dict.fromkeys(new))
     rows = [
-        {"project_id": project_id, "resource_id": one, "key": key, "value": value}
-        for one in short_ids
+        {"project_id": project_id, "resource_id": id_, "key": key, "value": value}
+        for id_ in short_ids
         for key, value in new.items()
     ]
     if rows:

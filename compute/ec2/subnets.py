@@ -56,12 +56,17 @@ async def describe_subnets(account: Account, params: DescribeSubnets) -> Result:
     """List subnets."""
     topology = await read_topology(account)
     default_id = next(
-        (one.id for one in topology.subnets.values() if one.vpc_id == topology.default_vpc), ""
+        (
+            subnet.id
+            for subnet in topology.subnets.values()
+            if subnet.vpc_id == topology.default_vpc
+        ),
+        "",
     )
     free = await account.networks.free_addresses()
     views = [
-        _show(account, one, free[one.id], is_default=one.id == default_id)
-        for one in topology.subnets.values()
+        _show(account, subnet, free[subnet.id], is_default=subnet.id == default_id)
+        for subnet in topology.subnets.values()
     ]
     page, token = await account.select(views, params.subnet_id, params, LISTING)
     return {"subnetSet": page, "nextToken": token}

@@ -234,10 +234,10 @@ async def detach_volume(account: Account, params: DetachVolume) -> Result:
     """Detach a volume from its instance."""
     views = await account.ec2.ids.resolve(await show_volumes(account))
     attachments = [
-        one
+        attachment
         for volume in views
-        for one in volume["attachmentSet"]
-        if one["volumeId"] == params.volume_id and one["instanceId"]
+        for attachment in volume["attachmentSet"]
+        if attachment["volumeId"] == params.volume_id and attachment["instanceId"]
     ]
     volume_id = await account.find(VOLUME, params.volume_id)
     if not attachments:

@@ -88,7 +88,7 @@ class Collection(Resource, Generic[ResourceT]):
     fixed: Mapping[str, str] = field(default_factory=dict)
     readers: str = READER
     writers: str = MEMBER
-    prepare: Callable[[Net, Caller, Json], Awaitable[None]] | None = None
+    prepare: Callable[[Net, Call[Any], Json], Awaitable[None]] | None = None
     after_update: Callable[[Net, ResourceT], Awaitable[None]] | None = None
 
     # These follow from `kind` and the fields above.
@@ -135,7 +135,7 @@ class Collection(Resource, Generic[ResourceT]):
 
     async def handle_list(self, _find: object, net: Net, call: Call[None]) -> ResponseBody:
         """List a page, forwards or backwards, with links to the adjacent pages."""
-        await self._prepare(net, caller_of(call), {})
+        await self._prepare(net, call, {})
 
         def run(tx: Transaction) -> ResponseBody:
             scope, kind = self._scope(tx, call), self.kind
@@ -165,7 +165,7 @@ class Collection(Resource, Generic[ResourceT]):
             for owner in {body["project_id"] for body in bodies}
         }
         for body in bodies:
-            await self._prepare(net, caller, body)
+            await self._prepare(net, call, body)
 
         def run(tx: Transaction) -> Sequence[Json]:
             scope, rows = self._scope(tx, call), []
@@ -183,7 +183,7 @@ class Collection(Resource, Generic[ResourceT]):
     ) -> ResponseBody:
         """Change a resource."""
         changes = attributes(call)
-        await self._prepare(net, caller_of(call), changes)
+        await self._prepare(net, call, changes)
 
         def run(tx: Transaction) -> tuple[ResourceT, Json]:
             old = self.admitted(tx, call)
@@ -203,9 +203,9 @@ class Collection(Resource, Generic[ResourceT]):
         await self.transact(net, call, lambda tx: delete(tx, self.admitted(tx, call)))
         return None
 
-    async def _prepare(self, net: Net, caller: Caller, ref: Json) -> None:
+    async def _prepare(self, net: Net, call: Call[Any], ref: Json) -> None:
         if self.prepare:
-            await self.prepare(net, caller, ref)
+            await self.prepare(net, call, ref)
 
     def _scope(self, tx: Transaction, call: Call[Any]) -> Json:
         """Return the column values that restrict the table to this collection and its parent."""

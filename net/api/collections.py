@@ -5,8 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from atoll.json_types import Json
-from atoll.sql.transaction import Caller
-from atoll.web import Action
+from atoll.web import Action, Call, caller_of
 from net import model
 from net.api import bodies, extension_bodies, filters, firewalls, flavors
 from net.api.collection import ADMIN, ANY_READER, Collection, Parent
@@ -30,7 +29,8 @@ from net.service.extensions import (
 )
 
 
-async def _with_default_group(net: Net, caller: Caller, _ref: Json) -> None:
+async def _with_default_group(net: Net, call: Call[Any], _ref: Json) -> None:
+    caller = caller_of(call)
     if caller.project_id and not await net.read(caller, groups.find_default, caller.project_id):
         await net.write(caller, groups.ensure_default, caller.project_id)
 

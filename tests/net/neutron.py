@@ -20,6 +20,8 @@ from atoll.roles import RoleContext
 from atoll.sql.transaction import SYSTEM
 from atoll.web import ServiceContext
 from atoll.world import real_world
+from identity.facade import Identity
+from identity.settings import IdentitySettings
 from net import model
 from net.api.octavia.declaration import SERVICE as OCTAVIA
 from net.declaration import SERVICE
@@ -37,6 +39,9 @@ _PATHS = {
 
 class Limits:
     """As much of identity as networks ask of it."""
+
+    settings = IdentitySettings()
+    check_object_read = Identity.check_object_read
 
     def __init__(self) -> None:
         self.given: dict[str, dict[str, int]] = {}

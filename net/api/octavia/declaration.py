@@ -11,7 +11,6 @@ from typing import Any, get_args
 
 from atoll.failures import NotFoundError
 from atoll.json_types import Json
-from atoll.sql.transaction import Caller
 from atoll.web import (
     Action,
     Call,
@@ -41,13 +40,15 @@ VERSIONS = tuple(f"v2.{minor}" for minor in range(14))
 _ROOT = "/v2/lbaas"
 
 
-async def _fetch_certificates(net: Net, caller: Caller, ref: Json) -> None:
+async def _fetch_certificates(net: Net, call: Call[Any], ref: Json) -> None:
     """Read the certificates that a request refers to from the caller's object store."""
     if certificates.named(ref):
-        ref["fetched"] = await certificates.fetch(net.store.project(caller.project_id), ref)
+        account = net.store.project(call.caller.project_id)
+        check = partial(net.identity.check_object_read, net.store, call.caller)
+        ref["fetched"] = await certificates.fetch(account, check, ref)
     lists = (ref.get(name) or () for name in ("listeners", "pools", "l7policies"))
     for part in filter(None, chain(*lists, map(ref.get, ("default_pool", "redirect_pool")))):
-        await _fetch_certificates(net, caller, part)
+        await _fetch_certificates(net, call, part)
 
 
 def _collection(

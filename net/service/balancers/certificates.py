@@ -10,7 +10,7 @@ import json
 import re
 import signal
 import sys
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any
 from urllib.parse import unquote
 
@@ -24,6 +24,9 @@ from net.service.transaction import Transaction
 SIZE_BYTES_MAX = 40_000
 CPU_S_MAX = 3
 """The CPU time allowed for parsing one certificate bundle."""
+
+ReadCheck = Callable[[str, Sequence[str]], Awaitable[None]]
+"""Raises ForbiddenError unless the caller may read the named objects of a container."""
 
 _URL = re.compile(r"https?://[^/]+/v1/[^/]+/(.*)")
 _CHILDREN = trio.CapacityLimiter(2)
@@ -43,11 +46,12 @@ def named(part: Mapping[str, Any]) -> dict[str, str]:
     return others | {one: one for one in bundles(part)}
 
 
-async def fetch(account: Account, part: Mapping[str, Any]) -> dict[str, str]:
+async def fetch(account: Account, check: ReadCheck, part: Mapping[str, Any]) -> dict[str, str]:
     """Read the objects that `named` lists and convert them to PEM. On cancel: nothing happens.
 
     Raises:
         BalancerInvalid: an object is missing, or has the wrong kind of content.
+        ForbiddenError: the caller may not read an object.
     """
     from net.service.balancers import pem  # imports cryptography
 
@@ -56,7 +60,7 @@ async def fetch(account: Account, part: Mapping[str, Any]) -> dict[str, str]:
     pems = {}
     for key, reference in named(part).items():
         try:
-            data = await _read(account, reference)
+            data = await _read(account, check, reference)
             pems[key] = readers[key](data) if key in readers else await read_bundle(data)
         except (NotFoundError, ValueError) as error:
             raise BalancerInvalid(f"'{reference}' cannot be used: {error}".rstrip(".")) from error
@@ -98,12 +102,13 @@ def unseal(tx: Transaction, part: Mapping[str, Any]) -> dict[str, str]:
     return json.loads(tx.sealer.open(sealed, part["id"].encode())) if sealed else {}
 
 
-async def _read(account: Account, reference: str) -> bytes:
+async def _read(account: Account, check: ReadCheck, reference: str) -> bytes:
     """Read an object, given as "container/name" or as its URL."""
     url = _URL.fullmatch(reference)
     container, _, name = (unquote(url[1]) if url else reference).partition("/")
     if not container or not name:
         raise ValueError("expected CONTAINER/OBJECT or the URL of an object")
+    await check(container, [name])
     async with account.read(container, name) as opened:
         if opened.about.size_bytes <= SIZE_BYTES_MAX:
             return b"".join([bytes(chunk) async for chunk in opened.chunks])
