@@ -1,1 +1,1 @@
-"""Servers of the cloud: Nova's API, placement, and an agent on each host that runs guests."""
+"""The compute service: Nova's API, the scheduler, and the agent that runs guests on each host."""

@@ -1,4 +1,4 @@
-"""Plans the agent that runs guests, where this machine can have them, and shows how to begin."""
+"""Tells `atoll up` whether to start the compute agent, and what to show on the start screen."""
 
 from __future__ import annotations
 
@@ -29,14 +29,14 @@ AGENT = RoleInstance("compute", "compute", is_missed=False)
 
 
 def prepare(config: Config, data: Path, world: World) -> Bootstrap:
-    """Return the agent and the first steps, or what is missing for them."""
+    """Return the agent to start, and either the first commands or the missing prerequisites."""
     if not runs_agent(config, SERVICE):
         return Bootstrap()
     if lack := lack_of_guests():
         return Bootstrap(lacks=(lack,))
     if not enabled_services(config, SERVICES):  # a host that joined
         return Bootstrap((AGENT,))
-    if lack_of_networks(data, world) or lack_of_programs():  # which others tell
+    if lack_of_networks(data, world) or lack_of_programs():  # the other services report these
         return Bootstrap((AGENT,))
     if not first_image().exists():
         lack = f"the image {FIRST_IMAGE} is not built: make -C {_home()} build/tiny.qcow2"
@@ -46,14 +46,14 @@ def prepare(config: Config, data: Path, world: World) -> Bootstrap:
 
 def _first_steps(data: Path) -> tuple[str, ...]:
     """Return the commands that create a first server and log in to it."""
-    made_of = f"--image {FIRST_IMAGE} --flavor {FIRST_FLAVOR} --key-name {FIRST_KEY_PAIR}"
+    options = f"--image {FIRST_IMAGE} --flavor {FIRST_FLAVOR} --key-name {FIRST_KEY_PAIR}"
     return (
         f"Servers  . {shlex.quote(str(StorageFolder(data).credentials))}",
-        f"         openstack server create {made_of} --port {FIRST_PORT} {FIRST_PORT}",
+        f"         openstack server create {options} --port {FIRST_PORT} {FIRST_PORT}",
         f"         ssh -F {shlex.quote(str(ssh_config(data)))} {FIRST_PORT}",
     )
 
 
 def _home() -> str:
-    """Return where `make` builds the first image."""
+    """Return the directory in which `make` builds the default image."""
     return shlex.quote(str(first_image().parents[1]))

@@ -1,4 +1,4 @@
-"""Servers as a service of the cloud, made with its own images, volumes and networks."""
+"""Declares the compute service, connected to this cloud's image, volume and network services."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from atoll.web import ServiceContext
 from compute.api.service import service
 from compute.clients.glance import Glance
 from compute.clients.neutron import Neutron
-from compute.defaults.first_start import begin
+from compute.defaults.first_start import create_defaults
 from compute.facade import Clients
 from identity.facade import Identity
 from image.facade import Images
@@ -15,10 +15,10 @@ from volume.facade import Volumes
 
 
 def find_clients(context: ServiceContext) -> Clients:
-    """Return the services that servers are made with.
+    """Return the clients of the services that the compute service depends on.
 
     Raises:
-        RefusedError: one of them does not run.
+        RefusedError: one of these services is not running.
     """
     return Clients(
         identity=context.service(Identity),
@@ -28,4 +28,4 @@ def find_clients(context: ServiceContext) -> Clients:
     )
 
 
-SERVICE = service(find_clients, begin)
+SERVICE = service(find_clients, create_defaults)

@@ -1,7 +1,4 @@
-"""What Nova says when it does not do what it was asked.
-
-The sentences are the protocol's: clients and people search for them.
-"""
+"""The errors of Nova's API. Their messages are Nova's, because clients match on them."""
 
 from __future__ import annotations
 
@@ -31,7 +28,7 @@ class FlavorNotFoundError(NotFoundError):
 
 
 class StateError(ConflictError):
-    """A server cannot do that in the state that it is in."""
+    """The server's current state does not allow the action."""
 
     def __init__(self, action: str, server_id: str, attribute: str, state: str) -> None:
         super().__init__(
@@ -40,21 +37,21 @@ class StateError(ConflictError):
 
 
 class LockedError(ConflictError):
-    """Somebody locked the server, so that nothing happens to it."""
+    """The server is locked, and the caller is not an administrator."""
 
     def __init__(self, server_id: str) -> None:
         super().__init__(f"Instance {server_id} is locked")
 
 
 class QuotaError(ForbiddenError):
-    """The project has as much as it may."""
+    """The request would exceed a quota."""
 
-    def __init__(self, name: str, wanted: int, used: int, limit: int) -> None:
+    def __init__(self, name: str, requested: int, used: int, limit: int) -> None:
         super().__init__(
-            f"Quota exceeded for {name}: Requested {wanted}, but already used {used} of {limit} "
+            f"Quota exceeded for {name}: Requested {requested}, but already used {used} of {limit} "
             f"{name}"
         )
 
 
 class NoHostError(InvalidError):
-    """No host has room for a server, or may have it."""
+    """No host has enough capacity and meets the server's constraints."""

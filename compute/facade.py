@@ -1,4 +1,4 @@
-"""The servers of a cloud, as its API, its agents and other services use them."""
+"""The running compute service, as its API, its agents and other services use it."""
 
 from __future__ import annotations
 
@@ -34,14 +34,7 @@ FIRST_REPORT_S = 30.0
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Clients:
-    """The services that servers are made with.
-
-    Attributes:
-        identity: knows projects and their quotas.
-        images: what root disks are made of.
-        volumes: all disks.
-        networks: all interfaces.
-    """
+    """The other services that the compute service calls."""
 
     identity: Identity
     images: Images
@@ -50,23 +43,22 @@ class Clients:
 
 
 class Compute(TransactionRunner[Transaction]):
-    """The servers of a cloud.
+    """The running compute service.
 
     Attributes:
-        cloud: its id.
-        metadata_key: signs the tokens with which guests ask for metadata.
-        authority_key: signs the certificates of key pairs.
-        bundle_key: decrypts the keys of bundles.
-        clients: the services that servers are made with.
-        operations: of all services, for work in a user's name.
-        contact: since when this process hears hosts.
-        on_saga: is told the id of each server for which a saga was noted.
+        cloud: the cloud's id.
+        metadata_key: signs the metadata service's session tokens.
+        authority_key: signs the certificates of x509 key pairs.
+        bundle_key: decrypts the keys of EC2 bundles.
+        operations: calls other services' APIs on behalf of a user.
+        contact: tracks whether this process has been receiving hosts' reports.
+        on_saga: called with a server's id after a saga for it was committed.
     """
 
     def __init__(
         self, context: ServiceContext, cloud: str, secret: bytes, clients: Clients
     ) -> None:
-        """Have servers; all keys are derived from the cloud's secret, or sealed with it."""
+        """Open the service. All its keys are derived from the cloud's secret, or sealed with it."""
         super().__init__(context.database)
         self.cloud = cloud
         self.metadata_key = _derive(secret, "tokens with which guests ask for metadata")
@@ -102,7 +94,7 @@ class Compute(TransactionRunner[Transaction]):
         return self.now_ms() // 1000
 
     async def quotas(self, project_id: str) -> Mapping[str, int]:
-        """Return how much of each thing a project may have."""
+        """Return a project's quota limits, including the defaults."""
         return {**QUOTAS, **await self.clients.identity.quotas("compute", project_id)}
 
     async def ports(
@@ -112,14 +104,14 @@ class Compute(TransactionRunner[Transaction]):
         rows = await self.read(SYSTEM, interfaces.of_servers, server_ids)
         ids = [row["id"] for row in rows]
         ports = await self.clients.networks.ports(ids, with_subnets=with_subnets) if ids else {}
-        found: dict[str, list[Port]] = {}
+        by_server: dict[str, list[Port]] = {}
         for row in rows:
             if row["id"] in ports:
-                found.setdefault(row["server_id"], []).append(ports[row["id"]])
-        return found
+                by_server.setdefault(row["server_id"], []).append(ports[row["id"]])
+        return by_server
 
     async def interfaces(self, server_id: str) -> Interfaces:
-        """Return which ports a server has, for a request to the network service."""
+        """Return a server's port ids, for a request to the network service."""
         return await self.read(SYSTEM, interfaces.of_server, server_id)
 
     async def list_usage(self, deleted_since_ms: int) -> list[Usage]:
@@ -132,26 +124,26 @@ class Compute(TransactionRunner[Transaction]):
             await self._has_heard.wait()
 
     async def handle_report(self, report: Report) -> Body:
-        """Take note of what an agent tells, and return what it is to know."""
+        """Record an agent's report, and return the changes to its host's desired state."""
         epoch = self._context.epoch
         known = Version(report.epoch, report.revision).resume_after(epoch, start=-1)
 
-        def run(transaction: Transaction) -> Body:
-            reports.handle_report(transaction, report, self.settings, known)
-            return desired_state.tell(transaction, self.cloud, epoch, report.name, known)
+        def run(tx: Transaction) -> Body:
+            reports.handle_report(tx, report, self.settings, known)
+            return desired_state.changes_since(tx, self.cloud, epoch, report.name, known)
 
         answer = await self.write(SYSTEM, run)
-        self.contact.note(self.now_ms())
+        self.contact.record(self.now_ms())
         self._has_heard.set()
         return answer
 
-    async def call_host(self, host: str, question: Body, deadline_s: float) -> Body:
-        """Return what the agent of a host answers.
+    async def call_host(self, host: str, request: Body, deadline_s: float) -> Body:
+        """Send a request to a host's agent, and return its response.
 
         Raises:
-            UnavailableError: it does not.
+            UnavailableError: the agent does not respond before the deadline.
         """
-        return await self._context.bus.call(f"compute.{host}", question, deadline_s=deadline_s)
+        return await self._context.bus.call(f"compute.{host}", request, deadline_s=deadline_s)
 
 
 def _derive(secret: bytes, purpose: str) -> bytes:

@@ -1,4 +1,4 @@
-"""Why there can be no guests on a machine, as far as one sees without trying."""
+"""Checks that this host has the programs that guests need."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ PROGRAM = "qemu-system-x86_64"
 
 
 def lack_of_guests() -> str:
-    """Return what is missing and how to get it, or nothing."""
+    """Return a message if QEMU is not installed, or else an empty string."""
     if which(PROGRAM) is None:
         return f"servers need {PROGRAM}: apt-get install qemu-system-x86"
     return ""

@@ -1,4 +1,4 @@
-"""What an operator can set about servers."""
+"""Settings of the compute service and its agent."""
 
 from __future__ import annotations
 
@@ -12,60 +12,60 @@ SHUTDOWN_S_MAX = 600
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ComputeSettings:
-    """Servers (Nova 2.1), and the guests on this host that they are."""
+    """The compute service (Nova 2.1) and the guests on this host."""
 
     driver: str = setting(
         "qemu",
-        "What this host runs guests with: `qemu`, `libvirt`, `vsphere`, `xen`, or an entry point "
-        "in the group `atoll.hypervisors`. It can be changed only while the host has no guest.",
+        "The hypervisor driver of this host: `qemu`, `libvirt`, `vsphere`, `xen`, or an entry "
+        "point in the group `atoll.hypervisors`. Change it only while the host has no guests.",
     )
     accelerator: str = setting(
         "auto",
-        "What runs guests: the processor's own virtualization (`kvm`), or emulation (`tcg`), which "
-        "is ten times slower. `auto` takes `kvm` where a guest that is tried with it runs.",
+        "Whether guests use hardware virtualization (`kvm`) or emulation (`tcg`), which is ten "
+        "times slower. `auto` chooses `kvm` if a test guest runs with it.",
         choices=("auto", "kvm", "tcg"),
     )
     cpu_model: str = setting(
         "Nehalem",
-        "The processor that guests see, by QEMU's name of it. Guests move only between hosts that "
-        "have all of its features; the default, x86-64-v2, is what distributions ask for today.",
+        "The QEMU CPU model that guests see. Guests migrate only between hosts that have all its "
+        "features. The default is x86-64-v2, which current distributions require.",
     )
     vcpus_a_processor: float = setting(
-        4.0, "How many processors of guests share one of a host.", low=0.1, high=100
+        4.0, "The CPU overcommit ratio: vCPUs per host CPU.", low=0.1, high=100
     )
     memory_reserved_mib: int = setting(
-        512, "Memory of each host that guests do not get, in MiB.", low=0, high=2**24
+        512, "Memory reserved for the host itself, in MiB.", low=0, high=2**24
     )
     cgroup: str = setting(
         "",
-        "The folder of a delegated cgroup v2, below which each guest gets its limits. By default "
-        "that of the unit `atoll-guests`, if the node runs as `atoll node install` has it.",
+        "The directory of a delegated cgroup v2, below which each guest gets its limits. On a node "
+        "set up by `atoll node install`, the default is the cgroup of the unit `atoll-guests`.",
     )
     shutdown_s: float = setting(
         30.0,
-        "How long guests may take to shut down with their host, before they lose power.",
+        "How long guests may take to shut down when their host stops, before they are powered off.",
         low=0,
         high=SHUTDOWN_S_MAX,
     )
     port: int = setting(
         6203,
-        "Where a host among several takes live migrations and serves consoles, at `bus.address`.",
+        "The port at `bus.address` for live migrations and consoles, in a cloud of several hosts.",
         low=1,
         high=65_535,
     )
     vnc_listen: str = setting(
         "",
-        "Where desktop VNC viewers connect, such as `0.0.0.0:5900`, with a console's token as "
-        "their password. Browsers need none of this.",
+        "The address for desktop VNC viewers, such as `0.0.0.0:5900`. The password is the "
+        "console's token. Browser consoles do not need this.",
         check=lambda address: address_complaint(address) if address else None,
     )
     evacuates: bool = setting(
         True,
-        "Start the servers of a host on other hosts once it has been silent for 35 s. "
-        "Set it alike on all hosts: it also has one that is cut off freeze its guests.",
+        "Evacuate the servers of a host that has not reported for 35 s. Use the same value on "
+        "all hosts: it also makes a host that loses contact freeze its guests.",
     )
     offloads_shelved: bool = setting(
-        True, "Take a shelved server off its host at once, and not only at `shelveOffload`."
+        True, "Offload a shelved server immediately, without waiting for `shelveOffload`."
     )
     reclaim_after_s: int = setting(
         0, "How long a deleted server can be restored; 0 deletes at once.", low=0, high=2**31

@@ -1,4 +1,7 @@
-"""What `atoll down` ends: guests outlive the cloud's processes. They start again with the cloud."""
+"""Stops guests for `atoll down`.
+
+Guests otherwise outlive the cloud's processes. They are started again with the cloud.
+"""
 
 from __future__ import annotations
 
@@ -19,8 +22,10 @@ WATCHDOG_DEADLINE_S = 10.0
 
 @contextmanager
 def shut_down_first(data: Path, world: World) -> Iterator[None]:
-    """Have the agent, if it runs, shut its guests down and keep them off."""
-    stream = trio.run(_ask_agent, data, world) if driver_of_guests(world.disk, data) else None
+    """Make a running agent shut down its guests, and keep them off until the block ends."""
+    stream = (
+        trio.run(_request_shutdown, data, world) if driver_of_guests(world.disk, data) else None
+    )
     try:
         yield
     finally:
@@ -28,19 +33,19 @@ def shut_down_first(data: Path, world: World) -> Iterator[None]:
             trio.run(stream.aclose)
 
 
-async def _ask_agent(data: Path, world: World) -> Stream | None:
+async def _request_shutdown(data: Path, world: World) -> Stream | None:
     stream = None
-    with suppress(OSError), trio.move_on_after(ANSWER_DEADLINE_S):  # `remove` ends what is left
+    with suppress(OSError), trio.move_on_after(ANSWER_DEADLINE_S):  # `remove` stops the rest
         stream = await world.network.connect(str(shutdown_socket(data)))
         await stream.receive()
     return stream
 
 
 def remove(data: Path, world: World) -> None:
-    """End the guests that are left of a stopped cloud, and their watchdog.
+    """Stop the remaining guests of a stopped cloud, and their watchdog.
 
     Raises:
-        OperatorError: their driver cannot be used, or the watchdog does not end.
+        OperatorError: the driver cannot be loaded, or the watchdog does not exit.
     """
     if name := driver_of_guests(world.disk, data):
         trio.run(_switch_off, name, guests_folder(data), world)
@@ -48,7 +53,7 @@ def remove(data: Path, world: World) -> None:
 
 
 async def _switch_off(name: str, folder: Path, world: World) -> None:
-    from compute.agent.shutdown import shut_down  # a cloud without guests pays for no driver
+    from compute.agent.shutdown import shut_down  # slow to import, and often not needed
     from compute.driver.loader import find_driver
 
     settings = ComputeSettings(accelerator="tcg")

@@ -1,4 +1,4 @@
-"""``atoll compute``: hosts, the cells of placement, and drift between tables and hosts."""
+"""``atoll compute``: commands that list and drain hosts, and find and repair drift."""
 
 from __future__ import annotations
 
@@ -13,52 +13,52 @@ from atoll.commands import data_option
 if TYPE_CHECKING:  # imported when a command runs, so that `atoll --help` answers at once
     from compute.cli.drain import Operator
 
-_ROOM = ("servers", "vCPU", "memory, MB")
+_CAPACITY = ("servers", "vCPU", "memory, MB")
 
 
 @click.group("compute")
 def compute_group() -> None:
-    """List and drain hosts; find and mend drift."""
+    """List and drain hosts; find and repair drift."""
 
 
 @compute_group.command()
 @data_option
 def hosts(data: Path) -> None:
-    """List the hosts, and how much of each is taken."""
+    """List the hosts with their used and total capacity."""
     rows = [
-        (one["host"], one["zone"], one["state"], one["status"], *_room([one]))
+        (one["host"], one["zone"], one["state"], one["status"], *_capacity([one]))
         for one in _hosts(_operator(data))
     ]
-    _print(("host", "zone", "state", "status", *_ROOM), rows)
+    _print(("host", "zone", "state", "status", *_CAPACITY), rows)
 
 
 @compute_group.command()
 @data_option
 def cells(data: Path) -> None:
-    """List the cells of placement: hosts of the same zone and aggregates, and their room."""
+    """List placement cells (hosts with the same zone and aggregates) and their capacity."""
     operator = _operator(data)
     members = {
         one["name"]: set(one["hosts"]) for one in operator.listing("os-aggregates", "aggregates")
     }
-    found: dict[tuple[str, str], list[Any]] = {}
+    by_cell: dict[tuple[str, str], list[Any]] = {}
     for host in _hosts(operator):
         names = ", ".join(name for name in sorted(members) if host["host"] in members[name])
-        found.setdefault((host["zone"], names or "-"), []).append(host)
+        by_cell.setdefault((host["zone"], names or "-"), []).append(host)
     rows = []
-    for cell, some in sorted(found.items()):
-        usable = [one for one in some if (one["state"], one["status"]) == ("up", "enabled")]
+    for cell, cell_hosts in sorted(by_cell.items()):
+        usable = [one for one in cell_hosts if (one["state"], one["status"]) == ("up", "enabled")]
         largest = max((one["free_ram_mb"] for one in usable), default=0)
-        rows.append((*cell, f"{len(usable)}/{len(some)}", *_room(some), largest))
-    _print(("zone", "aggregates", "usable hosts", *_ROOM, "largest fit, MB"), rows)
+        rows.append((*cell, f"{len(usable)}/{len(cell_hosts)}", *_capacity(cell_hosts), largest))
+    _print(("zone", "aggregates", "usable hosts", *_CAPACITY, "largest fit, MB"), rows)
 
 
 @compute_group.command()
 @data_option
 def drift(data: Path) -> None:
-    """List where the tables and the hosts disagree; exit with 1 if they do."""
-    found = _operator(data).ask("GET", "os-drift")["drift"]
-    _print_drift(found, "no drift")
-    if found:
+    """List differences between the database and the hosts; exit with 1 if there are any."""
+    entries = _operator(data).request("GET", "os-drift")["drift"]
+    _print_drift(entries, "no drift")
+    if entries:
         raise SystemExit(1)
 
 
@@ -67,11 +67,13 @@ def drift(data: Path) -> None:
 @click.option(
     "--end-unknown",
     is_flag=True,
-    help="Also end guests that the tables do not know. After a restore they may be somebody's.",
+    help="Also destroy guests that are not in the database. After a restore they may be in use.",
 )
 def mend(data: Path, end_unknown: bool) -> None:
-    """Count allocations anew, end orphaned tasks, and have hosts try their guests again."""
-    done = _operator(data).ask("POST", "os-drift/action", {"mend": {"end_unknown": end_unknown}})
+    """Recompute allocations, fail abandoned tasks, and make hosts retry their guests."""
+    done = _operator(data).request(
+        "POST", "os-drift/action", {"mend": {"end_unknown": end_unknown}}
+    )
     _print_drift(done["drift"], "nothing to mend")
 
 
@@ -79,7 +81,7 @@ def mend(data: Path, end_unknown: bool) -> None:
 @data_option
 @click.argument("host")
 def drain(data: Path, host: str) -> None:
-    """Disable HOST and move its servers away: running ones live, those of a dead host anew."""
+    """Disable HOST and migrate its servers: live if they run, by evacuation if HOST is down."""
     drain_host(data, host)
 
 
@@ -100,17 +102,17 @@ def _hosts(operator: Operator) -> list[Any]:
     return [sizes[one["id"]] | one for one in services if one["id"] in sizes]
 
 
-def _room(some: Sequence[Any]) -> tuple[object, ...]:
+def _capacity(rows: Sequence[Any]) -> tuple[object, ...]:
     def total(name: str) -> int:
-        return sum(host[name] for host in some)
+        return sum(host[name] for host in rows)
 
     taken = (f"{total(f'{name}_used')}/{total(name)}" for name in ("vcpus", "memory_mb"))
     return total("running_vms"), *taken
 
 
-def _print_drift(found: Sequence[Any], otherwise: str) -> None:
-    if found:
-        rows = [(one["kind"], one["host"], one["server_id"], one["detail"]) for one in found]
+def _print_drift(entries: Sequence[Any], otherwise: str) -> None:
+    if entries:
+        rows = [(one["kind"], one["host"], one["server_id"], one["detail"]) for one in entries]
         _print(("drift", "host", "server", "detail"), rows)
     else:
         click.echo(otherwise)

@@ -1,4 +1,4 @@
-"""The API of servers as the operator's commands use it, and how they empty a host."""
+"""A compute API client for the operator's commands, and the procedure that drains a host."""
 
 from __future__ import annotations
 
@@ -17,25 +17,25 @@ from atoll.world import real_world
 from storage.data_folder import StorageFolder
 
 VERSION = "2.87"
-"""The last one that shows the sizes of hypervisors."""
-ANSWER_S, MOVE_S, LOOK_S = 60.0, 3900.0, 0.3
+"""The last microversion that shows hypervisors' capacity."""
+TIMEOUT_S, MOVE_S, POLL_S = 60.0, 3900.0, 0.3
 
 
 class Operator:
-    """The administrator of a data folder's credentials.env, or else of the environment."""
+    """An administrator's session, from credentials.env or else from the environment."""
 
     def __init__(self, data: Path) -> None:
         """Log in.
 
         Raises:
-            OperatorError: there are no credentials, or the cloud does not take them.
+            OperatorError: the credentials are missing or rejected.
         """
         path = StorageFolder(data.absolute()).credentials
         stored = read_credentials(path) if path.exists() else {}
         variables = stored if "OS_PASSWORD" in stored else os.environ
         if "OS_AUTH_URL" not in variables:
             raise OperatorError(f"neither {path} nor the environment names an administrator")
-        self._session = Session(real_world(), variables, timeout_s=ANSWER_S)
+        self._session = Session(real_world(), variables, timeout_s=TIMEOUT_S)
         trio.run(self._session.log_in)
         self._url = self._session.endpoint("compute")
 
@@ -43,36 +43,36 @@ class Operator:
         headers = {"OpenStack-API-Version": f"compute {VERSION}"}
         return await self._session.request(method, url, body, headers)
 
-    def ask(self, method: str, path: str, body: object = None) -> Any:
-        """Return what an operation below /v2.1 answers; raises OperatorError."""
+    def request(self, method: str, path: str, body: object = None) -> Any:
+        """Send a request to a path below /v2.1, and return the body; raises OperatorError."""
         return trio.run(self._request, method, f"{self._url}/{path}", body)
 
     def listing(self, path: str, name: str, **query: str) -> Iterator[dict[str, Any]]:
-        """Yield all that a listing has, page by page."""
+        """Yield all entries of a listing, following its pagination links."""
         pages = [f"{self._url}/{path}?{urlencode(query)}"]
         while pages:
             page = trio.run(self._request, "GET", pages.pop())
             yield from page[name]
             pages += [link["href"] for link in page.get(f"{name}_links", ())]
 
-    def drain(self, host: str, tell: Callable[[str], object]) -> None:
-        """Disable a host and move its servers away, one after the other.
+    def drain(self, host: str, echo: Callable[[str], object]) -> None:
+        """Disable a host and move its servers away, one at a time.
 
         Raises:
-            OperatorError: there is no such host, or some servers stay.
+            OperatorError: the host does not exist, or some servers could not be moved.
         """
         service = next(self.listing("os-services", "services", host=host), None)
         if service is None:
             raise OperatorError(f"there is no host {host}")
         off = {"status": "disabled", "disabled_reason": "drained"}
-        self.ask("PUT", f"os-services/{service['id']}", off)
-        left, there = 0, partial(self.listing, "servers", "servers", host=host, all_tenants="1")
-        for server in [*there(), *there(status="SOFT_DELETED")]:
+        self.request("PUT", f"os-services/{service['id']}", off)
+        left, on_host = 0, partial(self.listing, "servers", "servers", host=host, all_tenants="1")
+        for server in [*on_host(), *on_host(status="SOFT_DELETED")]:
             try:
                 outcome = self._move(f"servers/{server['id']}", host, service["state"] == "up")
             except OperatorError as error:
                 left, outcome = left + 1, f"stays: {error}"
-            tell(f"{server['id']}  {server['name']}  {outcome}")
+            echo(f"{server['id']}  {server['name']}  {outcome}")
         if left:
             raise OperatorError(f"{host} is disabled, and still has {left} of its servers")
 
@@ -84,20 +84,22 @@ class Operator:
             action = "evacuate"
         else:
             action = "migrate" if status == "SHUTOFF" else "os-migrateLive"
-        self.ask("POST", f"{path}/action", {action: {}})
+        self.request("POST", f"{path}/action", {action: {}})
         server = trio.run(self._settled, path)
         if (now := server["OS-EXT-SRV-ATTR:host"]) == host:
-            raise OperatorError(server.get("fault", {}).get("message", "it came back"))
+            raise OperatorError(
+                server.get("fault", {}).get("message", "the server is still on the host")
+            )
         if server["status"] == "VERIFY_RESIZE":
-            self.ask("POST", f"{path}/action", {"confirmResize": None})
+            self.request("POST", f"{path}/action", {"confirmResize": None})
         return f"is on {now or 'no host'}"
 
     async def _settled(self, path: str) -> Any:
-        """Return a server once nothing is being done to it."""
+        """Wait until a server has no task state, and return it."""
         with trio.move_on_after(MOVE_S):
             while True:
                 server = (await self._request("GET", f"{self._url}/{path}"))["server"]
                 if not server["OS-EXT-STS:task_state"]:
                     return server
-                await trio.sleep(LOOK_S)
+                await trio.sleep(POLL_S)
         raise OperatorError(f"it is still busy after {MOVE_S:g} s")

@@ -1,4 +1,4 @@
-"""What servers need of networks; `compute.clients.neutron` has it from the cloud's own."""
+"""The interface of the network client, which `compute.clients.neutron` implements."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from typing import Protocol
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PortRequest:
-    """An interface as a user asks for it.
+    """An interface that a user requests for a server.
 
     Attributes:
-        network_id: that it is to be in.
-        port_id: a port that is there, which it is to be.
-        address: that it is to have.
-        tag: by which the guest finds it in its metadata.
+        network_id: the network in which to create a port.
+        port_id: an existing port to use instead.
+        address: the fixed IP for the new port; empty for any.
+        tag: the device tag in the guest's metadata.
     """
 
     network_id: str = ""
@@ -26,13 +26,7 @@ class PortRequest:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Owner:
-    """Whose interface a port is.
-
-    Attributes:
-        host: where it runs.
-        zone: that the host is in.
-        hostname: by which the other guests of its networks find it.
-    """
+    """The server that a port is attached to. `hostname` becomes the port's DNS name."""
 
     server_id: str
     project_id: str
@@ -52,17 +46,14 @@ class Interfaces:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Address:
-    """An address of a server.
+    """A fixed or floating IP address of a port.
+
+    `cidr` and the fields after it describe the subnet, and are set only if subnets were requested.
 
     Attributes:
-        ip: itself.
-        subnet_id: where it comes from; empty for a floating one.
-        is_floating: whether it stands outside for one inside.
-        cidr: of its subnet. This and the rest are there only where subnets were asked for.
-        gateway: of its subnet, if it has one.
-        dns: name servers.
-        routes: destination and next hop of each.
-        mode: how a guest learns it: "dhcp", "static", or an address mode of IPv6.
+        subnet_id: empty for a floating IP.
+        routes: pairs of destination and next hop.
+        mode: how the guest gets the address: "dhcp", "static", or an IPv6 address mode.
     """
 
     ip: str
@@ -77,16 +68,14 @@ class Address:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Port:
-    """A port of a server.
+    """A port, as the compute service needs it.
 
     Attributes:
-        network_id: that it is in.
         network: the network's name.
-        mac: address of the interface.
-        status: "ACTIVE" once packets pass.
-        addresses: fixed ones, and floating ones that lead there.
-        groups: names of its security groups, by their ids.
-        mtu: of its network, in bytes, where subnets were asked for.
+        status: "ACTIVE" once the port passes traffic.
+        addresses: its fixed IPs and the floating IPs associated with them.
+        groups: the names of its security groups, by id.
+        mtu: the network's MTU; set only if subnets were requested.
     """
 
     id: str
@@ -100,76 +89,69 @@ class Port:
 
 
 class Networks(Protocol):
-    """Networks, ports and security groups. Whatever changes them may be repeated."""
+    """Operations on ports and their security groups. All changes can safely be retried."""
 
     async def check(
         self,
         project_id: str,
-        asked: Sequence[PortRequest] | None,
+        requested: Sequence[PortRequest] | None,
         groups: Sequence[str],
         *,
         is_admin: bool = False,
     ) -> Sequence[PortRequest]:
-        """Return the interfaces that a new server will have.
+        """Validate a new server's interfaces and security groups, and return the interfaces.
 
         Args:
-            asked: interfaces; None for one in the network that the project has.
+            requests: the requested interfaces; None for one in the project's only network.
             groups: names or ids of security groups.
-            is_admin: whether the caller may name the networks of other projects.
+            is_admin: whether the caller may use other projects' networks.
 
         Raises:
-            Failure: there is no such network, port or group, or the project may not use it.
+            Failure: a network, port or group does not exist, or the project may not use it.
         """
 
     async def plug(
-        self, port_id: str, owner: Owner, asked: PortRequest, groups: Sequence[str]
+        self, port_id: str, owner: Owner, requested: PortRequest, groups: Sequence[str]
     ) -> None:
-        """Have a port that is a server's, and bound to its host.
+        """Attach a port to a server and bind it to the server's host. Create the port if necessary.
 
         Args:
-            port_id: of the port, which is made if there is none.
-            owner: whose it is.
-            asked: what it is to be.
-            groups: names or ids of security groups for a new port; none are the project's default.
+            groups: names or ids of a new port's security groups; empty for the project's default.
 
         Raises:
-            Failure: it cannot be, as there is no address left.
+            Failure: the port cannot be created, for example because the subnet is full.
         """
 
     async def unplug(self, port_id: str, *, is_ours: bool) -> None:
-        """Have a port that is no server's any more.
-
-        Args:
-            is_ours: whether it was made by `plug`, and goes.
-        """
+        """Detach a port from its server. `is_ours` means that `plug` created it: delete it."""
 
     async def used(self, project_id: str) -> Mapping[str, int]:
         """Return how many floating IPs, security groups and rules a project has."""
 
     async def auto_allocate(self, project_id: str) -> str:
-        """Return the id of a network with a way out, made for a project that has none."""
+        """Create a routed network for a project that has none, and return its id."""
 
     async def bind_also(self, interfaces: Interfaces, host: str) -> None:
-        """Have the ports of a server ready on a second host."""
+        """Add an inactive binding on a second host to a server's ports."""
 
     async def activate(self, interfaces: Interfaces, host: str) -> None:
-        """Have the packets of a server go to a host."""
+        """Activate the ports' bindings on a host, so that their traffic goes there."""
 
     async def unbind(self, interfaces: Interfaces, host: str) -> None:
-        """Have the ports of a server no longer on a host."""
+        """Delete the ports' bindings on a host."""
 
     async def add_address(self, interfaces: Interfaces, network_id: str) -> None:
-        """Give a server one more address in a network that it is in.
+        """Add a fixed IP to a server's port in a network.
 
         Raises:
-            Failure: it is not, or there is no address left.
+            Failure: the server has no port in the network, or no address is free.
         """
 
     async def remove_address(self, interfaces: Interfaces, address: str) -> None:
-        """Take an address from a server.
+        """Remove a fixed IP from a server.
 
         Raises:
-            Failure: the server does not have it.
+            Failure: the server does not have this address.
         """
 
     async def ports(
@@ -178,15 +160,15 @@ class Networks(Protocol):
         """Return those of the ports that still exist, by their ids."""
 
     async def join(self, interfaces: Interfaces, group: str) -> None:
-        """Put all ports of a server into a security group, by its name or id.
+        """Add a security group, given by name or id, to all ports of a server.
 
         Raises:
-            Failure: there is no such group.
+            Failure: the group does not exist.
         """
 
     async def leave(self, interfaces: Interfaces, group: str) -> None:
-        """Take all ports of a server out of a security group, by its name or id.
+        """Remove a security group, given by name or id, from all ports of a server.
 
         Raises:
-            Failure: there is no such group, or none of the ports is in it.
+            Failure: the group does not exist, or none of the ports has it.
         """

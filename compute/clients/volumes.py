@@ -1,4 +1,4 @@
-"""What servers need of images, and what they tell `volume.facade`: all their disks are volumes."""
+"""The interface of the image client, and the values that are passed to `volume.facade`."""
 
 from __future__ import annotations
 
@@ -11,15 +11,12 @@ _FOR_GUESTS = ("hw_", "img_config_drive", "os_admin_user", "os_shutdown_timeout"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Image:
-    """An image that a server can be made from.
+    """An image from which a server can boot.
 
     Attributes:
-        name: for people.
-        status: "active" once it can be used.
-        size_gib: that a disk must have at least.
-        memory_mib_min: that a server must have at least.
-        properties: what else is said of it.
-        is_foreign: whether it belongs to another project than the one that asked for it.
+        size_gib: the minimum size of the root disk.
+        memory_mib_min: the minimum memory of the server.
+        is_foreign: whether its owner is not the project that looked it up.
     """
 
     id: str
@@ -31,52 +28,50 @@ class Image:
     is_foreign: bool = False
 
     def for_guests(self) -> dict[str, Any]:
-        """Return what a server keeps of the image, which may go before it."""
+        """Return the properties that a server stores, because the image may be deleted first."""
         return {**for_guests(self.properties), "min_ram": self.memory_mib_min}
 
 
 def for_guests(properties: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the properties of an image that say how its guests are run."""
+    """Return the image properties that affect how a guest is run."""
     return {name: value for name, value in properties.items() if name.startswith(_FOR_GUESTS)}
 
 
 class Images(Protocol):
-    """Images that users see."""
+    """Operations on images, on behalf of a project."""
 
     async def get(self, project_id: str, image_id: str) -> Image:
-        """Return an image that a project sees.
+        """Return an image.
 
         Raises:
-            NotFoundError: there is none.
+            NotFoundError: it does not exist, or the project cannot see it.
         """
 
     async def create(self, project_id: str, image: NewImage) -> str:
-        """Have an image without bytes, which `Volumes.become_image` brings; return its id.
+        """Create an image without data, and return its id. `Volumes.become_image` uploads the data.
 
         Raises:
-            Failure: it cannot have such properties.
+            Failure: a property is invalid or reserved.
         """
 
     async def activate(self, project_id: str, image_id: str) -> None:
-        """Have an image that is to stay without bytes ready for use."""
+        """Activate an image that has no data."""
 
     async def find(self, project_id: str, properties: Mapping[str, str]) -> Sequence[Image]:
-        """Return the active images of a project's own that have some properties."""
+        """Return a project's own active images that have the given properties."""
 
     async def delete(self, project_id: str, image_id: str) -> None:
-        """Have no such image."""
+        """Delete an image. Idempotent."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NewImage:
-    """An image that is to be made of a disk.
+    """An image to create from a server's disk.
 
     Attributes:
-        name: for people.
-        size_gib: that a disk must have at least.
-        memory_mib_min: that a server must have at least.
-        properties: what else is said of it.
-        has_bytes: whether a disk will be uploaded.
+        size_gib: the image's `min_disk`.
+        memory_mib_min: the image's `min_ram`.
+        has_bytes: whether data will be uploaded. The image of a volume-backed server has none.
     """
 
     name: str
@@ -88,10 +83,10 @@ class NewImage:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Source:
-    """What a new volume is made of; nothing but zeroes where all are empty.
+    """The initial content of a new volume. If all fields are empty, the volume is blank.
 
     Attributes:
-        volume_id: of a volume, as it is at that moment; it may be in use.
+        volume_id: a volume to clone, which may be in use.
     """
 
     image_id: str = ""
@@ -101,11 +96,10 @@ class Source:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Attachment:
-    """A volume in a server. Each time that it is attached, that is another attachment.
+    """An attachment of a volume to a server. Attaching the volume again creates a new one.
 
     Attributes:
-        host: where the server runs.
-        device: as the server's user knows it: "/dev/vdb".
+        device: the device name that the user sees, such as "/dev/vdb".
     """
 
     id: str

@@ -1,9 +1,9 @@
-"""Has all ready for the first server of a cloud, so that two lines of the start screen suffice.
+"""Prepares the default image and key pair, so that two commands create and reach a first server.
 
     openstack server create --image tiny --flavor m1.nano --key-name atoll --port web web
     ssh -F DATA/ssh_config web
 
-The port and its floating IP are there with the first networks (`net.defaults.first_start`).
+The port and its floating IP come with the default networks (`net.defaults.first_start`).
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ from net.facade import Net
 from storage.processes.bootstrap import write_if_changed
 
 IMAGE_DEADLINE_S = 10.0
-"""How long a first start may wait for its image; a duty brings it later."""
+"""How long the first start waits for the image upload. After that, a duty retries it."""
 IMAGE_INTERVAL_S = 60.0
 _RETRY_S = 0.2
 _CHUNK_SIZE_BYTES = 2**20
@@ -65,25 +65,25 @@ Host {server}
 """
 
 
-async def begin(context: ServiceContext, compute: Compute) -> None:
-    """Have all ready in a new cloud, and the files that lead there in any.
+async def create_defaults(context: ServiceContext, compute: Compute) -> None:
+    """Create the default image and key pairs in a new cloud, and write the SSH files in any cloud.
 
-    What users deleted since stays away. On cancel: the next start completes it.
+    Defaults that users deleted are not recreated. On cancel: the next start completes the work.
     """
     images, world = context.service(Images), context.world
     first = _FirstImage(images, compute.cloud, world, first_image())
     key = _first_key(secret_of(context.data, world))
     if await compute.read(SYSTEM, is_new):
         await first.create()
-        await _keep_key(context.service(Identity), compute, key)
+        await _create_key_pairs(context.service(Identity), compute, key)
         with trio.move_on_after(IMAGE_DEADLINE_S):
             await first.upload_with_retries()
     context.duties.add("compute.first_image", first.upload, interval_s=IMAGE_INTERVAL_S)
-    await _write_way(context, key)
+    await _write_ssh_files(context, key)
 
 
 class _FirstImage:
-    """The small image. It waits in the table of images until this machine has its bytes."""
+    """The default image. It stays hidden and queued until this machine has its file."""
 
     def __init__(self, images: Images, cloud: str, world: World, path: Path) -> None:
         digest = blake3(cloud.encode(), derive_key_context=_IMAGE_CONTEXT).digest(16)
@@ -106,7 +106,7 @@ class _FirstImage:
         return {"brought": 1}
 
     async def upload_with_retries(self) -> None:
-        """Bring the bytes as soon as the store takes them, which starts at the same time."""
+        """Upload the image, retrying until the object store, which is also starting, accepts it."""
         while True:
             try:
                 await self.upload()
@@ -121,26 +121,26 @@ class _FirstImage:
 
 
 def _first_key(secret: bytes) -> Ed25519PrivateKey:
-    """Return the key of a cloud: always the same, so that each node can write it down."""
+    """Derive the default SSH key from the cloud's secret, so that every node has the same one."""
     seed = blake3(secret, derive_key_context=_KEY_CONTEXT).digest()
     return Ed25519PrivateKey.from_private_bytes(seed)
 
 
-async def _keep_key(identity: Identity, compute: Compute, key: Ed25519PrivateKey) -> None:
-    """Have the key pair of the first users."""
+async def _create_key_pairs(identity: Identity, compute: Compute, key: Ed25519PrivateKey) -> None:
+    """Create the default key pair for the users `admin` and `demo`."""
     public = key.public_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH).decode()
     users = await identity.default_domain_users()
 
-    def run(transaction: Transaction) -> None:
+    def run(tx: Transaction) -> None:
         for name, user_id in users.items():
             if name in (ADMIN, DEMO):
-                key_pairs.ensure(transaction, user_id, FIRST_KEY_PAIR, f"{public} first server")
+                key_pairs.ensure(tx, user_id, FIRST_KEY_PAIR, f"{public} first server")
 
     await compute.write(SYSTEM, run)
 
 
-async def _write_way(context: ServiceContext, key: Ed25519PrivateKey) -> None:
-    """Write down how ssh gets to the first server, as long as there is a way."""
+async def _write_ssh_files(context: ServiceContext, key: Ed25519PrivateKey) -> None:
+    """Write the private key and `ssh_config`, if the default port still has its floating IP."""
     address = await address_of_first(context.service(Net))
     if not address:
         return
@@ -149,5 +149,5 @@ async def _write_way(context: ServiceContext, key: Ed25519PrivateKey) -> None:
         text = key.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption())
         context.world.disk.replace(path, text)
     file = str(path).replace("%", "%%")
-    told = _SSH_CONFIG.format(server=FIRST_PORT, address=address, key=file)
-    write_if_changed(context.world, ssh_config(context.data), told.encode())
+    config = _SSH_CONFIG.format(server=FIRST_PORT, address=address, key=file)
+    write_if_changed(context.world, ssh_config(context.data), config.encode())

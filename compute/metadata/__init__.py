@@ -1,1 +1,1 @@
-"""What guests are told at 169.254.169.254: who they are, keys, and what their users want done."""
+"""The metadata service, from which guests read their identity, SSH keys and user data."""

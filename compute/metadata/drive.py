@@ -1,4 +1,4 @@
-"""A config drive: documents on a CD that cloud-init finds by its label."""
+"""Builds config drives: CD images with the metadata, which cloud-init finds by their label."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ LABEL = "config-2"
 
 
 def build_drive(files: Mapping[str, bytes]) -> bytes:
-    """Return an ISO 9660 image with files by their paths, named by Rock Ridge and by Joliet."""
-    from pycdlib.pycdlib import PyCdlib  # which few processes ever need
+    """Return an ISO 9660 image of the given files, with Rock Ridge and Joliet names."""
+    from pycdlib.pycdlib import PyCdlib  # imported late: few processes need it
 
     iso = PyCdlib()
     iso.new(interchange_level=4, joliet=3, rock_ridge="1.09", vol_ident=LABEL)

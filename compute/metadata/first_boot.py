@@ -1,6 +1,6 @@
-"""How the first boot of a server went, as its guest posts it.
+"""The result of a server's first boot, as its guest posts it.
 
-cloud-init tells nobody by itself. So the vendor data has a hook, which waits for its result.
+cloud-init does not report its result by itself, so the vendor data contains a hook that does.
 """
 
 from __future__ import annotations
@@ -45,13 +45,12 @@ END
 
 
 class FirstBoot(BaseModel):
-    """What a guest says of its first boot.
+    """A guest's report about its first boot.
 
     Attributes:
-        state: how far it is.
-        step: that failed, such as a module of cloud-init.
-        exit_code: of the command that failed there, if one did.
-        message: what that step said.
+        step: the step that failed, such as a cloud-init module.
+        exit_code: the exit code of the command that failed, if any.
+        message: the failed step's error message.
     """
 
     model_config = ConfigDict(extra="forbid", strict=True)

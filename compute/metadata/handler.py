@@ -1,7 +1,7 @@
-"""Answers the guests of a cloud; the network service says from which port a request comes.
+"""Handles guests' metadata requests, which the network service forwards with their source port.
 
-Whoever can make a guest fetch addresses must not get at this by that alone: a client may ask for a
-token first, and send it with each question (version 2 of EC2's instance metadata service).
+Clients may first request a session token and send it with each request, as in version 2 of EC2's
+instance metadata service, which is designed against server-side request forgery.
 """
 
 from __future__ import annotations
@@ -17,19 +17,19 @@ from pydantic import ValidationError
 
 from atoll.bus import Body, Message
 from atoll.failures import ConflictError, Failure, InvalidError
-from atoll.json_types import Json
 from atoll.sql.transaction import SYSTEM
 from atoll.web.errors import problem_of
 from compute.facade import Compute
-from compute.metadata.documents import Facts, look_up, on_drive, served
+from compute.metadata.documents import InstanceMetadata, look_up, on_drive, served
 from compute.metadata.drive import build_drive
 from compute.metadata.first_boot import FirstBoot
+from compute.model import DiskRow, InterfaceRow, ServerRow
 from compute.protocol.desired_state import DRIVES
 from compute.service import servers
 from compute.service.interfaces import server_at
 from compute.service.transaction import Transaction
 
-TOKEN_PATH = "/latest/api/token"  # noqa: S105 - where one asks for it
+TOKEN_PATH = "/latest/api/token"  # noqa: S105 - a path, not a secret
 TOKEN_LIFE = "x-aws-ec2-metadata-token-ttl-seconds"  # noqa: S105 - names of headers
 TOKEN = "x-aws-ec2-metadata-token"  # noqa: S105
 TOKEN_LIFE_S_MAX = 21_600
@@ -39,10 +39,10 @@ _PASSWORD = re.compile(rb"[ -~\r\n]{1,1020}")
 _JSON, _TEXT, _ANYTHING = "application/json", "text/plain", "application/octet-stream"
 
 
-async def tell_guest(compute: Compute, message: Message) -> Body:
-    """Return what a guest is answered: a status, the kind of the body, and the body in base64."""
+async def handle_request(compute: Compute, message: Message) -> Body:
+    """Return the response to a guest's request: status, content type, and body in base64."""
     try:
-        status, kind, body = await _answer(compute, message.body)
+        status, kind, body = await _respond(compute, message.body)
     except Failure as failure:
         status, kind, body = problem_of(failure, "").status, _TEXT, f"{failure}\n".encode()
     return {"status": status, "kind": kind, "body": b64encode(body).decode()}
@@ -50,72 +50,72 @@ async def tell_guest(compute: Compute, message: Message) -> Body:
 
 async def send_drive(compute: Compute, message: Message) -> Body:
     """Return the config drive of a server, for the agent that starts it."""
-    files = on_drive(await _facts(compute, str(message.body["server"])))
+    files = on_drive(await _load(compute, str(message.body["server"])))
     return {"image": b64encode(await trio.to_thread.run_sync(build_drive, files)).decode()}
 
 
-AGENTS = {"compute.metadata": tell_guest, DRIVES: send_drive}
+AGENTS = {"compute.metadata": handle_request, DRIVES: send_drive}
 
 
-async def _answer(compute: Compute, asked: Body) -> tuple[int, str, bytes]:
-    path, headers = unquote(str(asked["target"]).partition("?")[0]), asked["headers"]
-    where = str(asked["project"]), str(asked["port"])
+async def _respond(compute: Compute, request: Body) -> tuple[int, str, bytes]:
+    path, headers = unquote(str(request["target"]).partition("?")[0]), request["headers"]
+    where = str(request["project"]), str(request["port"])
     server_id, now_s = await compute.read(SYSTEM, server_at, *where), compute.now_s()
     if path == TOKEN_PATH:
-        return _give_token(compute, server_id, asked, now_s)
-    if TOKEN in headers and not _is_good(compute, server_id, str(headers[TOKEN]), now_s):
-        return 401, _TEXT, b"The token is not good, or no longer.\n"
-    if asked["method"] == "POST" and (posted := _POSTED.fullmatch(path)):
-        take = _take_password if posted[1] == "password" else _take_first_boot
-        await compute.write(SYSTEM, take, server_id, b64decode(asked["body"]))
+        return _issue_token(compute, server_id, request, now_s)
+    if TOKEN in headers and not _is_valid(compute, server_id, str(headers[TOKEN]), now_s):
+        return 401, _TEXT, b"The token is invalid or has expired.\n"
+    if request["method"] == "POST" and (posted := _POSTED.fullmatch(path)):
+        store = _store_password if posted[1] == "password" else _store_first_boot
+        await compute.write(SYSTEM, store, server_id, b64decode(request["body"]))
         return 200, _TEXT, b""
-    if asked["method"] not in ("GET", "HEAD"):
-        return 405, _TEXT, b"This can only be read.\n"
-    found = look_up(served(await _facts(compute, server_id)), path)
-    if found is None:
+    if request["method"] not in ("GET", "HEAD"):
+        return 405, _TEXT, b"This path supports only GET and HEAD.\n"
+    document = look_up(served(await _load(compute, server_id)), path)
+    if document is None:
         return 404, _TEXT, b"There is no such document.\n"
     if _OF_USERS.search(path):
-        return 200, _ANYTHING, found
-    return 200, _JSON if path.endswith(".json") else _TEXT, found
+        return 200, _ANYTHING, document
+    return 200, _JSON if path.endswith(".json") else _TEXT, document
 
 
-def _take_password(tx: Transaction, server_id: str, posted: bytes) -> None:
-    """Keep the password that a guest made up, encrypted with its user's key."""
+def _store_password(tx: Transaction, server_id: str, posted: bytes) -> None:
+    """Store the password that a guest generated and encrypted with its user's public key."""
     if not _PASSWORD.fullmatch(posted):
-        raise InvalidError("A password is at most 1020 characters of ASCII.")
+        raise InvalidError("The password must have 1 to 1020 ASCII characters.")
     if servers.find(tx, server_id)["password"]:
-        raise ConflictError("There is a password already.")
+        raise ConflictError("A password has already been posted for this server.")
     servers.change(tx, server_id, password=posted.decode())
 
 
-def _take_first_boot(tx: Transaction, server_id: str, posted: bytes) -> None:
-    """Keep how the first boot goes; once it has ended, later boots change nothing."""
+def _store_first_boot(tx: Transaction, server_id: str, posted: bytes) -> None:
+    """Store a guest's first-boot report. Once it is final, later reports are ignored."""
     try:
-        told = FirstBoot.model_validate_json(posted)
+        report = FirstBoot.model_validate_json(posted)
     except ValidationError as error:
         fault = error.errors()[0]
         raise InvalidError(": ".join((*map(str, fault["loc"]), fault["msg"]))) from error
     before = (servers.find(tx, server_id)["first_boot"] or {}).get("state")
-    if before in (None, "running") and before != told.state:
-        servers.change(tx, server_id, first_boot=told.model_dump())
+    if before in (None, "running") and before != report.state:
+        servers.change(tx, server_id, first_boot=report.model_dump())
 
 
-def _read(tx: Transaction, server_id: str) -> tuple[Json, list[Json], list[Json]]:
+def _read(tx: Transaction, server_id: str) -> tuple[ServerRow, list[DiskRow], list[InterfaceRow]]:
     server = servers.find(tx, server_id)
     return server, servers.disks_of(tx, server_id), servers.interfaces_of(tx, server_id)
 
 
-async def _facts(compute: Compute, server_id: str) -> Facts:
-    """Return what a guest is told of its server; raises `NotFoundError`."""
+async def _load(compute: Compute, server_id: str) -> InstanceMetadata:
+    """Return a server's metadata; raises `NotFoundError`."""
     server, disks, interfaces = await compute.read(SYSTEM, _read, server_id)
-    found = await compute.ports([server_id], with_subnets=True)
-    ports = {port.id: port for port in found.get(server_id, ())}
+    by_server = await compute.ports([server_id], with_subnets=True)
+    ports = {port.id: port for port in by_server.get(server_id, ())}
     interfaces = [one for one in interfaces if one["id"] in ports]
     devices = [
         *(({"type": "nic", "mac": ports[one["id"]].mac}, one["tag"]) for one in interfaces),
         *(({"type": "disk", "serial": one["volume_id"]}, one["tag"]) for one in disks),
     ]
-    return Facts(
+    return InstanceMetadata(
         id=server["id"],
         name=server["name"],
         project_id=server["project_id"],
@@ -137,14 +137,14 @@ async def _facts(compute: Compute, server_id: str) -> Facts:
     )
 
 
-def _give_token(
-    compute: Compute, server_id: str, asked: Body, now_s: int
+def _issue_token(
+    compute: Compute, server_id: str, request: Body, now_s: int
 ) -> tuple[int, str, bytes]:
-    if asked["method"] != "PUT":
-        return 405, _TEXT, b"Tokens are asked for by PUT.\n"
-    if "x-forwarded-for" in asked["headers"]:
-        return 403, _TEXT, b"No token is given through a proxy.\n"
-    life = str(asked["headers"].get(TOKEN_LIFE, ""))
+    if request["method"] != "PUT":
+        return 405, _TEXT, b"Use PUT to request a token.\n"
+    if "x-forwarded-for" in request["headers"]:
+        return 403, _TEXT, b"Tokens are not issued to requests with X-Forwarded-For.\n"
+    life = str(request["headers"].get(TOKEN_LIFE, ""))
     if not (
         life.isascii() and life.isdigit() and len(life) < 9 and 1 <= int(life) <= TOKEN_LIFE_S_MAX
     ):
@@ -153,12 +153,12 @@ def _give_token(
 
 
 def _token(compute: Compute, server_id: str, until_s: int) -> str:
-    """Return the token of a server that is good until some time; nothing is kept of it."""
+    """Return a server's token that expires at `until_s`. Tokens are signed, not stored."""
     text = f"{server_id} {until_s}".encode()
     return f"{until_s}-{blake3(text, key=compute.metadata_key).hexdigest()}"
 
 
-def _is_good(compute: Compute, server_id: str, token: str, now_s: int) -> bool:
+def _is_valid(compute: Compute, server_id: str, token: str, now_s: int) -> bool:
     until = token.partition("-")[0]
     if not (until.isascii() and until.isdigit() and len(until) < 12 and now_s < int(until)):
         return False

@@ -1,4 +1,4 @@
-"""A server's interfaces as `network_data.json` tells them, from which cloud-init configures them.
+"""Renders `network_data.json`, from which cloud-init configures a server's interfaces.
 
 https://docs.openstack.org/nova/latest/user/metadata.html#openstack-format-metadata
 """
@@ -13,7 +13,7 @@ from compute.clients.networks import Address, Port
 
 
 def network_data(ports: Sequence[Port]) -> dict[str, Any]:
-    """Return links, networks and services of ports whose addresses name their subnets."""
+    """Return the content of `network_data.json`. The ports must include their subnets' details."""
     fixed = [(port, one) for port in ports for one in port.addresses if one.cidr]
     return {
         "links": [

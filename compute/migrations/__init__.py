@@ -1,4 +1,4 @@
-"""The history of the tables of servers, and how its steps add columns to tables with rows."""
+"""The compute service's schema migrations, and helpers that add columns to tables with rows."""
 
 from collections.abc import Mapping
 from typing import Any, TypeAlias
@@ -7,7 +7,7 @@ import sqlalchemy as sa
 from alembic import op
 
 Columns: TypeAlias = Mapping[str, Mapping[str, tuple[Any, str]]]
-"""Table → column → its type, and the value of the rows that are there."""
+"""Maps table and column names to the column's type and its value for existing rows."""
 
 
 def add_columns(tables: Columns) -> None:

@@ -1,4 +1,4 @@
-"""Servers can be locked."""
+"""Adds server locks."""
 
 import sqlalchemy as sa
 from alembic import op
@@ -8,7 +8,7 @@ down_revision = "0001"
 
 
 def upgrade() -> None:
-    """Have no server locked."""
+    """Add the lock column; existing servers are unlocked."""
     with op.batch_alter_table("server") as table:
         table.add_column(
             sa.Column("locked_by", sa.String(length=8), nullable=False, server_default="")
@@ -16,6 +16,6 @@ def upgrade() -> None:
 
 
 def downgrade() -> None:
-    """Forget who locked what."""
+    """Drop the lock column."""
     with op.batch_alter_table("server") as table:
         table.drop_column("locked_by")

@@ -1,4 +1,4 @@
-"""Guests are told more, and tell their password and how their first boot went."""
+"""Adds server columns for the metadata service, posted passwords and first-boot reports."""
 
 import sqlalchemy as sa
 
@@ -26,5 +26,5 @@ def upgrade() -> None:
 
 
 def downgrade() -> None:
-    """Drop them."""
+    """Drop the columns."""
     drop_columns(COLUMNS)

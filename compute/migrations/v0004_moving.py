@@ -1,4 +1,4 @@
-"""Servers move between hosts, and their sagas are logged beside them."""
+"""Adds migrations, allocations, aggregates, tags and the saga log."""
 
 from typing import Any
 from uuid import NAMESPACE_DNS, uuid5
@@ -39,7 +39,7 @@ COLUMNS: Columns = {
 
 
 def _create(table: str, key: tuple[str, ...], *more: Any, **columns: Any) -> None:
-    """Create a table; one with a `server_id` belongs to the servers."""
+    """Create a table, with a foreign key to the servers if it has a `server_id`."""
     parts: list[Any] = [
         sa.Column(name, kind, nullable=False, autoincrement=kind is _SERIAL)
         for name, kind in columns.items()
@@ -114,7 +114,7 @@ def _create_tables() -> None:
 
 
 def _fill() -> None:
-    """Give what is there the rows and values that it would have now."""
+    """Fill the new tables and columns for existing rows."""
     connection, known = op.get_bind(), sa.MetaData()
     hosts, disks, allocations = (
         sa.Table(name, known, autoload_with=connection) for name in ("host", "disk", "allocation")
@@ -136,7 +136,7 @@ def _fill() -> None:
 
 
 def upgrade() -> None:
-    """Leave each server where it is."""
+    """Add the tables and columns. Existing servers stay on their hosts."""
     add_columns(COLUMNS)
     _create_tables()
     _fill()
@@ -145,7 +145,7 @@ def upgrade() -> None:
 
 
 def downgrade() -> None:
-    """Forget moves, tags and aggregates."""
+    """Drop the new tables and columns."""
     _create("ended", ("id",), id=_ID, host=_NAME, revision=_NUMBER)
     op.create_index("ix_ended_revision", "ended", ["revision"])
     op.execute("INSERT INTO ended SELECT id, max(host), max(revision) FROM tombstone GROUP BY id")

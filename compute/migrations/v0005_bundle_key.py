@@ -1,4 +1,4 @@
-"""The cloud has a key for bundles."""
+"""Adds the table for the key that decrypts EC2 bundles."""
 
 import sqlalchemy as sa
 from alembic import op
@@ -8,7 +8,7 @@ down_revision = "0004"
 
 
 def upgrade() -> None:
-    """Make its table."""
+    """Create the table."""
     op.create_table(
         "bundle_key",
         sa.Column("id", sa.Integer(), nullable=False),
@@ -18,5 +18,5 @@ def upgrade() -> None:
 
 
 def downgrade() -> None:
-    """Remove it."""
+    """Drop the table."""
     op.drop_table("bundle_key")

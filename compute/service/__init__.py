@@ -1,1 +1,1 @@
-"""What servers are and do, without HTTP."""
+"""The compute service's logic, independent of HTTP."""

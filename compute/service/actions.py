@@ -1,20 +1,20 @@
-"""The log of what was done to each server, by whom, and how it ended."""
+"""Each server's action log: what was requested, by whom, and with what result."""
 
 from __future__ import annotations
 
 from sqlalchemy import select
 
-from atoll.json_types import Json
 from compute import model
+from compute.model import ActionEvent, ActionRow, ServerRow
 from compute.service.transaction import Transaction
 
 ACTIONS, SAGAS = model.actions, model.sagas
 KEPT_MAX = 1000
-"""Of one server; older ones are forgotten."""
+"""The number of finished actions that are kept per server."""
 
 
-def start(tx: Transaction, server: Json, name: str, **values: object) -> int:
-    """Note that an action begins; return its number."""
+def start(tx: Transaction, server: ServerRow, name: str, **values: object) -> int:
+    """Record the start of an action, and return its number."""
     if server["launched_at"]:
         _forget_oldest(tx, server["id"])
     number = tx.insert(
@@ -38,42 +38,47 @@ def _forget_oldest(tx: Transaction, server_id: str) -> None:
         tx.delete(ACTIONS, is_over, ACTIONS.c.number <= number)
 
 
-def record(tx: Transaction, server: Json, name: str, reason: str = "") -> None:
-    """Note what was done to a server at once, or why it failed at once."""
+def record(tx: Transaction, server: ServerRow, name: str, reason: str = "") -> None:
+    """Record an action that finished immediately. A `reason` marks it as failed."""
     start(tx, server, name, ended_ms=tx.now_ms, message=reason)
 
 
-def get(tx: Transaction, number: int) -> Json:
-    """Return an action."""
-    (found,) = tx.rows(select(ACTIONS).where(ACTIONS.c.number == number))
-    return found
+def get(tx: Transaction, number: int) -> ActionRow:
+    """Return the action with a number."""
+    (action,) = tx.where(ACTIONS, number=number)
+    return action
 
 
 def add_event(tx: Transaction, number: int, name: str, began_ms: int, reason: str) -> None:
-    """Note a step of an action. Of one that is tried again, the last try stays."""
+    """Record a step of an action. A retry replaces the step's earlier event."""
     others = [one for one in get(tx, number)["events"] if one["name"] != name]
-    event = {"name": name, "began_ms": began_ms, "ended_ms": tx.now_ms, "message": reason}
+    event: ActionEvent = {
+        "name": name,
+        "began_ms": began_ms,
+        "ended_ms": tx.now_ms,
+        "message": reason,
+    }
     tx.update(ACTIONS, ACTIONS.c.number == number, events=[*others, event])
 
 
 def end(tx: Transaction, number: int, reason: str = "") -> None:
-    """Note that an action is over, and what went wrong, if anything."""
+    """Mark an action as finished. A `reason` marks it as failed."""
     tx.update(ACTIONS, ACTIONS.c.number == number, ended_ms=tx.now_ms, message=reason)
 
 
 def end_power(tx: Transaction, server_id: str, reason: str = "") -> None:
-    """End what a server's host was to do: the open actions that no saga carries out."""
+    """Finish a server's pending power actions: the open actions that belong to no saga."""
     is_open = (ACTIONS.c.server_id == server_id) & (ACTIONS.c.ended_ms == 0)
     is_plain = ACTIONS.c.number.not_in(select(SAGAS.c.action))
     tx.update(ACTIONS, is_open, is_plain, ended_ms=tx.now_ms, message=reason)
 
 
 def has_saga(tx: Transaction, server_id: str) -> bool:
-    """Return whether an action of several steps is under way."""
+    """Return whether a server has an unfinished saga."""
     return bool(tx.column(select(SAGAS.c.action).where(SAGAS.c.server_id == server_id)))
 
 
-def of_server(tx: Transaction, server_id: str) -> list[Json]:
+def of_server(tx: Transaction, server_id: str) -> list[ActionRow]:
     """Return the actions of a server, newest first."""
-    mine = select(ACTIONS).where(ACTIONS.c.server_id == server_id)
-    return tx.rows(mine.order_by(ACTIONS.c.number.desc()))
+    query = select(ACTIONS).where(ACTIONS.c.server_id == server_id)
+    return tx.rows(query.order_by(ACTIONS.c.number.desc()), ActionRow)

@@ -1,7 +1,7 @@
-"""What control asks the agent of a host about one guest, beside what it wants of it.
+"""Synchronous requests about one guest, from the control process to the guest's agent.
 
-Each raises `NotFoundError` where the host has no such guest, `ConflictError` with the reason where
-the guest cannot answer, and `UnavailableError` where the host does not.
+Each raises `NotFoundError` if the host does not have the guest, `ConflictError` if the guest cannot
+serve the request, and `UnavailableError` if the host does not respond.
 """
 
 from __future__ import annotations
@@ -20,11 +20,10 @@ DEADLINE_S = 20.0
 
 @dataclass(frozen=True, slots=True)
 class GuestRpc:
-    """Questions about one guest.
+    """Sends requests about one guest to its host's agent.
 
     Attributes:
-        call_host: takes a host, a question and a deadline in seconds.
-        host: where the guest is.
+        call_host: takes a host name, a request and a deadline in seconds.
     """
 
     call_host: Callable[[str, Body, float], Awaitable[Body]]
@@ -32,28 +31,28 @@ class GuestRpc:
     guest_id: str
 
     async def read_console(self, size_bytes_max: int) -> str:
-        """Return the end of what it wrote to its serial console."""
-        return str((await self._ask("console", size_bytes=size_bytes_max))["text"])
+        """Return the end of the guest's serial console log."""
+        return str((await self._request("console", size_bytes=size_bytes_max))["text"])
 
     async def diagnose(self) -> Diagnostics:
-        """Return what it has used."""
-        return _diagnostics().validate_python(await self._ask("diagnose"))
+        """Return the guest's resource usage counters."""
+        return _diagnostics().validate_python(await self._request("diagnose"))
 
     async def set_password(self, user: str, password: str) -> None:
-        """Have its guest agent set a user's password. On cancel: it may be set."""
-        await self._ask("set_password", user=user, password=password)
+        """Set a user's password through the guest agent. On cancel: it may be set."""
+        await self._request("set_password", user=user, password=password)
 
     async def interrupt(self) -> None:
-        """Send it an NMI, which has a kernel dump its memory. On cancel: it may be sent."""
-        await self._ask("interrupt")
+        """Send the guest an NMI, to trigger a kernel crash dump. On cancel: it may be sent."""
+        await self._request("interrupt")
 
     async def console_ticket(self, console: Console) -> tuple[str, str]:
-        """Return an address of its host, and a ticket that opens a console there once."""
-        answer = await self._ask("console_ticket", kind=console.value)
+        """Return the host's console address, and a single-use ticket for it."""
+        answer = await self._request("console_ticket", kind=console.value)
         return answer["address"], answer["ticket"]
 
-    async def _ask(self, question: str, **details: object) -> Body:
-        return await self.call_host(self.host, {question: self.guest_id, **details}, DEADLINE_S)
+    async def _request(self, operation: str, **details: object) -> Body:
+        return await self.call_host(self.host, {operation: self.guest_id, **details}, DEADLINE_S)
 
 
 @cache

@@ -1,6 +1,7 @@
-"""The RSA key for which users encrypt their bundles. It is made when first needed, and kept sealed.
+"""The RSA key with which users encrypt EC2 bundles. It is created on first use and stored sealed.
 
-It must never sign: users choose what it decrypts. So it is not the key of the authority.
+It must never sign anything, because users choose what it decrypts. That is why it is separate from
+the certificate authority's key.
 """
 
 from __future__ import annotations
@@ -22,12 +23,10 @@ _ABOUT: Final = b"PKCS 8, version 1"
 
 @dataclass(slots=True)
 class BundleKey:
-    """The key of one cloud.
+    """Loads or creates the cloud's bundle key.
 
     Attributes:
-        database: of the compute service.
-        sealer: hides the key from whoever has only the database.
-        threads: make and check the key.
+        sealer: encrypts the key, so that the database alone does not reveal it.
     """
 
     database: Database
@@ -36,7 +35,7 @@ class BundleKey:
     _key: RSAPrivateKey | None = None
 
     async def get(self) -> RSAPrivateKey:
-        """Return the key. On cancel: it is stored, or the next call makes one."""
+        """Return the key. On cancel: it is stored, or the next call creates it."""
         if self._key is None:
             sealed = await self.database.read(_find)
             sealed = sealed or await self.database.write(_keep, await self.threads.run(self._make))
@@ -58,7 +57,7 @@ def _find(connection: Connection) -> bytes | None:
 
 
 def _keep(connection: Connection, sealed: bytes) -> bytes:
-    """Of two keys that were made at once, the first counts."""
+    """Store a new key and return it, unless another process stored one first."""
     if first := _find(connection):
         return first
     connection.execute(insert(bundle_keys).values(id=1, sealed=sealed))

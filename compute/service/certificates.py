@@ -1,6 +1,6 @@
-"""The certificate authority that signs key pairs of the type x509, and the key for bundles.
+"""The certificate authority that signs x509 key pairs and the bundle key's certificate.
 
-Its key follows from the cloud's secret, so every control process has it and none stores it.
+Its key is derived from the cloud's secret, so every control process has it and none stores it.
 """
 
 from __future__ import annotations
@@ -24,12 +24,12 @@ class Authority:
     """The certificate authority of one cloud."""
 
     def __init__(self, cloud: str, secret: bytes) -> None:
-        """Derive its key from 32 secret bytes."""
+        """Derive the authority's key from 32 secret bytes."""
         self._key = ec.derive_private_key(int.from_bytes(secret[:31]) + 1, ec.SECP256R1())
         self._name = _name(f"Atoll key pairs {cloud}")
 
     def certificate(self) -> str:
-        """Return its own certificate, as PEM."""
+        """Return the authority's self-signed certificate, as PEM."""
         own = x509.CertificateBuilder(self._name, self._name, self._key.public_key(), 1, *_OWN_LIFE)
         return self._sign(own.add_extension(x509.BasicConstraints(True, 0), critical=True))
 
@@ -61,13 +61,13 @@ def _name(text: str) -> x509.Name:
 
 
 def fingerprint(certificate: str) -> str:
-    """Return the SHA-1 of a certificate, by which Nova's users know it.
+    """Return a certificate's SHA-1 fingerprint, as Nova shows it.
 
     Raises:
-        ValueError: it is no certificate in PEM.
+        ValueError: the text is not a PEM certificate.
     """
     try:
-        found = x509.load_pem_x509_certificate(certificate.encode())
+        parsed = x509.load_pem_x509_certificate(certificate.encode())
     except ValueError as error:
-        raise ValueError("it is no whole X.509 certificate in PEM") from error
-    return found.fingerprint(SHA1()).hex(":")  # noqa: S303 - a name, and no signature
+        raise ValueError("it is not a complete X.509 certificate in PEM format") from error
+    return parsed.fingerprint(SHA1()).hex(":")  # noqa: S303 - an identifier, not a signature

@@ -11,6 +11,7 @@ from atoll.booleans import WORDS, parse_boolean
 from atoll.bus import Body
 from atoll.json_types import Json
 from compute import model
+from compute.model import MigrationRow, ServerRow, TombstoneRow
 from compute.protocol.desired_state import Disk, Document, Guest, Migration, Power, dump
 from compute.service import migrations, servers
 from compute.service.hosts import hosts
@@ -18,18 +19,19 @@ from compute.service.servers import OPEN, SERVERS
 from compute.service.transaction import Transaction
 
 DOCUMENTS_MAX = 1000
-"""In one answer."""
+"""The maximum number of documents in one response."""
 SERIAL_LENGTH = 20
 _GIB = 2**30
+_Change = tuple[ServerRow | TombstoneRow, Guest | None]
 
 
-def tell(tx: Transaction, cloud: str, epoch: int, host: str, since: int) -> Json:
-    """Return the documents of a host that are newer than what it knows, oldest first."""
+def changes_since(tx: Transaction, cloud: str, epoch: int, host: str, since: int) -> Json:
+    """Return a host's desired-state documents after the revision `since`, oldest first."""
     last = int(tx.connection.scalar(select(model.progress.c.revision)) or 0)
     newer = _newer(tx, host, since) if since != last else []
     is_truncated = len(newer) == DOCUMENTS_MAX
 
-    def render(change: tuple[Json, Guest | None]) -> Body:
+    def render(change: _Change) -> Body:
         row, guest = change
         return dump(
             Document(cloud=cloud, epoch=epoch, revision=row["revision"], id=row["id"], guest=guest)
@@ -41,25 +43,26 @@ def tell(tx: Transaction, cloud: str, epoch: int, host: str, since: int) -> Json
     return {"epoch": epoch, "until": page.revision, "documents": page.documents, "more": has_more}
 
 
-def _newer(tx: Transaction, host: str, since: int) -> Sequence[tuple[Json, Guest | None]]:
-    moving, stones = migrations.running_at(tx, host), model.tombstones
+def _newer(tx: Transaction, host: str, since: int) -> Sequence[_Change]:
+    moving, tombstones = migrations.running_at(tx, host), model.tombstones
     is_here = or_(SERVERS.c.host == host, SERVERS.c.id.in_(moving))
-    wanted = select(SERVERS).where(is_here, SERVERS.c.revision > since, SERVERS.c.is_defined)
-    gone = select(stones).where(stones.c.host == host, stones.c.revision > since)
-    found: list[tuple[Json, Guest | None]] = [
+    defined = select(SERVERS).where(is_here, SERVERS.c.revision > since, SERVERS.c.is_defined)
+    deleted = select(tombstones).where(tombstones.c.host == host, tombstones.c.revision > since)
+    changes: list[_Change] = [
         (row, _guest(tx, row, host, moving.get(row["id"])))
-        for row in tx.rows(wanted.order_by(SERVERS.c.revision).limit(DOCUMENTS_MAX))
+        for row in tx.rows(defined.order_by(SERVERS.c.revision).limit(DOCUMENTS_MAX), ServerRow)
     ]
-    found += [(row, None) for row in tx.rows(gone.order_by(stones.c.revision).limit(DOCUMENTS_MAX))]
-    return sorted(found, key=lambda one: int(one[0]["revision"]))[:DOCUMENTS_MAX]
+    deleted = deleted.order_by(tombstones.c.revision).limit(DOCUMENTS_MAX)
+    changes += [(row, None) for row in tx.rows(deleted, TombstoneRow)]
+    return sorted(changes, key=lambda change: change[0]["revision"])[:DOCUMENTS_MAX]
 
 
-def _guest(tx: Transaction, server: Json, host: str, migration: Json | None) -> Guest:
+def _guest(tx: Transaction, server: ServerRow, host: str, migration: MigrationRow | None) -> Guest:
     is_arriving = host != server["host"]
     disks = tuple(
         Disk(
             id=row["id"],
-            uri=(row["spare"] if is_arriving else row)["uri"],
+            uri=row["spare"]["uri"] if is_arriving else row["uri"],
             serial=row["volume_id"][:SERIAL_LENGTH],
             size_bytes=row["size_gib"] * _GIB,
             is_read_only=row["is_read_only"],
@@ -84,7 +87,7 @@ def _guest(tx: Transaction, server: Json, host: str, migration: Json | None) -> 
     )
 
 
-def _migration(tx: Transaction, row: Json, host: str) -> Migration:
+def _migration(tx: Transaction, row: MigrationRow, host: str) -> Migration:
     is_source = host == row["source"]
     address = hosts.get(tx, row["destination"])["facts"]["address"] if is_source else ""
     return Migration(
@@ -92,8 +95,8 @@ def _migration(tx: Transaction, row: Json, host: str) -> Migration:
     )
 
 
-def has_option(server: Json, name: str) -> bool:
-    """Return whether a server's flavor (`hw:NAME`), or else its image (`hw_NAME`), says yes."""
+def has_option(server: ServerRow, name: str) -> bool:
+    """Return whether the flavor's `hw:NAME`, or else the image's `hw_NAME`, is true."""
     of_image = server["image_properties"].get(f"hw_{name}")
     return bool(
         parse_boolean(str(server["flavor"]["extra_specs"].get(f"hw:{name}", of_image)), WORDS)

@@ -1,4 +1,4 @@
-"""What happens to servers without anybody asking."""
+"""Periodic background tasks of the compute service."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ import trio
 from sqlalchemy import select
 
 from atoll.failures import Failure
-from atoll.json_types import Json
 from atoll.log import get_logger
 from atoll.reconciler import Report
 from atoll.sql.transaction import SYSTEM
@@ -14,6 +13,7 @@ from atoll.times import format_time_ms
 from compute import model
 from compute.driver.interface import Phase
 from compute.facade import Compute
+from compute.model import DiskRow
 from compute.service import power, servers, states
 from compute.service.hosts import hosts
 from compute.service.sagas import attach, delete, evacuate
@@ -23,13 +23,13 @@ from compute.service.transaction import Transaction
 BATCH = 500
 REOPENED_AT_ONCE = 16
 DELETED_MS_MAX = 400 * 86_400_000
-"""So long deleted servers count in the usage of their projects."""
+"""How long deleted servers are kept for their projects' usage reports."""
 
 log = get_logger()
 
 
 async def watch(compute: Compute) -> Report:
-    """End tasks that hosts leave undone, and start elsewhere what dead hosts ran."""
+    """Fail overdue power actions, retry unfinished moves, and evacuate dead hosts."""
     late = await compute.read(SYSTEM, power.overdue)
     if late:
         await compute.write(SYSTEM, power.end_overdue)
@@ -44,38 +44,38 @@ async def watch(compute: Compute) -> Report:
 
 
 async def reclaim(compute: Compute) -> Report:
-    """Delete for good what was deleted softly, and forget what was deleted long ago."""
+    """Delete soft-deleted servers whose time is up, and purge the rows of long-deleted ones."""
 
-    def run(transaction: Transaction) -> Report:
-        before_ms = transaction.now_ms - compute.settings.reclaim_after_s * 1000
+    def run(tx: Transaction) -> Report:
+        before_ms = tx.now_ms - compute.settings.reclaim_after_s * 1000
         waiting = select(SERVERS.c.id).filter_by(vm_state=states.SOFT_DELETED, task_state="")
-        due = transaction.column(waiting.where(SERVERS.c.acted_ms <= before_ms))
+        due = tx.column(waiting.where(SERVERS.c.acted_ms <= before_ms))
         for server_id in due:
-            delete.delete(transaction, server_id)
-        is_old = SERVERS.c.deleted_at < format_time_ms(transaction.now_ms - DELETED_MS_MAX)
-        forgotten = transaction.delete(SERVERS, SERVERS.c.deleted_at != "", is_old)
+            delete.delete(tx, server_id)
+        is_old = SERVERS.c.deleted_at < format_time_ms(tx.now_ms - DELETED_MS_MAX)
+        forgotten = tx.delete(SERVERS, SERVERS.c.deleted_at != "", is_old)
         return {"reclaimed": len(due), "forgotten": forgotten}
 
     return await compute.write(SYSTEM, run)
 
 
 async def check_ports(compute: Compute) -> Report:
-    """Take from all servers the interfaces whose ports were deleted."""
+    """Remove all interfaces whose ports were deleted in the network service."""
     ids = await compute.read(
         SYSTEM, Transaction.column, select(model.interfaces.c.server_id).distinct()
     )
     batches = (ids[start : start + BATCH] for start in range(0, len(ids), BATCH))
-    return {"lost": sum([await attach.forget_lost_ports(compute, some) for some in batches])}
+    return {"lost": sum([await attach.forget_lost_ports(compute, batch) for batch in batches])}
 
 
 async def reopen_disks(compute: Compute) -> Report:
-    """Give guests that fail to start new exports, where a power cut has ended the old ones."""
+    """Re-export the disks of guests that fail to start, in case a power cut ended the exports."""
 
-    def note(tx: Transaction, disk: Json, uri: str) -> None:
+    def save_uri(tx: Transaction, disk: DiskRow, uri: str) -> None:
         if tx.update(DISKS, DISKS.c.attachment_id == disk["attachment_id"], uri=uri):
             servers.notify_host(tx, servers.find(tx, disk["server_id"]))
 
-    async def reopen(disk: Json) -> None:
+    async def reopen(disk: DiskRow) -> None:
         try:
             async with limiter:
                 uri = await compute.clients.volumes.reopen(disk["attachment_id"])
@@ -83,7 +83,7 @@ async def reopen_disks(compute: Compute) -> Report:
             log.warning("a disk is not served", server_id=disk["server_id"], reason=str(failure))
             return
         if uri != disk["uri"]:
-            await compute.write(SYSTEM, note, disk, uri)
+            await compute.write(SYSTEM, save_uri, disk, uri)
 
     disks, limiter = (
         await compute.read(SYSTEM, _disks_in_doubt),
@@ -95,13 +95,11 @@ async def reopen_disks(compute: Compute) -> Report:
     return {"in doubt": len(disks)}
 
 
-def _disks_in_doubt(tx: Transaction) -> list[Json]:
+def _disks_in_doubt(tx: Transaction) -> list[DiskRow]:
     failing = select(SERVERS.c.id).where(
         SERVERS.c.is_defined,
         SERVERS.c.found["troubled_ms"].as_string().is_not(None),
         SERVERS.c.found["phase"].as_string().in_((Phase.DEAD.value, Phase.SAVED.value)),
         SERVERS.c.host.in_(select(hosts.HOSTS.c.name).where(hosts.is_up(tx))),
     )
-    return tx.rows(
-        select(DISKS).where(DISKS.c.server_id.in_(failing), DISKS.c.state == servers.OPEN)
-    )
+    return tx.where(DISKS, DISKS.c.server_id.in_(failing), state=servers.OPEN)

@@ -1,6 +1,7 @@
-"""Which server has which port.
+"""Looks up which server a port is attached to.
 
-The table of interfaces alone decides that. A port's `device_id` never does: tenants can write it.
+Only the table `interface` decides this. A port's `device_id` is never used, because tenants can
+write it.
 """
 
 from __future__ import annotations
@@ -9,48 +10,50 @@ from collections.abc import Collection
 
 from sqlalchemy import ColumnElement, select
 
-from atoll.json_types import Json
 from compute import model
 from compute.clients.networks import Interfaces
 from compute.errors import NotFoundError
+from compute.model import InterfaceRow
 from compute.service.servers import INTERFACES, PLANNED
 from compute.service.transaction import Transaction
 
 
 def of_server(tx: Transaction, server_id: str) -> Interfaces:
-    """Return the ports of a server, for a request to the network service."""
+    """Return a server's port ids, for a request to the network service."""
     (project_id,) = tx.column(select(model.servers.c.project_id).filter_by(id=server_id))
     port_ids = [row["id"] for row in of_servers(tx, [server_id])]
     return Interfaces(server_id=server_id, project_id=project_id, port_ids=port_ids)
 
 
-def of_servers(tx: Transaction, server_ids: Collection[str]) -> list[Json]:
-    """Return the interfaces of servers, each server's in their order."""
+def of_servers(tx: Transaction, server_ids: Collection[str]) -> list[InterfaceRow]:
+    """Return the attached interfaces of servers, in the order in which guests see them."""
     return _plugged(tx, INTERFACES.c.server_id.in_(list(server_ids)))
 
 
-def of_ports(tx: Transaction, project_id: str, port_ids: Collection[str]) -> dict[str, Json]:
-    """Return the interfaces of those ports that a project's servers have, by the port's id."""
+def of_ports(
+    tx: Transaction, project_id: str, port_ids: Collection[str]
+) -> dict[str, InterfaceRow]:
+    """Return the interfaces that attach the given ports to a project's servers, by port id."""
     is_own = model.servers.c.project_id == project_id
     return {row["id"]: row for row in _plugged(tx, is_own, INTERFACES.c.id.in_(list(port_ids)))}
 
 
 def server_at(tx: Transaction, project_id: str, port_id: str) -> str:
-    """Return the id of the project's server that has a port.
+    """Return the id of the server that a port is attached to.
 
     Raises:
-        NotFoundError: none has it.
+        NotFoundError: the port is not attached to a server of this project.
     """
-    found = of_ports(tx, project_id, [port_id])
-    if not found:
+    attached = of_ports(tx, project_id, [port_id])
+    if not attached:
         raise NotFoundError(f"Port {port_id} is not attached to a server.")
-    return str(found[port_id]["server_id"])
+    return attached[port_id]["server_id"]
 
 
-def _plugged(tx: Transaction, *conditions: ColumnElement[bool]) -> list[Json]:
+def _plugged(tx: Transaction, *conditions: ColumnElement[bool]) -> list[InterfaceRow]:
     statement = (
-        select(*INTERFACES.c["id", "server_id", "number"])
+        select(INTERFACES)
         .join(model.servers, model.servers.c.id == INTERFACES.c.server_id)
         .where(INTERFACES.c.state != PLANNED, *conditions)
     )
-    return tx.rows(statement.order_by(INTERFACES.c.number))
+    return tx.rows(statement.order_by(INTERFACES.c.number), InterfaceRow)

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import cast
-
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPrivateKey, generate_private_key
 from cryptography.hazmat.primitives.serialization import (
@@ -15,9 +13,8 @@ from cryptography.hazmat.primitives.serialization import (
 from sqlalchemy import select
 
 from atoll.failures import ConflictError, InvalidError
-from atoll.json_types import Json
 from atoll.listing import Page
-from atoll.sql.paging import read_page
+from atoll.sql.paging import narrowed
 from compute import model
 from compute.errors import NotFoundError
 from compute.model import KeyPairRow
@@ -30,11 +27,7 @@ _RSA_EXPONENT = 65537
 
 
 def generate(kind: str = "rsa") -> tuple[str, str]:
-    """Return a new private key and its public one; it takes a tenth of a second.
-
-    Args:
-        kind: "rsa" or "ed25519".
-    """
+    """Generate an "rsa" or "ed25519" key, and return its private and public parts. Takes 0.1 s."""
     key: RSAPrivateKey | Ed25519PrivateKey
     if kind == "ed25519":
         key, form = Ed25519PrivateKey.generate(), PrivateFormat.OpenSSH
@@ -46,10 +39,11 @@ def generate(kind: str = "rsa") -> tuple[str, str]:
     return private.decode(), f"{public.decode()} Generated-by-Atoll"
 
 
-def _read(text: str, kind: str) -> Json:
-    """Return what is kept of a public key or a certificate.
+def _read(text: str, kind: str) -> dict[str, str]:
+    """Return the text and the fingerprint to store for a public key or certificate.
 
-    Text that guests understand stays as it is: Terraform replaces a key pair that reads otherwise.
+    Text in OpenSSH's format is stored unchanged, because Terraform replaces a key pair if it
+    differs.
     """
     text = text.removeprefix("\N{BYTE ORDER MARK}")
     try:
@@ -67,17 +61,14 @@ def _read(text: str, kind: str) -> Json:
 def list_keys(tx: Transaction, user_id: str, page: Page) -> list[KeyPairRow]:
     """Return the key pairs of a user."""
     statement = select(KEYS).where(KEYS.c.user_id == user_id)
-    return [
-        cast(KeyPairRow, dict(row))
-        for row in read_page(tx.connection, statement, KEYS, page).entries
-    ]
+    return tx.rows(narrowed(tx.connection, statement, KEYS, page).limit(page.limit), KeyPairRow)
 
 
 def get(tx: Transaction, user_id: str, name: str) -> KeyPairRow:
     """Return a key pair of a user.
 
     Raises:
-        NotFoundError: there is none of that name.
+        NotFoundError: the user has no key pair with this name.
     """
     keys = tx.where(KEYS, user_id=user_id, name=name)
     if not keys:
@@ -88,12 +79,12 @@ def get(tx: Transaction, user_id: str, name: str) -> KeyPairRow:
 def create(
     tx: Transaction, user_id: str, name: str, public_key: str, kind: str = "ssh"
 ) -> KeyPairRow:
-    """Keep a public key, or a certificate ("x509").
+    """Create a key pair from a public key, or from a certificate if `kind` is "x509".
 
     Raises:
-        InvalidError: it is neither.
-        ConflictError: the user has one of that name.
-        QuotaError: the user has as many as they may.
+        InvalidError: the key or certificate cannot be parsed.
+        ConflictError: the user already has a key pair with this name.
+        QuotaError: the quota `key_pairs` is used up.
     """
     mine = select(KEYS.c.id).where(KEYS.c.user_id == user_id)
     if tx.row(mine.where(KEYS.c.name == name)):
@@ -103,7 +94,7 @@ def create(
 
 
 def ensure(tx: Transaction, user_id: str, name: str, public_key: str) -> None:
-    """Keep a public key, unless the user has one of that name."""
+    """Create a key pair, unless the user already has one with this name."""
     try:
         get(tx, user_id, name)
     except NotFoundError:
@@ -111,5 +102,5 @@ def ensure(tx: Transaction, user_id: str, name: str, public_key: str) -> None:
 
 
 def remove(tx: Transaction, user_id: str, name: str) -> None:
-    """Delete a key pair; servers that have it keep it."""
+    """Delete a key pair. Existing servers keep their copy of the key."""
     tx.remove(KEYS, get(tx, user_id, name)["id"])

@@ -1,4 +1,4 @@
-"""Locks, by which people keep themselves and others from changing a server."""
+"""Server locks, which prevent changes by anyone but an administrator."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ OWNER, ADMIN = "owner", "admin"
 
 
 def lock(tx: Transaction, server_id: str, reason: str = "") -> None:
-    """Have nothing done to a server. What an administrator locked stays theirs."""
+    """Lock a server. An administrator's existing lock is not replaced."""
     server = servers.find(tx, server_id)
     if server["locked_by"] != ADMIN:
         locked_by = ADMIN if tx.caller.is_admin else OWNER
@@ -19,10 +19,10 @@ def lock(tx: Transaction, server_id: str, reason: str = "") -> None:
 
 
 def unlock(tx: Transaction, server_id: str) -> None:
-    """Let things be done to a server again.
+    """Unlock a server.
 
     Raises:
-        ForbiddenError: an administrator locked it, and the caller is none.
+        ForbiddenError: an administrator locked it, and the caller is not an administrator.
     """
     server = servers.find(tx, server_id)
     if server["locked_by"] == ADMIN and not tx.caller.is_admin:

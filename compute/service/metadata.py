@@ -1,4 +1,4 @@
-"""What users say of their servers: keys and values that guests can read, too."""
+"""Server metadata: key-value pairs that users set and guests can read."""
 
 from __future__ import annotations
 
@@ -9,29 +9,24 @@ from compute.service import servers
 from compute.service.transaction import Transaction
 
 
-def item(found: Mapping[str, str], key: str) -> str:
-    """Return the value of a key.
+def item(metadata: Mapping[str, str], key: str) -> str:
+    """Return the value of a metadata key.
 
     Raises:
-        NotFoundError: there is none.
+        NotFoundError: the key does not exist.
     """
-    if key not in found:
+    if key not in metadata:
         raise NotFoundError("Metadata item was not found")
-    return found[key]
+    return metadata[key]
 
 
 def change(
     tx: Transaction, server_id: str, items: Mapping[str, str], *, replaces: bool = False
 ) -> Mapping[str, str]:
-    """Set keys of a server's metadata; return all of it.
-
-    Args:
-        tx: the transaction.
-        items: what is said now.
-        replaces: whether nothing else is.
+    """Set keys of a server's metadata, and return all of it. `replaces` deletes the other keys.
 
     Raises:
-        QuotaError: it would be more than a server may have.
+        QuotaError: the result would exceed the quota `metadata_items`.
     """
     server = servers.find_unlocked(tx, server_id)
     after = {**({} if replaces else server["metadata"]), **items}
@@ -41,8 +36,8 @@ def change(
 
 
 def remove(tx: Transaction, server_id: str, key: str) -> None:
-    """Forget a key of a server's metadata; raises as `item` does."""
-    found = servers.find_unlocked(tx, server_id)["metadata"]
-    item(found, key)
-    rest = {name: found[name] for name in found if name != key}
+    """Delete a key of a server's metadata; raises as `item` does."""
+    metadata = servers.find_unlocked(tx, server_id)["metadata"]
+    item(metadata, key)
+    rest = {name: metadata[name] for name in metadata if name != key}
     servers.change(tx, server_id, metadata=rest)

@@ -1,6 +1,6 @@
-"""The record of each move and resize, and the two ways in which a live migration ends.
+"""Records of resizes, migrations and evacuations, and the outcome of live migrations.
 
-Whichever of `commit` and `abort` comes first decides where the guest goes on. Until then neither
+The first call of `commit` or `abort` decides on which host the guest continues. Until then, neither
 host resumes it.
 """
 
@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from sqlalchemy import or_, select
 
-from atoll.json_types import Json
 from compute import model
+from compute.model import MigrationRow, ServerRow
 from compute.service import servers
 from compute.service.hosts import hosts
 from compute.service.transaction import Transaction
@@ -21,8 +21,8 @@ FAILED, CANCELLED = "error", "cancelled"
 LIVE_STATUSES = (PREPARING, RUNNING, COMMITTED)
 
 
-def create(tx: Transaction, server: Json, kind: str, destination: str) -> None:
-    """Note that a server begins to move."""
+def create(tx: Transaction, server: ServerRow, kind: str, destination: str) -> None:
+    """Record the start of a server's resize, migration or evacuation."""
     tx.insert(
         MIGRATIONS,
         id=tx.new_id(),
@@ -40,11 +40,11 @@ def create(tx: Transaction, server: Json, kind: str, destination: str) -> None:
     )
 
 
-def last(tx: Transaction, server_id: str) -> Json:
-    """Return the newest migration of a server that has one."""
-    mine = select(MIGRATIONS).where(MIGRATIONS.c.server_id == server_id)
-    (found,) = tx.rows(mine.order_by(MIGRATIONS.c.number.desc()).limit(1))
-    return found
+def last(tx: Transaction, server_id: str) -> MigrationRow:
+    """Return a server's newest migration, which must exist."""
+    query = select(MIGRATIONS).where(MIGRATIONS.c.server_id == server_id)
+    (migration,) = tx.rows(query.order_by(MIGRATIONS.c.number.desc()).limit(1), MigrationRow)
+    return migration
 
 
 def change(tx: Transaction, server_id: str, **values: object) -> None:
@@ -54,19 +54,19 @@ def change(tx: Transaction, server_id: str, **values: object) -> None:
     tx.changed.add(server_id)
 
 
-def running_at(tx: Transaction, host: str) -> dict[str, Json]:
-    """Return the live migrations that a host sends or receives, by the ids of their servers."""
+def running_at(tx: Transaction, host: str) -> dict[str, MigrationRow]:
+    """Return the running live migrations from or to a host, by server id."""
     is_here = or_(MIGRATIONS.c.source == host, MIGRATIONS.c.destination == host)
-    rows = tx.rows(select(MIGRATIONS).where(MIGRATIONS.c.status == RUNNING, is_here))
+    rows = tx.where(MIGRATIONS, is_here, status=RUNNING)
     return {row["server_id"]: row for row in rows}
 
 
-def commit(tx: Transaction, migration: Json) -> None:
-    """Give a guest that has arrived to its new host. The old attachments become the spare ones."""
+def commit(tx: Transaction, migration: MigrationRow) -> None:
+    """Commit a live migration: move the server to the destination, and swap its attachments."""
     server_id, host = migration["server_id"], hosts.get(tx, migration["destination"])
     for disk in servers.disks_of(tx, server_id):
         if disk["spare"]:
-            old = {name: disk[name] for name in disk["spare"]}
+            old = {"attachment_id": disk["attachment_id"], "host": disk["host"], "uri": disk["uri"]}
             tx.update(model.disks, model.disks.c.id == disk["id"], **disk["spare"], spare=old)
     hosts.add_tombstone(tx, migration["source"], server_id)
     servers.change(tx, server_id, host=host["name"], zone=host["zone"])
@@ -75,7 +75,7 @@ def commit(tx: Transaction, migration: Json) -> None:
 
 
 def abort(tx: Transaction, server_id: str, reason: str, status: str = FAILED) -> None:
-    """Leave a guest where it is, unless its live migration is decided."""
+    """Abort a live migration, unless it has already been committed or aborted."""
     migration = last(tx, server_id)
     if migration["status"] == RUNNING:
         hosts.add_tombstone(tx, migration["destination"], server_id)

@@ -1,4 +1,4 @@
-"""Reads public keys in the formats that programs save them in. Pure.
+"""Parses public keys in the formats that SSH programs write. No I/O.
 
 Sources: "Create a key pair" (Amazon EC2 User Guide), which lists the formats, and RFC 4716.
 """
@@ -24,17 +24,17 @@ from atoll.text_files import decode_text
 _SSH2_BEGIN: Final = "---- BEGIN SSH2 PUBLIC KEY ----"
 _SSH2_END: Final = "---- END SSH2 PUBLIC KEY ----"
 _SSH2_HEADER: Final = re.compile(r"^[^:\n]+:.*(?:(?<=\\)\n.*)*\n", re.MULTILINE)
-"""A line such as "Comment: ...", which goes on after a backslash."""
+"""Matches a header such as "Comment: ...", including lines continued with a backslash."""
 
 
 def read_public_keys(data: bytes) -> list[str]:
-    """Return the keys of a file, at least one, each as the line that OpenSSH writes.
+    """Return the keys in a file, at least one, each as a line in OpenSSH's format.
 
     Args:
-        data: a file in the format of OpenSSH, of RFC 4716 or PEM, or DER in base64.
+        data: a file in OpenSSH, RFC 4716 or PEM format, or base64-encoded DER.
 
     Raises:
-        ValueError: it is none of them, or a key is damaged.
+        ValueError: the format is unknown, or a key is damaged.
     """
     lines = (line.strip() for line in decode_text(data).split("\n"))
     text = "\n".join(line for line in lines if line and not line.startswith("#"))
@@ -44,23 +44,23 @@ def read_public_keys(data: bytes) -> list[str]:
         for key in keys:
             load_ssh_public_key(" ".join(key.split()[:2]).encode())
     except (ValueError, UnsupportedAlgorithm, NotImplementedError) as error:
-        raise ValueError("it is no whole public key of OpenSSH, RFC 4716 or PEM") from error
+        raise ValueError("it is not a complete OpenSSH, RFC 4716 or PEM public key") from error
     return keys
 
 
 def check_public(text: str) -> None:
-    """Raise ValueError if a file has a private key."""
+    """Raise ValueError if a file contains a private key."""
     if re.search("BEGIN [A-Z0-9 ]{0,20}PRIVATE KEY|^PuTTY-User-Key-File", text):
-        raise ValueError("it has a private key, which nobody else should have")
+        raise ValueError("it contains a private key; upload only the public key")
 
 
 def fingerprint(key: str) -> str:
-    """Return the MD5 of a key that was read, by which Nova's users know it."""
+    """Return the MD5 fingerprint of a key in OpenSSH's format, as Nova shows it."""
     return hashlib.md5(b64decode(key.split()[1]), usedforsecurity=False).digest().hex(":")
 
 
 def _convert(text: str) -> str:
-    """Return a file in the format of OpenSSH."""
+    """Convert a key file to OpenSSH's format."""
     if text.startswith(_SSH2_BEGIN):
         inner = text.removeprefix(_SSH2_BEGIN).partition(_SSH2_END)[0].lstrip("\n")
         blob = b64decode(_SSH2_HEADER.sub("", inner).replace("\n", ""), validate=True)

@@ -1,4 +1,4 @@
-"""What is left of a project that is deleted goes too."""
+"""Deletes the compute resources of a deleted project."""
 
 from __future__ import annotations
 
@@ -13,12 +13,15 @@ from compute.service.transaction import Transaction
 
 
 async def purge(compute: Compute, project_id: str) -> None:
-    """Delete all that a project has here. On cancel: its servers still go."""
-    for server_id in await compute.write(SYSTEM, _begin, project_id):
+    """Delete a project's servers, groups, flavor access and user quotas.
+
+    On cancel: the deletion of its servers continues.
+    """
+    for server_id in await compute.write(SYSTEM, _start_deletion, project_id):
         await wait_for_sagas(compute, server_id)
 
 
-def _begin(tx: Transaction, project_id: str) -> list[str]:
+def _start_deletion(tx: Transaction, project_id: str) -> list[str]:
     ids = tx.column(select(model.servers.c.id).filter_by(project_id=project_id, deleted_at=""))
     for server_id in ids:
         delete.delete(tx, server_id)

@@ -1,4 +1,4 @@
-"""What projects and their users may have, and have. Identity keeps the quotas of projects."""
+"""Compute quotas and usage, per project and user. The identity service stores project limits."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from atoll import quotas
 from atoll.json_types import Json
 from compute import model
 from compute.errors import QuotaError
+from compute.model import ServerRow
 from compute.service.transaction import Transaction
 
 SERVERS, OF_USERS = model.servers, model.user_quotas
@@ -31,40 +32,40 @@ QUOTAS: Mapping[str, int] = MappingProxyType(
         "injected_file_path_bytes": 255,
     }
 )
-"""What a project may have until an operator says else: what Nova gives. `ram` is in MB."""
+"""The default limits, which are Nova's. `ram` is in MB."""
 COUNTED = ("instances", "cores", "ram", "fixed_ips", "server_groups")
-"""What sums up over a project. Only these can be set for one of its users."""
+"""The quotas that are summed over a project. Only these can be set per user."""
 
 
 def used(tx: Transaction, project_id: str, user_id: str = "") -> dict[str, int]:
-    """Return what a project has, or one user in it."""
-    whose = {"project_id": project_id, **({"user_id": user_id} if user_id else {})}
-    there = select(SERVERS.c.id).filter_by(deleted_at="", **whose)
-    flavors = tx.column(there.with_only_columns(SERVERS.c.flavor))
+    """Return the usage of a project, or of one user in it."""
+    owner = {"project_id": project_id, **({"user_id": user_id} if user_id else {})}
+    existing = select(SERVERS.c.id).filter_by(deleted_at="", **owner)
+    flavors = tx.column(existing.with_only_columns(SERVERS.c.flavor))
     return {
         "instances": len(flavors),
         "cores": sum(flavor["vcpus"] for flavor in flavors),
         "ram": sum(flavor["memory_mib"] for flavor in flavors),
-        "fixed_ips": tx.count(there.join(model.interfaces)),
-        "server_groups": tx.count(select(model.groups.c.id).filter_by(**whose)),
+        "fixed_ips": tx.count(existing.join(model.interfaces)),
+        "server_groups": tx.count(select(model.groups.c.id).filter_by(**owner)),
     }
 
 
 def of_user(tx: Transaction, project_id: str, user_id: str) -> dict[str, int]:
     """Return the quotas that were set for a user in a project."""
-    found = select(OF_USERS.c.quotas).filter_by(project_id=project_id, user_id=user_id)
-    return next(iter(tx.column(found)), {})
+    query = select(OF_USERS.c.quotas).filter_by(project_id=project_id, user_id=user_id)
+    return next(iter(tx.column(query)), {})
 
 
 def set_of_user(tx: Transaction, project_id: str, user_id: str, limits: Mapping[str, int]) -> None:
-    """Add to the quotas of a user in a project."""
+    """Set some of a user's quota limits in a project, and keep the others."""
     merged = {**of_user(tx, project_id, user_id), **limits}
     reset_users(tx, project_id, user_id)
     tx.insert(OF_USERS, project_id=project_id, user_id=user_id, quotas=merged)
 
 
 def reset_users(tx: Transaction, project_id: str, user_id: str = "") -> None:
-    """Forget the quotas of one user in a project, or of all."""
+    """Delete the quota limits of one user in a project, or of all its users."""
     only = [OF_USERS.c.user_id == user_id] if user_id else []
     tx.delete(OF_USERS, OF_USERS.c.project_id == project_id, *only)
 
@@ -75,22 +76,20 @@ def admit(
     *,
     least: int = 1,
     most: int = 1,
-    owner: Json | None = None,
+    owner: ServerRow | None = None,
 ) -> int:
-    """Return how many more of something there may be.
+    """Return how many new items the project's and the user's quotas allow, up to `most`.
 
     Args:
-        tx: the transaction; its caller has the quotas of the owner's project.
-        each: what one takes of the quotas.
-        least: how many are needed.
-        most: how many are wanted.
-        owner: the server whose project and user pay, if that is not the caller.
+        tx: its caller must have the limits of the owner's project.
+        each: the amount of each quota that one item uses.
+        owner: the server whose project and user are charged, instead of the caller.
 
     Raises:
-        QuotaError: fewer than are needed.
+        QuotaError: the quotas allow fewer than `least`.
     """
-    whose = owner or {"project_id": tx.caller.project_id, "user_id": tx.caller.user_id}
-    project_id, user_id = whose["project_id"], whose["user_id"]
+    project_id = owner["project_id"] if owner else tx.caller.project_id
+    user_id = owner["user_id"] if owner else tx.caller.user_id
     for limits, user in ((tx.caller.quotas, ""), (of_user(tx, project_id, user_id), user_id)):
         usage = partial(used, tx, project_id, user)
         most = quotas.admit(limits, each, usage, QuotaError, least=least, most=most)
@@ -98,12 +97,12 @@ def admit(
 
 
 def check_contents(tx: Transaction, attributes: Json) -> None:
-    """See that a server may have its metadata and its files.
+    """Check a server's metadata and injected files against the quotas.
 
     Raises:
-        QuotaError: it may not.
+        QuotaError: there are too many, or a file is too large.
     """
-    files: Sequence[Json] = attributes.get("personality", ())
+    files: Sequence[Mapping[str, str]] = attributes.get("personality", ())
     tx.check_quota("metadata_items", len(attributes.get("metadata", ())), 0)
     tx.check_quota("injected_files", len(files), 0)
     for file in files:

@@ -1,7 +1,7 @@
-"""Chooses a host for a server: filters say who cannot have it, and weighers who should.
+"""Chooses a host for a server: filters reject hosts, and weighers rank the rest.
 
-Both are plain functions; one more is a line in `FILTERS` or `WEIGHERS`. A new weigher must also
-show in the shortlist of `compute.service.hosts.allocations`.
+Both are plain functions, listed in `FILTERS` and `WEIGHERS`. A new weigher must also be reflected
+in the shortlist of `compute.service.hosts.allocations`.
 """
 
 from __future__ import annotations
@@ -10,27 +10,21 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
-_LIKING = {"soft-affinity": 1, "soft-anti-affinity": -1}
+_AFFINITY_SIGN = {"soft-affinity": 1, "soft-anti-affinity": -1}
 _GB = 1024
-"""In MB, as Nova's users know them."""
+"""MB per GB, in Nova's units."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Candidate:
-    """A host as far as placement asks.
+    """A host, as the scheduler sees it.
 
     Attributes:
-        zone: its availability zone.
-        is_enabled: whether operators let it have new servers.
-        is_up: whether its agent was heard of lately.
-        vcpus: that its guests may have together.
-        vcpus_used: that they have.
-        memory_mib: that its guests may have together.
-        memory_used_mib: that they have.
-        servers: ids of those on it that the request asks about.
-        labels: what the metadata of its aggregates says, with all values of each key.
-        live_kind: equal among hosts that can send each other running guests; empty if it cannot.
-        is_stopping: whether it shuts down.
+        vcpus: the capacity for guests, after overcommit.
+        memory_mib: the capacity for guests, after the host's reserve.
+        servers: the ids of its servers that the request refers to.
+        labels: the metadata of its aggregates, with all values of each key.
+        live_kind: equal for hosts that can live-migrate to each other; empty if it cannot.
     """
 
     name: str
@@ -49,23 +43,20 @@ class Candidate:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Request:
-    """What a server needs.
+    """A server's requirements for its host.
 
     Attributes:
-        vcpus: processors.
-        memory_mib: memory.
-        zone: the only zone that it may be in; empty for any.
-        host: the only host that it may be on; empty for any.
-        near: servers of which one must be on the same host.
-        apart_from: servers of which none may be.
-        policy: of its server group, if it is in one.
-        group: the other servers of that group which have a host.
-        per_host_max: how many of a group with anti-affinity may share a host.
-        project_id: whose it is.
-        labels: that its host must have.
-        homes: hosts to which its disks are bound.
-        leaves: the host that it is to leave.
-        live_kind: that its host must be of, if it moves while it runs.
+        zone: the required availability zone; empty for any.
+        host: the required host; empty for any.
+        near: the hint `same_host`. The host must have one of these servers.
+        apart_from: the hint `different_host`. The host must have none of these servers.
+        policy: the policy of the server's group, if any.
+        group: the other members of that group that have a host.
+        per_host_max: how many members of an anti-affinity group may share a host.
+        labels: the aggregate metadata that the host must have.
+        homes: the hosts to which the server's volumes are bound.
+        leaves: the host that the server is moving away from.
+        live_kind: the `Candidate.live_kind` that a live migration requires.
     """
 
     vcpus: int
@@ -84,19 +75,19 @@ class Request:
     live_kind: str = ""
 
     @property
-    def asks_about(self) -> frozenset[str]:
-        """The servers whose hosts matter."""
+    def related_ids(self) -> frozenset[str]:
+        """The ids of the servers whose hosts affect the decision."""
         return self.near | self.apart_from | self.group
 
 
 class Obstacle(NamedTuple):
-    """Why a host cannot have a server.
+    """The reason why a filter rejected a host.
 
     Attributes:
-        one: of a single host: "is disabled", or "lacks {} of memory".
-        many: of several.
-        missing: how much, where something is.
-        unit: of that: "MB" or "vCPU".
+        one: the text for one host, such as "is disabled" or "lacks {} of memory".
+        many: the text for several hosts.
+        missing: the missing amount, for capacity filters.
+        unit: "MB" or "vCPU".
     """
 
     one: str
@@ -106,42 +97,42 @@ class Obstacle(NamedTuple):
 
 
 Filter = Callable[[Candidate, Request], Obstacle | None]
-"""Returns what is in the way, or nothing where the host could have the server."""
+"""Returns why a host is rejected, or None if the host passes."""
 Weigher = Callable[[Candidate, Request], int]
-"""Returns how well a host would do; a later weigher decides only among equals."""
+"""Returns a host's score; higher is better. Later weighers only break ties."""
 
 
-def is_wanted(host: Candidate, request: Request) -> Obstacle | None:
-    """Keep to the host and the zone that were asked for."""
+def is_requested(host: Candidate, request: Request) -> Obstacle | None:
+    """Require the requested host and zone, and reject the host that the server is leaving."""
     if host.name == request.leaves:
-        return Obstacle("is the one that it leaves", "are the one that it leaves")
+        return Obstacle("is the source host", "are the source host")
     if request.host and host.name != request.host:
-        return Obstacle("is not the one asked for", "are not the one asked for")
+        return Obstacle("is not the requested host", "are not the requested host")
     if request.zone and host.zone != request.zone:
         return Obstacle("is in another zone", "are in other zones")
     return None
 
 
 def is_ready(host: Candidate, _request: Request) -> Obstacle | None:
-    """Keep to hosts that work."""
+    """Reject hosts that are disabled, down or shutting down."""
     if not host.is_enabled:
         return Obstacle("is disabled", "are disabled")
     if not host.is_up:
-        return Obstacle("does not answer", "do not answer")
+        return Obstacle("is down", "are down")
     return Obstacle("is shutting down", "are shutting down") if host.is_stopping else None
 
 
-def is_meant(host: Candidate, request: Request) -> Obstacle | None:
-    """Keep to what the metadata of aggregates says of projects and flavors."""
+def matches_aggregates(host: Candidate, request: Request) -> Obstacle | None:
+    """Apply the aggregates' project restrictions and the flavor's aggregate extra specs."""
     if request.project_id not in host.labels.get("filter_tenant_id", (request.project_id,)):
-        return Obstacle("is kept for other projects", "are kept for other projects")
+        return Obstacle("is reserved for other projects", "are reserved for other projects")
     if any(value not in host.labels.get(key, ()) for key, value in request.labels.items()):
-        return Obstacle("lacks what the flavor asks for", "lack what the flavor asks for")
+        return Obstacle("does not match the extra specs", "do not match the extra specs")
     return None
 
 
 def can_run(host: Candidate, request: Request) -> Obstacle | None:
-    """Keep to hosts that reach the server's disks, and can take its guest."""
+    """Require access to the server's volumes, and compatibility for a live migration."""
     if request.homes - {host.name}:
         return Obstacle("cannot reach its disks", "cannot reach its disks")
     if request.live_kind not in ("", host.live_kind):
@@ -149,20 +140,20 @@ def can_run(host: Candidate, request: Request) -> Obstacle | None:
     return None
 
 
-def keeps_company(host: Candidate, request: Request) -> Obstacle | None:
-    """Keep servers together, or apart."""
-    fellows = len(request.group & host.servers)
-    misses_group = request.policy == "affinity" and request.group and not fellows
+def respects_affinity(host: Candidate, request: Request) -> Obstacle | None:
+    """Apply the group's policy and the hints `same_host` and `different_host`."""
+    members = len(request.group & host.servers)
+    misses_group = request.policy == "affinity" and request.group and not members
     if misses_group or (request.near and not request.near & host.servers):
-        return Obstacle("is not where the others are", "are not where the others are")
-    is_crowded = request.policy == "anti-affinity" and fellows >= request.per_host_max
+        return Obstacle("violates affinity", "violate affinity")
+    is_crowded = request.policy == "anti-affinity" and members >= request.per_host_max
     if is_crowded or request.apart_from & host.servers:
-        return Obstacle("has another one of the group", "have others of the group")
+        return Obstacle("violates anti-affinity", "violate anti-affinity")
     return None
 
 
 def has_memory(host: Candidate, request: Request) -> Obstacle | None:
-    """Keep to hosts with enough memory."""
+    """Require enough free memory."""
     missing = request.memory_mib - (host.memory_mib - host.memory_used_mib)
     if missing <= 0:
         return None
@@ -170,25 +161,25 @@ def has_memory(host: Candidate, request: Request) -> Obstacle | None:
 
 
 def has_processors(host: Candidate, request: Request) -> Obstacle | None:
-    """Keep to hosts with enough processors."""
+    """Require enough free vCPUs."""
     missing = request.vcpus - (host.vcpus - host.vcpus_used)
     return Obstacle("lacks {}", "lack {}", missing, "vCPU") if missing > 0 else None
 
 
 FILTERS: Sequence[Filter] = (
-    is_wanted,
+    is_requested,
     is_ready,
-    is_meant,
+    matches_aggregates,
     can_run,
-    keeps_company,
+    respects_affinity,
     has_memory,
     has_processors,
 )
 
 
-def company(host: Candidate, request: Request) -> int:
-    """Prefer the company that the server's group asks for."""
-    return _LIKING.get(request.policy, 0) * len(request.group & host.servers)
+def soft_affinity(host: Candidate, request: Request) -> int:
+    """Prefer hosts with more group members for soft affinity, and fewer for soft anti-affinity."""
+    return _AFFINITY_SIGN.get(request.policy, 0) * len(request.group & host.servers)
 
 
 def free_memory(host: Candidate, _request: Request) -> int:
@@ -196,19 +187,19 @@ def free_memory(host: Candidate, _request: Request) -> int:
     return host.memory_mib - host.memory_used_mib
 
 
-WEIGHERS: Sequence[Weigher] = (company, free_memory)
+WEIGHERS: Sequence[Weigher] = (soft_affinity, free_memory)
 
 
 def obstacle_of(host: Candidate, request: Request) -> Obstacle | None:
-    """Return the first reason why a host cannot have a server."""
-    for one in FILTERS:
-        if obstacle := one(host, request):
+    """Return why the first failing filter rejects a host, or None if all pass."""
+    for host_filter in FILTERS:
+        if obstacle := host_filter(host, request):
             return obstacle
     return None
 
 
 def choose(hosts: Iterable[Candidate], request: Request) -> Candidate | None:
-    """Return the best host for a server, if any can have it; of equal ones the first by name."""
+    """Return the best host that passes all filters, or None. Ties are broken by name."""
     ranked = sorted(hosts, key=lambda host: _rank(host, request))
     return next((host for host in ranked if obstacle_of(host, request) is None), None)
 
@@ -220,7 +211,7 @@ def _rank(host: Candidate, request: Request) -> tuple[list[int], str]:
 def choose_each(
     hosts: Iterable[Candidate], request: Request, server_ids: Iterable[str]
 ) -> dict[str, Candidate]:
-    """Return the hosts of as many equal servers as fit; each sees where the earlier ones went."""
+    """Choose hosts for as many identical servers as fit. Each choice counts the earlier ones."""
     current, chosen = {host.name: host for host in hosts}, {}
     for server_id in server_ids:
         host = choose(current.values(), request)
@@ -238,7 +229,7 @@ def choose_each(
 
 
 def explain(hosts: Collection[Candidate], request: Request) -> str:
-    """Return why hosts cannot have a server: "3 hosts: 2 lack 1.5 GB of memory, 1 is disabled"."""
+    """Summarize why hosts were rejected: "3 hosts: 2 lack 1.5 GB of memory, 1 is disabled"."""
     if not (count := len(hosts)):
         return "There is no host yet"
     obstacles: dict[str, list[Obstacle]] = {}
@@ -247,8 +238,8 @@ def explain(hosts: Collection[Candidate], request: Request) -> str:
     reasons = []
     for same in sorted(obstacles.values(), key=len, reverse=True):
         least = min(same, key=lambda one: one.missing)
-        told = least.one if len(same) == 1 else least.many
-        reasons.append(f"{len(same)} {told.format(_amount(least))}")
+        text = least.one if len(same) == 1 else least.many
+        reasons.append(f"{len(same)} {text.format(_amount(least))}")
     return f"{count} host{'s' if count > 1 else ''}: {', '.join(reasons)}"
 
 

@@ -1,4 +1,4 @@
-"""Servers as rows: found, noted, changed. What takes several steps is in `sagas`."""
+"""Reads and updates servers, their disks and their interfaces. See `sagas` for longer actions."""
 
 from __future__ import annotations
 
@@ -16,35 +16,34 @@ from atoll.sql.paging import narrowed
 from compute import model
 from compute.clients.networks import PortRequest
 from compute.errors import LockedError, ServerNotFoundError, StateError
+from compute.model import DiskRow, InterfaceRow, ServerFlavor, ServerRow
 from compute.protocol.desired_state import DEVICES_MAX
 from compute.service import states, usage
 from compute.service.transaction import Transaction
 
 SERVERS, DISKS, INTERFACES = model.servers, model.disks, model.interfaces
 PLANNED, OPEN, LEAVING = "planned", "open", "leaving"
-"""States of disks and interfaces: yet to be made, there, and to be let go of by the guest."""
+"""States of a disk or interface: not yet attached, attached, and being detached."""
 EPHEMERAL, SWAP, RESCUE = "ephemeral", "swap", "rescue"
 """Roles of disks."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NewDisk:
-    """A disk that a new server is to have.
+    """A disk to add to a server.
 
     Attributes:
-        volume_id: of a volume that is there; empty where one is to be made.
-        source: the disk's initial content, as a `compute.clients.volumes.Source`; all zeroes
-            where it is empty.
-        is_hidden: whether it is a part of the server, and no volume for its user.
-        dies_with_server: whether it is deleted with the server.
-        role: what a hidden one is for, unless the server boots from it.
-        tag: by which the guest finds it in its metadata.
-        home: the only host that can have it, if it is bound to one.
-        is_read_only: whether the guest may only read it.
+        volume_id: an existing volume; empty to create one.
+        source: the fields of a `compute.clients.volumes.Source`; empty for a blank disk.
+        is_hidden: whether this is a local disk in Nova's terms, which Cinder's API does not show.
+        dies_with_server: Nova's `delete_on_termination`.
+        role: the purpose of a hidden disk; empty for the root disk.
+        tag: the device tag in the guest's metadata.
+        home: the only host that can reach the volume; empty if any host can.
     """
 
     volume_id: str = ""
-    source: Json = field(default_factory=dict)
+    source: dict[str, str] = field(default_factory=dict)
     size_gib: int = 0
     is_hidden: bool = False
     dies_with_server: bool = False
@@ -56,16 +55,14 @@ class NewDisk:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NewServer:
-    """Servers that are to be made.
+    """A request to create one or more identical servers.
 
     Attributes:
-        attributes: columns of their rows.
-        count: how many, as far as quotas allow.
-        count_min: how many at least.
-        tags: of each.
-        disks: of each; it boots from the first.
-        interfaces: of each.
-        groups: security groups of its ports.
+        attributes: column values for each server's row.
+        count: how many servers to create, if quotas allow.
+        count_min: the number below which the request fails.
+        disks: each server's disks. It boots from the first.
+        groups: the security groups of new ports.
     """
 
     attributes: Json
@@ -77,83 +74,86 @@ class NewServer:
     groups: Sequence[str] = ()
 
 
-def find(tx: Transaction, server_id: str, *, or_deleted: bool = False) -> Json:
-    """Return a server that the caller sees.
+def find(tx: Transaction, server_id: str, *, or_deleted: bool = False) -> ServerRow:
+    """Return a server.
 
     Raises:
-        ServerNotFoundError: there is none.
+        ServerNotFoundError: it does not exist, or the caller cannot see it.
     """
-    found = tx.row(select(SERVERS).where(SERVERS.c.id == server_id))
-    if found is None or (found["deleted_at"] and not or_deleted):
+    server = tx.find(SERVERS, server_id)
+    if server is None or (server["deleted_at"] and not or_deleted) or not tx.can_see(server):
         raise ServerNotFoundError(server_id)
-    if not (tx.caller.is_admin or found["project_id"] == tx.caller.project_id):
-        raise ServerNotFoundError(server_id)
-    return found
+    return server
 
 
-def find_unlocked(tx: Transaction, server_id: str) -> Json:
-    """Return a server that the caller may do something to.
+def find_unlocked(tx: Transaction, server_id: str) -> ServerRow:
+    """Return a server that the caller may change.
 
     Raises:
-        ServerNotFoundError: there is none.
-        LockedError: it is locked; administrators need not care.
+        ServerNotFoundError: it does not exist, or the caller cannot see it.
+        LockedError: it is locked, and the caller is not an administrator.
     """
-    found = find(tx, server_id)
-    if found["locked_by"] and not tx.caller.is_admin:
+    server = find(tx, server_id)
+    if server["locked_by"] and not tx.caller.is_admin:
         raise LockedError(server_id)
-    return found
+    return server
 
 
-def find_ready(tx: Transaction, server_id: str, action: str, *vm_states: str) -> Json:
-    """Return a server that an action fits; raises as `find_unlocked` and `check_state` do."""
+def find_ready(tx: Transaction, server_id: str, action: str, *vm_states: str) -> ServerRow:
+    """Return a server that is ready for an action; see `find_unlocked` and `check_state`."""
     server = find_unlocked(tx, server_id)
     check_state(server, action, *vm_states)
     return server
 
 
-def hostname_of(server: Json) -> str:
-    """Return what a server's guest calls itself: as it was told, or after the server's name."""
-    if server["hostname"]:
-        return str(server["hostname"])
-    label = re.sub(r"[^a-z0-9-]", "", re.sub(r"[ _.]", "-", server["name"].lower()))
-    return label[:63].strip("-") or f"server-{server['id']}"
+def hostname_of(server: ServerRow) -> str:
+    """Return a server's hostname: the stored one, or else one derived from its name."""
+    return server["hostname"] or default_hostname(server["id"], server["name"])
 
 
-def list_servers(tx: Transaction, page: Page, query: Select[Any]) -> list[Json]:
-    """Return a page of servers, newest first unless another order is asked for."""
+def default_hostname(server_id: str, name: str) -> str:
+    """Convert a server's name to a DNS label."""
+    label = re.sub(r"[^a-z0-9-]", "", re.sub(r"[ _.]", "-", name.lower()))
+    return label[:63].strip("-") or f"server-{server_id}"
+
+
+def list_servers(tx: Transaction, page: Page, query: Select[Any]) -> list[ServerRow]:
+    """Return a page of servers, by default newest first, with the columns that `query` selects."""
     page = page if page.sort else replace(page, sort=(("created_at", True),))
-    return tx.rows(narrowed(tx.connection, query, SERVERS, page).limit(page.limit))
+    return tx.rows(narrowed(tx.connection, query, SERVERS, page).limit(page.limit), ServerRow)
 
 
-def of_project(tx: Transaction, *, gone_since: str) -> list[Json]:
-    """Return the servers of the caller's project, and those deleted since some time."""
+def of_project(tx: Transaction, *, gone_since: str) -> list[ServerRow]:
+    """Return the servers of the caller's project, including those deleted since `gone_since`."""
     is_shown = or_(SERVERS.c.deleted_at == "", SERVERS.c.deleted_at >= gone_since)
-    mine = select(SERVERS).where(SERVERS.c.project_id == tx.caller.project_id, is_shown)
-    return tx.rows(mine.order_by(SERVERS.c.created_at, SERVERS.c.launch_index, SERVERS.c.id))
+    query = select(SERVERS).where(SERVERS.c.project_id == tx.caller.project_id, is_shown)
+    return tx.rows(
+        query.order_by(SERVERS.c.created_at, SERVERS.c.launch_index, SERVERS.c.id), ServerRow
+    )
 
 
-def of_reservation(tx: Transaction, reservation_id: str) -> list[Json]:
-    """Return the servers of the caller's project that were made together, also deleted ones.
+def of_reservation(tx: Transaction, reservation_id: str) -> list[ServerRow]:
+    """Return the caller's project's servers that one request created, including deleted ones.
 
-    No servers have an empty id.
+    An empty `reservation_id` matches no server.
     """
     is_it = SERVERS.c.reservation_id == reservation_id
-    mine = select(SERVERS).where(SERVERS.c.project_id == tx.caller.project_id, is_it)
-    return tx.rows(mine.order_by(SERVERS.c.launch_index))
+    query = select(SERVERS).where(SERVERS.c.project_id == tx.caller.project_id, is_it)
+    return tx.rows(query.order_by(SERVERS.c.launch_index), ServerRow)
 
 
 def add_disk(tx: Transaction, server_id: str, number: int, disk: NewDisk) -> str:
-    """Note a disk that a server is to have; return its id."""
+    """Add a planned disk to a server, and return the disk's id."""
     disk_id = tx.new_id()
-    made = {"source": None} if disk.volume_id else {"volume_id": tx.new_id()}
-    place = {"server_id": server_id, "number": number, "device": device_name(max(number, 0))}
-    row = {**asdict(disk), **made, **place}
+    volume = {"source": None} if disk.volume_id else {"volume_id": tx.new_id()}
+    position = {"server_id": server_id, "number": number, "device": device_name(max(number, 0))}
+    row = {**asdict(disk), **volume, **position}
     tx.insert(DISKS, id=disk_id, attachment_id=disk_id, state=PLANNED, **row)
     return disk_id
 
 
-def disks_of_flavor(flavor: Json) -> list[NewDisk]:
-    """Return the blank disks that come with a flavor."""
+def disks_of_flavor(flavor: ServerFlavor) -> list[NewDisk]:
+    """Return the ephemeral and swap disks that a flavor includes."""
     sizes_gib = {EPHEMERAL: flavor["ephemeral_gib"], SWAP: -(-flavor["swap_mib"] // 1024)}
     return [
         NewDisk(size_gib=size_gib, role=role, is_hidden=True, dies_with_server=True)
@@ -163,27 +163,31 @@ def disks_of_flavor(flavor: Json) -> list[NewDisk]:
 
 
 def add_interface(
-    tx: Transaction, server_id: str, number: int, asked: PortRequest, groups: Sequence[str]
+    tx: Transaction, server_id: str, number: int, request: PortRequest, groups: Sequence[str]
 ) -> str:
-    """Note an interface that a server is to have; return the id of its port."""
-    port_id = asked.port_id or tx.new_id()
-    if asked.port_id and tx.row(select(INTERFACES.c.id).where(INTERFACES.c.id == port_id)):
+    """Add a planned interface to a server, and return its port's id."""
+    port_id = request.port_id or tx.new_id()
+    if request.port_id and tx.row(select(INTERFACES.c.id).where(INTERFACES.c.id == port_id)):
         raise ConflictError(f"Port {port_id} is still in use.")
     tx.insert(
         INTERFACES,
         id=port_id,
         server_id=server_id,
         number=number,
-        asked={"network_id": asked.network_id, "address": asked.address, "groups": list(groups)},
-        dies_with_server=not asked.port_id,
+        asked={
+            "network_id": request.network_id,
+            "address": request.address,
+            "groups": list(groups),
+        },
+        dies_with_server=not request.port_id,
         state=PLANNED,
-        tag=asked.tag,
+        tag=request.tag,
     )
     return port_id
 
 
 def device_name(number: int) -> str:
-    """Return what Linux will most likely call the disk of a number: "/dev/vda"."""
+    """Return the name that Linux most likely gives to a disk number, such as "/dev/vda"."""
     letters = ""
     number += 1
     while number:
@@ -193,10 +197,10 @@ def device_name(number: int) -> str:
 
 
 def free_number(tx: Transaction, table: Table, server_id: str) -> int:
-    """Return the lowest number that no disk, or no interface, of a server has.
+    """Return a server's lowest unused disk number or interface number, depending on `table`.
 
     Raises:
-        ForbiddenError: it has no room for one more device.
+        ForbiddenError: the server already has the maximum number of devices.
     """
     if len(disks_of(tx, server_id)) + len(interfaces_of(tx, server_id)) >= DEVICES_MAX:
         raise ForbiddenError(f"An instance has at most {DEVICES_MAX} disks and interfaces.")
@@ -205,39 +209,39 @@ def free_number(tx: Transaction, table: Table, server_id: str) -> int:
     return next(number for number in range(len(taken) + 1) if number not in taken)
 
 
-def disks_of(tx: Transaction, *server_ids: str) -> list[Json]:
-    """Return the disks of servers, in their order."""
-    mine = select(DISKS).where(DISKS.c.server_id.in_(server_ids))
-    return tx.rows(mine.order_by(DISKS.c.server_id, DISKS.c.number))
+def disks_of(tx: Transaction, *server_ids: str) -> list[DiskRow]:
+    """Return the disks of servers, each server's in boot order."""
+    query = select(DISKS).where(DISKS.c.server_id.in_(server_ids))
+    return tx.rows(query.order_by(DISKS.c.server_id, DISKS.c.number), DiskRow)
 
 
-def interfaces_of(tx: Transaction, server_id: str) -> list[Json]:
-    """Return the interfaces of a server, in their order."""
-    mine = select(INTERFACES).where(INTERFACES.c.server_id == server_id)
-    return tx.rows(mine.order_by(INTERFACES.c.number))
+def interfaces_of(tx: Transaction, server_id: str) -> list[InterfaceRow]:
+    """Return a server's interfaces, including planned ones, ordered by number."""
+    query = select(INTERFACES).where(INTERFACES.c.server_id == server_id)
+    return tx.rows(query.order_by(INTERFACES.c.number), InterfaceRow)
 
 
 def change(tx: Transaction, /, server_id: str, **values: Any) -> None:
-    """Change columns of a server that its host need not hear of."""
+    """Update columns of a server that are not part of its host's desired state."""
     values["updated_at"] = tx.now()
     tx.update(SERVERS, SERVERS.c.id == server_id, **values)
     tx.changed.add(server_id)
     if not usage.COLUMNS.isdisjoint(values):
-        usage.tell(tx, server_id)
+        usage.publish(tx, server_id)
 
 
-def notify_host(tx: Transaction, /, server: Json, **values: Any) -> None:
-    """Change a server so that its host hears of it."""
+def notify_host(tx: Transaction, /, server: ServerRow, **values: Any) -> None:
+    """Update a server's desired state, and notify its host after the commit."""
     change(tx, server["id"], revision=tx.next_revision(), **values)
     if server["host"]:
         tx.hosts.add(server["host"])
 
 
-def check_state(server: Json, action: str, *vm_states: str) -> None:
-    """See that an action fits a server.
+def check_state(server: ServerRow, action: str, *vm_states: str) -> None:
+    """Check that a server has no task, is in one of `vm_states`, and has been launched.
 
     Raises:
-        StateError: it does not, in the state that the server is in.
+        StateError: one of these conditions is not met.
     """
     if server["task_state"]:
         raise StateError(action, server["id"], "task_state", server["task_state"])
@@ -248,12 +252,17 @@ def check_state(server: Json, action: str, *vm_states: str) -> None:
 
 
 def set_task(tx: Transaction, server_id: str, task: str, **values: Any) -> None:
-    """Say what is being done to a server, unless it is being deleted."""
+    """Set a server's task state, unless the server is being deleted."""
     kept = case((SERVERS.c.task_state == states.DELETING, states.DELETING), else_=task)
     change(tx, server_id, task_state=kept, **values)
 
 
 def set_fault(tx: Transaction, server_id: str, reason: str, code: int = 500, **values: Any) -> None:
-    """Keep why something went wrong with a server, for its user."""
+    """Record a fault, which the server's user sees."""
     fault = {"code": code, "message": reason, "created": tx.now()}
     change(tx, server_id, fault=fault, **values)
+
+
+def has_transient_fault(server: ServerRow) -> bool:
+    """Return whether a server has a fault that clears once its guest reaches the desired state."""
+    return server["fault"] is not None and server["fault"]["code"] == states.TRANSIENT

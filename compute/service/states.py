@@ -1,4 +1,4 @@
-"""The states of a server in Nova's words, and how they follow from what its host tells."""
+"""Nova's server states, and the transitions that hosts' reports cause."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ OF_POWER: dict[str, str] = {
     Power.PAUSED: PAUSED,
     Power.SUSPENDED: SUSPENDED,
 }
-"""The states that say no more than what the guest does."""
+"""The `vm_state` for each power state, when nothing else applies to a server."""
 
 POWERING_ON, POWERING_OFF, RESTORING = "powering-on", "powering-off", "restoring"
 REBOOTING, REBOOTING_HARD = "rebooting", "rebooting_hard"
@@ -26,12 +26,12 @@ POWER_TASKS = (
     *(POWERING_ON, POWERING_OFF, RESTORING, REBOOTING, REBOOTING_HARD),
     *(PAUSING, UNPAUSING, SUSPENDING, RESUMING),
 )
-"""Tasks that end by what hosts tell. All others are sagas."""
+"""The tasks that a host's report completes. All other tasks belong to sagas."""
 DELETING, REBUILDING, MIGRATING = "deleting", "rebuilding", "migrating"
 RESIZING, REVERTING, RECOVERING = "resize_migrating", "resize_reverting", "reboot_started_hard"
 
 TRANSIENT = 503
-"""The code of a fault that ends by itself, as soon as the guest is as it should be."""
+"""The code of a fault that clears once the guest reaches its desired state."""
 
 STATUS_OF_TASK = {
     REBOOTING: "REBOOT",
@@ -68,7 +68,7 @@ POWER_STATES: dict[str, int] = {
     Phase.BROKEN: 6,
     Phase.SAVED: 7,
 }
-"""The numbers that Nova has for what a guest does; 0 is for all else."""
+"""Nova's `power_state` number for each phase of a guest. All other phases are 0."""
 
 
 def status_of(vm_state: str, task_state: str) -> str:
@@ -76,42 +76,35 @@ def status_of(vm_state: str, task_state: str) -> str:
     return STATUS_OF_TASK.get(task_state) or STATUS_OF_STATE[vm_state]
 
 
-def is_as_wanted(power: str, starts: int, found: Found | None) -> bool:
-    """Return whether a guest does what it is to do, since the start that it is to have."""
+def is_as_desired(power: str, starts: int, guest: Found | None) -> bool:
+    """Return whether a guest is in the desired power state, after all requested starts."""
     if power == Power.OFF:
-        return found is None or found.phase is Phase.DEAD
-    return found is not None and found.starts >= starts and found.phase in _PHASES[power]
+        return guest is None or guest.phase is Phase.DEAD
+    return guest is not None and guest.starts >= starts and guest.phase in _PHASES[power]
 
 
 @dataclass(frozen=True, slots=True)
 class State:
-    """Where a server stands.
-
-    Attributes:
-        vm: what it is.
-        task: what is being done to it.
-        power: what its guest is to do.
-    """
+    """A server's `vm_state`, its `task_state`, and its guest's desired power state."""
 
     vm: str
     task: str
     power: str
 
 
-def settle(state: State, starts: int, found: Found | None, *, may_heal: bool = False) -> State:
-    """Return where a server stands once its host has told how the guest is.
+def reconcile(state: State, starts: int, guest: Found | None, *, may_heal: bool = False) -> State:
+    """Return a server's new state, given its host's report.
 
     Args:
-        state: where it stood.
-        starts: how often it was to be started.
-        found: the guest; None where there is none.
-        may_heal: whether it is in an error that is transient.
+        starts: how many starts were requested.
+        guest: the reported guest, or None if the host does not have it.
+        may_heal: whether the server is in a transient error.
     """
     is_idle = not state.task and (may_heal or state.vm in OF_POWER.values())
     if not is_idle and state.task not in POWER_TASKS:
         return state
-    if is_as_wanted(state.power, starts, found):
+    if is_as_desired(state.power, starts, guest):
         return State(OF_POWER[state.power], "", state.power)
-    if found and found.starts >= starts and found.phase is Phase.HALTED:  # from inside
+    if guest and guest.starts >= starts and guest.phase is Phase.HALTED:  # shut itself down
         return State(STOPPED, "", Power.OFF)
     return state

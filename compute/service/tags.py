@@ -1,4 +1,4 @@
-"""Tags, by which users sort their servers."""
+"""Server tags."""
 
 from __future__ import annotations
 
@@ -16,17 +16,17 @@ COUNT_MAX = 50
 
 def of_servers(tx: Transaction, *server_ids: str) -> dict[str, list[str]]:
     """Return the tags of each server."""
-    found: dict[str, list[str]] = {id_: [] for id_ in server_ids}
+    by_server: dict[str, list[str]] = {id_: [] for id_ in server_ids}
     for row in tx.rows(select(TAGS).where(TAGS.c.server_id.in_(server_ids)).order_by(TAGS.c.name)):
-        found[row["server_id"]].append(row["name"])
-    return found
+        by_server[row["server_id"]].append(row["name"])
+    return by_server
 
 
 def replace(tx: Transaction, server_id: str, names: Collection[str]) -> None:
-    """Have a server have these tags and no others.
+    """Replace all tags of a server.
 
     Raises:
-        InvalidError: they are too many.
+        InvalidError: there are more than `COUNT_MAX`.
     """
     if len(set(names)) > COUNT_MAX:
         raise InvalidError(f"The number of tags exceeded the per-server limit {COUNT_MAX}")

@@ -39,7 +39,7 @@ class Transaction(transaction.Transaction):
         return int(self.connection.scalar(select(table.c.revision)) or 0)
 
     def check_quota(self, name: str, amount: int, used: int) -> None:
-        """Raise `QuotaError` unless the caller's project may add an amount to what is used."""
+        """Raise `QuotaError` if `used` plus `amount` exceeds the project's limit."""
         check_quota(self.caller.quotas, name, lambda: used, QuotaError, amount)
 
     def finish(self) -> None:

@@ -10,7 +10,7 @@ import pytest
 from pycdlib import PyCdlib
 
 from compute.clients.networks import Address, Port
-from compute.metadata.documents import Facts, look_up, on_drive, served
+from compute.metadata.documents import InstanceMetadata, look_up, on_drive, served
 from compute.metadata.drive import build_drive
 from tests.compute.nova import Nova, nova
 
@@ -29,7 +29,7 @@ PORT = Port(
     ],
     groups={"g": "default"},
 )
-FACTS = Facts(
+FACTS = InstanceMetadata(
     id="0d2b1f3a-1111-4222-8333-444455556666",
     name="Web 1",
     project_id="p",

@@ -1,1 +1,1 @@
-"""The hosts together: what they tell, what they hold, and which of them gets a server."""
+"""Compute hosts: their reports, aggregates and allocations."""

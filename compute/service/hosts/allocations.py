@@ -1,7 +1,7 @@
-"""Gives servers their hosts, and keeps what they hold there.
+"""Chooses hosts for servers, and accounts for the capacity that servers use.
 
-A host is chosen and its room is taken in one transaction, so nothing is booked twice. Among many
-hosts only a shortlist is weighed, which has every host that could win.
+A host is chosen and its capacity allocated in one transaction, so nothing is allocated twice. The
+scheduler sees only a shortlist, which contains every host that could win.
 """
 
 from __future__ import annotations
@@ -13,10 +13,10 @@ from typing import Any
 from sqlalchemy import ColumnElement, Select, bindparam, insert, select, update
 
 from atoll.failures import InvalidError
-from atoll.json_types import Json
 from compute import model
 from compute.driver.interface import Feature
 from compute.errors import NoHostError
+from compute.model import HostRow, ServerRow
 from compute.service import servers
 from compute.service.hosts import hosts
 from compute.service.hosts.hosts import HOSTS
@@ -36,8 +36,8 @@ _FREE_MIB = HOSTS.c.memory_mib - HOSTS.c.memory_used_mib
 _WIDENING = 16
 
 
-def request_of(tx: Transaction, server: Json) -> Request:
-    """Return what a server asks of its host."""
+def request_of(tx: Transaction, server: ServerRow) -> Request:
+    """Return the scheduling request for a server."""
     hints, flavor = server["hints"], server["flavor"]
     specs = flavor["extra_specs"].items()
     request = Request(
@@ -50,12 +50,12 @@ def request_of(tx: Transaction, server: Json) -> Request:
         labels={key.removeprefix(LABEL): value for key, value in specs if key.startswith(LABEL)},
         homes=frozenset(disk["home"] for disk in servers.disks_of(tx, server["id"])) - {""},
     )
-    group = server["group_id"] and tx.row(select(model.groups).filter_by(id=server["group_id"]))
+    group = tx.find(model.groups, server["group_id"])
     if not group:
         return request
     placed = select(SERVERS.c.id).where(SERVERS.c.group_id == group["id"], SERVERS.c.host != "")
     if group["policy"] == "affinity" and server["host"] and not hosts.is_alive(tx, server["host"]):
-        # The group leaves a dead host: its first member goes anywhere, and the others follow.
+        # When the group's host is dead, the first member may go anywhere and the others follow it.
         placed = placed.join(ALLOCATIONS).where(ALLOCATIONS.c.host != server["host"])
     others = frozenset(tx.column(placed)) - {server["id"]}
     return replace(
@@ -63,30 +63,30 @@ def request_of(tx: Transaction, server: Json) -> Request:
     )
 
 
-def live_kind(host: Json) -> str:
-    """Return what two hosts must agree in to send each other running guests; empty if it cannot."""
-    facts = host["facts"]
-    can = Feature.LIVE_MIGRATION in facts.get("features", ())
-    return f"{facts['kind']} {facts['accelerator']} {facts['cpu']}" if can else ""
+def live_kind(host: HostRow) -> str:
+    """Return a key that must match for live migration between hosts; empty if it is unsupported."""
+    details = host["facts"]
+    is_supported = Feature.LIVE_MIGRATION in details.get("features", ())
+    return f"{details['kind']} {details['accelerator']} {details['cpu']}" if is_supported else ""
 
 
 def check_target(tx: Transaction, zone: str = "", host: str = "") -> None:
-    """See that the zone and the host that a request names are there.
+    """Check the availability zone and the host that a request names.
 
     Raises:
-        InvalidError: they are not.
+        InvalidError: one of them does not exist.
     """
-    some = select(HOSTS.c.name).limit(1)
-    if zone and not tx.column(some.where(HOSTS.c.zone == zone)):
+    any_host = select(HOSTS.c.name).limit(1)
+    if zone and not tx.column(any_host.where(HOSTS.c.zone == zone)):
         raise InvalidError("The requested availability zone is not available")
-    if host and not tx.column(some.where(HOSTS.c.name == host)):
+    if host and not tx.column(any_host.where(HOSTS.c.name == host)):
         raise InvalidError(f"Compute host {host} could not be found.")
 
 
 def allocate_each(
     tx: Transaction, request: Request, server_ids: Sequence[str]
 ) -> dict[str, Candidate]:
-    """Hold room for as many equal servers as fit; return their hosts."""
+    """Allocate capacity for as many identical servers as fit, and return their hosts by id."""
     chosen = choose_each(_shortlist(tx, request, len(server_ids)), request, server_ids)
     if chosen:
         size = {"vcpus": request.vcpus, "memory_mib": request.memory_mib}
@@ -97,10 +97,10 @@ def allocate_each(
 
 
 def allocate(tx: Transaction, server_id: str, request: Request) -> str:
-    """Hold room for a server on one more host; return that.
+    """Allocate capacity for a server on an additional host, and return the host's name.
 
     Raises:
-        NoHostError: nobody can have it, with the reason.
+        NoHostError: no host fits. The message says why.
     """
     check_target(tx, host=request.host)
     for host in allocate_each(tx, request, [server_id]).values():
@@ -109,20 +109,20 @@ def allocate(tx: Transaction, server_id: str, request: Request) -> str:
 
 
 def explain_no_host(tx: Transaction, request: Request) -> str:
-    """Return why no host can have a server."""
-    everybody = _candidates(tx, select(HOSTS), _company(tx, request))
-    return f"No valid host was found. {explain(everybody, request)}."
+    """Return the error message that explains why no host fits a request."""
+    all_hosts = _candidates(tx, select(HOSTS), _related_servers(tx, request))
+    return f"No valid host was found. {explain(all_hosts, request)}."
 
 
-def reallocate(tx: Transaction, server: Json, request: Request) -> str:
-    """Hold room for a server of another size: where it is if it fits there; raises as `place`."""
+def reallocate(tx: Transaction, server: ServerRow, request: Request) -> str:
+    """Allocate capacity for a resize, on the current host if it fits; raises as `allocate` does."""
     old, here = server["flavor"], select(HOSTS).where(HOSTS.c.name == server["host"])
     more = replace(
         request,
         vcpus=request.vcpus - old["vcpus"],
         memory_mib=request.memory_mib - old["memory_mib"],
     )
-    (host,) = _candidates(tx, here, _company(tx, request))
+    (host,) = _candidates(tx, here, _related_servers(tx, request))
     obstacle = obstacle_of(host, more)
     if obstacle is None:
         larger = max(request.vcpus, old["vcpus"]), max(request.memory_mib, old["memory_mib"])
@@ -132,7 +132,7 @@ def reallocate(tx: Transaction, server: Json, request: Request) -> str:
 
 
 def reconcile(tx: Transaction, server_id: str) -> None:
-    """Have a server hold its flavor on its host, if it has one, and nothing else."""
+    """Make a server's allocations match its flavor and its current host, if any."""
     server = servers.find(tx, server_id, or_deleted=True)
     _hold_only(
         tx, server_id, server["host"], server["flavor"]["vcpus"], server["flavor"]["memory_mib"]
@@ -158,13 +158,15 @@ def _count(tx: Transaction, names: Sequence[str], vcpus: int, memory_mib: int) -
 
 
 def _shortlist(tx: Transaction, request: Request, count: int) -> list[Candidate]:
-    """Return the hosts of the servers that a request names, and the emptiest others that fit."""
-    company = _company(tx, request)
-    named = select(HOSTS).where(HOSTS.c.name.in_(company))
-    found = _candidates(tx, named, company) if company else []
+    """Return the hosts of a request's related servers, and the emptiest other hosts that fit."""
+    servers_by_host = _related_servers(tx, request)
+    named = select(HOSTS).where(HOSTS.c.name.in_(servers_by_host))
+    related = _candidates(tx, named, servers_by_host) if servers_by_host else []
     if request.near or (request.policy == "affinity" and request.group):
-        return found
-    others = select(HOSTS.c.number).where(HOSTS.c.name.not_in(company), *_sieve(tx, request))
+        return related
+    others = select(HOSTS.c.number).where(
+        HOSTS.c.name.not_in(servers_by_host), *_prefilter(tx, request)
+    )
     order, limit = (_FREE_MIB.desc(), HOSTS.c.name), count
     while True:
         best = others.order_by(*order).limit(limit).subquery()
@@ -172,33 +174,33 @@ def _shortlist(tx: Transaction, request: Request, count: int) -> list[Candidate]
         read = _candidates(tx, rows, {})
         fitting = [host for host in read if obstacle_of(host, request) is None]
         if len(fitting) >= count or len(read) < limit:
-            return found + fitting[:count]
+            return related + fitting[:count]
         limit *= _WIDENING
 
 
-def _sieve(tx: Transaction, request: Request) -> list[ColumnElement[bool]]:
-    """Return what the database can tell of the filters; it lets pass all that they do."""
-    wanted = [("zone", request.zone), ("name", request.host)]
-    wanted += [("name", home) for home in request.homes]
+def _prefilter(tx: Transaction, request: Request) -> list[ColumnElement[bool]]:
+    """Return SQL conditions that approximate the scheduler's filters, and reject no valid host."""
+    required = [("zone", request.zone), ("name", request.host)]
+    required += [("name", home) for home in request.homes]
     return [
         HOSTS.c.is_enabled & hosts.is_up(tx),
         HOSTS.c.vcpus - HOSTS.c.vcpus_used >= request.vcpus,
         HOSTS.c.memory_mib - HOSTS.c.memory_used_mib >= request.memory_mib,
-        *(HOSTS.c[column] == value for column, value in wanted if value),
+        *(HOSTS.c[column] == value for column, value in required if value),
     ]
 
 
-def _company(tx: Transaction, request: Request) -> dict[str, set[str]]:
-    """Return the servers that a request asks about, by the hosts where they hold room."""
-    found: dict[str, set[str]] = {}
-    if ids := request.asks_about:
+def _related_servers(tx: Transaction, request: Request) -> dict[str, set[str]]:
+    """Return the ids of the servers that a request refers to, by the hosts of their allocations."""
+    by_host: dict[str, set[str]] = {}
+    if ids := request.related_ids:
         for row in tx.rows(select(ALLOCATIONS).where(ALLOCATIONS.c.server_id.in_(ids))):
-            found.setdefault(row["host"], set()).add(row["server_id"])
-    return found
+            by_host.setdefault(row["host"], set()).add(row["server_id"])
+    return by_host
 
 
 def _candidates(
-    tx: Transaction, rows: Select[Any], company: dict[str, set[str]]
+    tx: Transaction, rows: Select[Any], servers_by_host: dict[str, set[str]]
 ) -> list[Candidate]:
     return [
         Candidate(
@@ -210,10 +212,10 @@ def _candidates(
             vcpus_used=row["vcpus_used"],
             memory_mib=row["memory_mib"],
             memory_used_mib=row["memory_used_mib"],
-            servers=frozenset(company.get(row["name"], ())),
+            servers=frozenset(servers_by_host.get(row["name"], ())),
             labels=row["labels"],
             live_kind=live_kind(row),
             is_stopping=row["facts"].get("is_stopping", False),
         )
-        for row in tx.rows(rows.add_columns(hosts.is_up(tx).label("is_up")))
+        for row in tx.rows(rows.add_columns(hosts.is_up(tx).label("is_up")), hosts.HostStatus)
     ]

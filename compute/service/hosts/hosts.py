@@ -1,13 +1,15 @@
-"""Hosts as rows: whether they are up, what operators say of them, and their tombstones."""
+"""Compute hosts: their liveness, their service status and their tombstones."""
 
 from __future__ import annotations
+
+from collections.abc import Iterable
 
 from sqlalchemy import ColumnElement, select
 
 from atoll.agent import liveness
-from atoll.json_types import Json
 from compute import model
 from compute.errors import NotFoundError
+from compute.model import HostRow
 from compute.service.transaction import Transaction
 
 HOSTS, TOMBSTONES = model.hosts, model.tombstones
@@ -15,83 +17,94 @@ ZONE = "nova"
 _OUTAGE_MS = liveness.OUTAGE_S * 1000
 
 
+class HostStatus(HostRow):
+    """A host's row, and whether the host is up."""
+
+    is_up: bool
+
+
 class Contact:
-    """Tells a host that is silent from a control process that could hear nobody."""
+    """Distinguishes a silent host from a control process that receives no reports at all."""
 
     def __init__(self, now_ms: int) -> None:
-        """Begin to listen."""
+        """Start tracking reports at the given time."""
         self._since_ms = self._last_ms = now_ms
 
-    def note(self, now_ms: int) -> None:
-        """Take in that some host was heard."""
+    def record(self, now_ms: int) -> None:
+        """Record that a report arrived from any host."""
         if now_ms - self._last_ms > _OUTAGE_MS:
             self._since_ms = now_ms
         self._last_ms = now_ms
 
     def is_steady(self, now_ms: int) -> bool:
-        """Return whether hosts were heard all the time that it takes one to count as down."""
+        """Return whether reports have kept arriving for at least one host timeout."""
         is_current = now_ms - self._last_ms <= _OUTAGE_MS
         return is_current and now_ms - self._since_ms >= liveness.COMPUTE.down_ms
 
 
 def is_up(tx: Transaction) -> ColumnElement[bool]:
-    """Return the condition of hosts that were heard of lately, and not declared down."""
+    """Return the SQL condition for hosts that reported recently and are not forced down."""
     return (HOSTS.c.heard_ms >= tx.now_ms - liveness.COMPUTE.down_ms) & ~HOSTS.c.is_forced_down
 
 
-def list_hosts(tx: Transaction, *conditions: ColumnElement[bool]) -> list[Json]:
-    """Return hosts, each with whether it is up."""
-    found = select(HOSTS, is_up(tx).label("is_up")).where(*conditions)
-    return tx.rows(found.order_by(HOSTS.c.number))
+def list_hosts(tx: Transaction, *conditions: ColumnElement[bool]) -> list[HostStatus]:
+    """Return the hosts that meet the conditions."""
+    query = select(HOSTS, is_up(tx).label("is_up")).where(*conditions)
+    return tx.rows(query.order_by(HOSTS.c.number), HostStatus)
 
 
-def get(tx: Transaction, name: str) -> Json:
-    """Return a host.
+def get(tx: Transaction, name: str) -> HostStatus:
+    """Return a host by its name.
 
     Raises:
-        NotFoundError: there is none.
+        NotFoundError: it does not exist.
     """
-    for found in list_hosts(tx, HOSTS.c.name == name):
-        return found
+    for host in list_hosts(tx, HOSTS.c.name == name):
+        return host
     raise NotFoundError(f"Compute host {name} could not be found.")
 
 
 def is_alive(tx: Transaction, name: str) -> bool:
-    """Return whether there is a host of a name, and it is up."""
+    """Return whether a host exists and is up."""
     return bool(tx.column(select(HOSTS.c.name).where(HOSTS.c.name == name, is_up(tx))))
 
 
-def zones_of(rows: list[Json]) -> list[str]:
-    """Return the availability zones of some hosts; there is always one."""
+def zones_of(rows: Iterable[HostRow]) -> list[str]:
+    """Return the availability zones of the given hosts, or the default zone if there are none."""
     return sorted({row["zone"] for row in rows} or {ZONE})
 
 
-def address_of(host: Json) -> tuple[str, int]:
-    """Return where the agent of a host takes migrations and consoles."""
+def address_of(host: HostRow) -> tuple[str, int]:
+    """Return the address and port at which a host's agent accepts migrations and consoles."""
     address, _, port = host["facts"].get("address", "").rpartition(":")
     return (address.strip("[]"), int(port)) if port.isdecimal() else ("127.0.0.1", 0)
 
 
-def change(tx: Transaction, /, name: str, **values: object) -> Json:
+def change(tx: Transaction, /, name: str, **values: object) -> HostStatus:
     """Change a host, and return it; raises as `get` does."""
     tx.update(HOSTS, HOSTS.c.name == name, **values)
     return get(tx, name)
 
 
 def add_tombstone(tx: Transaction, host: str, server_id: str) -> None:
-    """Tell a host to end a guest for good. One that is down hears of it when it is back."""
+    """Order a host to destroy a guest. A host that is down gets the order when it returns."""
     remove_tombstone(tx, host, server_id)
     tx.insert(TOMBSTONES, id=server_id, host=host, revision=tx.next_revision())
     tx.hosts.add(host)
 
 
 def remove_tombstone(tx: Transaction, host: str, server_id: str) -> None:
-    """Forget a tombstone."""
+    """Delete the tombstone of a guest on a host."""
     tx.delete(TOMBSTONES, TOMBSTONES.c.id == server_id, TOMBSTONES.c.host == host)
     tx.changed.add(server_id)
 
 
 def is_gone(tx: Transaction, server_id: str) -> bool:
-    """Return whether every host that is up has ended a guest that it was to end."""
-    waiting = tx.column(select(TOMBSTONES.c.host).where(TOMBSTONES.c.id == server_id))
-    return not any(is_alive(tx, name) for name in waiting)
+    """Return whether all live hosts have confirmed their tombstones for a server."""
+    return not unconfirmed(tx, server_id)
+
+
+def unconfirmed(tx: Transaction, server_id: str) -> list[str]:
+    """Return the live hosts that have not yet confirmed that they destroyed a server's guest."""
+    names = tx.column(select(TOMBSTONES.c.host).where(TOMBSTONES.c.id == server_id))
+    return [name for name in names if is_alive(tx, name)]

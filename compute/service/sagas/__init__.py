@@ -1,1 +1,1 @@
-"""Actions of several steps. Each file has the transaction that asks for one, and its steps."""
+"""Server actions with several steps. Each module defines one, and the function that starts it."""

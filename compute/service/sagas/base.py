@@ -1,9 +1,9 @@
-"""Runs the sagas of servers: those of one server in their order, those of others side by side.
+"""Runs server sagas: in order for each server, and concurrently for different servers.
 
-Queue, leases and steps are those of `atoll.saga`. The log is here, beside the servers, for three
-reasons. A saga begins and ends in the transaction that changes its server's state, so no crash
-leaves a state without somebody to end it. A step may take as long as a guest does. And each step
-is an event that the server's user sees, with the reason if it failed.
+The queue, leases and steps come from `atoll.saga`. The saga log is in the compute service's tables
+for three reasons. A saga starts and ends in the transaction that changes its server's state, so a
+crash cannot leave a task state without a saga. A step may take as long as a guest needs. And each
+step is an event in the server's action log, with its error message.
 """
 
 from __future__ import annotations
@@ -16,7 +16,6 @@ import trio
 from sqlalchemy import select
 
 from atoll.failures import ConflictError, Failure
-from atoll.json_types import Json
 from atoll.log import get_logger
 from atoll.reconciler import Report
 from atoll.saga import Facts, LeaseQueue, Leases, Progress, Saga, run_step
@@ -24,27 +23,28 @@ from atoll.saga.declaration import Course
 from atoll.sql import DatabaseError
 from atoll.sql.transaction import SYSTEM
 from compute.facade import Compute
+from compute.model import SagaRow, ServerRow
 from compute.service import actions, servers, states
 from compute.service.actions import SAGAS
 from compute.service.transaction import Transaction
 
 STEP_DEADLINE_S = 4 * 3600.0
-"""For copies of whole disks. What waits for a guest has a shorter deadline of its own."""
+"""Long enough to copy a whole disk. Steps that wait for a guest have shorter deadlines."""
 RESUME_INTERVAL_S = 5.0
 LEASE_MS = 30_000
 TRIES_MAX = 12
-"""Of a step that cannot be undone, or of an undo. Only deleting goes on for ever."""
+"""The attempts for an undo, or for a step that has no undo. Deletion is retried indefinitely."""
 SERVERS_AT_ONCE = 256
 TURNS, TURN_S = 12, 2.0
-"""So many steps work at once, and requests queue for the database behind no more than these. A step
-that outlasts its turn is waiting for a host, and goes on without one."""
-UNEXPLAINED = "The cloud took too long, or made a mistake; its log has more."
+"""At most `TURNS` steps run at once, which bounds the database queue that API requests wait in.
+A step that takes longer than `TURN_S` is waiting for a host, and continues without its turn.
+"""
 
 log = get_logger()
 
 
 class DeletedError(ConflictError):
-    """The server is being deleted. That removes whatever a saga has made, so nothing is undone."""
+    """The server is being deleted. Nothing is undone, because deletion removes everything."""
 
     def __init__(self) -> None:
         super().__init__("The server was deleted meanwhile.")
@@ -52,55 +52,52 @@ class DeletedError(ConflictError):
 
 @dataclass(frozen=True, slots=True)
 class Job:
-    """What a step works with.
-
-    Attributes:
-        compute: all servers.
-        server: its own, as it was when the step began.
-    """
+    """The context of a saga step. `server` is the server's row when the step began."""
 
     compute: Compute
-    server: Json
+    server: ServerRow
 
     @property
     def id(self) -> str:
-        """Of the server."""
-        return str(self.server["id"])
+        """The server's id."""
+        return self.server["id"]
 
-    async def write(self, change: Callable[[Transaction, Json], object]) -> Job:
-        """Change the server as it is now; return the job with the server as it is then."""
+    async def write(self, change: Callable[[Transaction, ServerRow], object]) -> Job:
+        """Call `change` with the server's current row in a transaction; return an updated job."""
 
-        def run(transaction: Transaction) -> Json:
-            change(transaction, servers.find(transaction, self.id))
-            return servers.find(transaction, self.id)
+        def run(tx: Transaction) -> ServerRow:
+            change(tx, servers.find(tx, self.id))
+            return servers.find(tx, self.id)
 
         return Job(self.compute, await self.compute.write(SYSTEM, run))
 
 
-def _leave(_work: Transaction, _server: Json, _facts: Facts) -> None:
-    """Leave a server as the steps did."""
+def _leave(_tx: Transaction, _server: ServerRow, _facts: Facts) -> None:
+    """Do nothing; the default for `succeed` and `fail`."""
 
 
 async def nothing(_job: Job, _facts: Facts) -> None:
-    """Undo a step that leaves nothing which is in the way."""
+    """Do nothing; the undo of a step whose effects are harmless."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ServerSaga(Saga):
-    """A saga whose steps get a `Job`. A step that fails is undone too.
+    """A saga whose steps receive a `Job`. The step that fails is also undone.
 
     Attributes:
-        task: the server's `task_state` meanwhile; without one, other actions may be asked for.
-        succeed: changes the tables in the transaction that ends it well.
-        fail: likewise, if it ends otherwise.
+        task: the server's `task_state` while the saga runs. Without one, other actions are allowed.
+        succeed: runs in the transaction that ends a successful saga.
+        fail: runs in the transaction that ends a failed saga.
     """
 
     task: str = ""
-    succeed: Callable[[Transaction, Json, Facts], None] = _leave
-    fail: Callable[[Transaction, Json, Facts], None] = _leave
+    succeed: Callable[[Transaction, ServerRow, Facts], None] = _leave
+    fail: Callable[[Transaction, ServerRow, Facts], None] = _leave
 
-    def begin(self, tx: Transaction, server: Json, action: str = "", /, **facts: object) -> int:
-        """Have the saga run once this transaction is committed; return its action's number."""
+    def start(
+        self, tx: Transaction, server: ServerRow, action: str = "", /, **facts: object
+    ) -> int:
+        """Queue the saga to run after the transaction commits, and return its action's number."""
         number = actions.start(tx, server, action or self.name)
         row = {"server_id": server["id"], "name": self.name, "course": Course.ON.value}
         tx.insert(SAGAS, action=number, facts=facts, **row)
@@ -112,19 +109,17 @@ class ServerSaga(Saga):
 
 
 async def wait_for_sagas(compute: Compute, server_id: str) -> None:
-    """Wait until a server's sagas are over; cancel it at a deadline."""
+    """Wait until a server has no unfinished sagas. The caller must set a deadline."""
     await compute.until(lambda tx: not actions.has_saga(tx, server_id), about=server_id)
 
 
 @dataclass(frozen=True, slots=True)
 class _Outcome:
-    """How a step went.
+    """The result of one attempt at a step.
 
     Attributes:
-        event: its name for the user.
-        began_ms: since 1970.
-        facts: that it adds.
-        error: why it failed.
+        event: the step's name in the action log.
+        facts: values that the step adds to the saga's state.
     """
 
     event: str
@@ -134,12 +129,12 @@ class _Outcome:
 
 
 class Runner:
-    """Carries out the sagas that no other control process holds."""
+    """Runs the sagas that no other control process has leased."""
 
     def __init__(
         self, compute: Compute, sagas: Iterable[ServerSaga], holder: str, nursery: trio.Nursery
     ) -> None:
-        """Run nothing yet; `holder` names this process, and is the same after a restart."""
+        """Create an idle runner. `holder` identifies this process, also across restarts."""
         self._compute = compute
         self._sagas = {saga.name: saga for saga in sagas}
         self._leases = Leases(SAGAS, holder, LEASE_MS)
@@ -168,11 +163,11 @@ class Runner:
             await self._compute.write(SYSTEM, lambda tx: self._leases.renew(tx.connection))
         return ids
 
-    async def _take_first(self, server_id: str) -> tuple[Json, Json] | None:
+    async def _take_first(self, server_id: str) -> tuple[SagaRow, ServerRow] | None:
         async with self._turn():
             return await self._compute.write(SYSTEM, self._take, server_id)
 
-    async def _advance(self, taken: tuple[Json, Json]) -> tuple[Json, Json] | None:
+    async def _advance(self, taken: tuple[SagaRow, ServerRow]) -> tuple[SagaRow, ServerRow] | None:
         row, server = taken
         async with self._turn():
             outcome = await self._step(row, server)
@@ -193,9 +188,9 @@ class Runner:
         finally:
             is_over.set()
 
-    def _take(self, tx: Transaction, server_id: str) -> tuple[Json, Json] | None:
-        """Return the oldest saga of a server and the server, unless another process holds it."""
-        row = tx.row(select(SAGAS).filter_by(server_id=server_id).order_by(SAGAS.c.action))
+    def _take(self, tx: Transaction, server_id: str) -> tuple[SagaRow, ServerRow] | None:
+        """Lease a server's oldest saga, and return it with the server; None if that fails."""
+        row = tx.row(select(SAGAS).filter_by(server_id=server_id).order_by(SAGAS.c.action), SagaRow)
         if row is None:
             return None
         is_ours = row["holder"] == self._leases.holder
@@ -203,8 +198,8 @@ class Runner:
             return None
         return row, servers.find(tx, server_id)
 
-    async def _step(self, row: Json, server: Json) -> _Outcome:
-        """Do or undo one step."""
+    async def _step(self, row: SagaRow, server: ServerRow) -> _Outcome:
+        """Run or undo one step."""
         saga, progress = self._sagas[row["name"]], Progress.from_row(row)
         event = ("undo_" if progress.course is Course.BACK else "") + progress.next_step(saga).name
         job, began_ms = Job(self._compute, server), self._compute.now_ms()
@@ -215,15 +210,17 @@ class Runner:
             log.info("a step failed", server_id=server["id"], step=event, reason=str(failure))
             return _Outcome(event, began_ms, {}, failure)
         except DatabaseError:
-            raise  # it is not the step that failed
+            raise  # the database failed, not the step
         except Exception as error:
             log.error("a step of a server's saga failed", error, server_id=server["id"], step=event)
-            return _Outcome(event, began_ms, {}, Failure(UNEXPLAINED))
+            return _Outcome(event, began_ms, {}, Failure())
 
-    def _save(self, tx: Transaction, row: Json, outcome: _Outcome) -> tuple[Json, Json] | None:
-        """Note how a step went; return what is to be done next, if anything is now."""
+    def _save(
+        self, tx: Transaction, row: SagaRow, outcome: _Outcome
+    ) -> tuple[SagaRow, ServerRow] | None:
+        """Record a step's outcome, and return the saga to continue with now, if any."""
         saga, before = self._sagas[row["name"]], Progress.from_row(row)
-        reason = str(outcome.error) or UNEXPLAINED if outcome.error else ""
+        reason = _reason(tx, row, outcome)
         after = before.failed(saga) if reason else before.succeeded(saga)
         is_stuck = after == before
         facts = {
@@ -248,7 +245,17 @@ class Runner:
         return self._take(tx, row["server_id"])
 
 
-def _end(tx: Transaction, saga: ServerSaga, row: Json, facts: Facts, reason: str) -> None:
+def _reason(tx: Transaction, row: SagaRow, outcome: _Outcome) -> str:
+    """Return the fault message for a failed step, or an empty string if the step succeeded."""
+    if outcome.error is None:
+        return ""
+    return str(outcome.error) or (
+        f'Internal error or timeout in step "{outcome.event}". See the log for server '
+        f"{row['server_id']}, request {actions.get(tx, row['action'])['request_id']}."
+    )
+
+
+def _end(tx: Transaction, saga: ServerSaga, row: SagaRow, facts: Facts, reason: str) -> None:
     server = servers.find(tx, row["server_id"])
     tx.delete(SAGAS, SAGAS.c.action == row["action"])
     tx.changed.add(server["id"])

@@ -1,11 +1,11 @@
-"""How a server comes to be: a host, ports, disks, and the guest. If one cannot be, none stays."""
+"""Saga that creates a server: ports, disks, boot. A failed step rolls back the others."""
 
 from __future__ import annotations
 
 from dataclasses import replace
 
-from atoll.json_types import Json
 from atoll.saga import Facts, Step
+from compute.model import ServerRow
 from compute.protocol.desired_state import Power
 from compute.service import actions, flavors, groups, quotas, servers, states, tags
 from compute.service.hosts import allocations
@@ -16,27 +16,27 @@ from compute.service.transaction import Transaction
 
 
 def create(tx: Transaction, new: NewServer) -> list[str]:
-    """Note new servers and give them hosts; return their ids. One without a host says why.
+    """Create and schedule servers, and return their ids. Those that get no host go to ERROR.
 
     Raises:
-        QuotaError: the project has as much as it may.
+        QuotaError: the project's quotas allow fewer than the minimum count.
     """
     count = _admit(tx, new)
     reservation_id = f"r-{tx.random.randbytes(4).hex()}"
-    ids = [_note(tx, new, reservation_id, index, count) for index in range(count)]
+    ids = [_insert(tx, new, reservation_id, index, count) for index in range(count)]
     first = servers.find(tx, ids[0])
-    wanted = first["hints"].get("host", "")
+    target = first["hints"].get("host", "")
     chosen = allocations.allocate_each(
-        tx, replace(allocations.request_of(tx, first), host=wanted), ids
+        tx, replace(allocations.request_of(tx, first), host=target), ids
     )
     for id_, host in chosen.items():
         servers.change(tx, id_, host=host.name, zone=host.zone)
-        BUILD.begin(tx, {**first, "id": id_, "host": host.name}, power=Power.ON)
-    if homeless := [{**first, "id": id_} for id_ in ids if id_ not in chosen]:
+        BUILD.start(tx, {**first, "id": id_, "host": host.name}, power=Power.ON)
+    if unscheduled := [servers.find(tx, id_) for id_ in ids if id_ not in chosen]:
         reason = allocations.explain_no_host(
-            tx, replace(allocations.request_of(tx, homeless[0]), host=wanted)
+            tx, replace(allocations.request_of(tx, unscheduled[0]), host=target)
         )
-        for server in homeless:
+        for server in unscheduled:
             actions.record(tx, server, BUILD.name, reason)
             servers.set_fault(tx, server["id"], reason, vm_state=states.ERROR, task_state="")
             for table in (DISKS, INTERFACES):
@@ -60,7 +60,7 @@ def _admit(tx: Transaction, new: NewServer) -> int:
     return count
 
 
-def _note(tx: Transaction, new: NewServer, reservation_id: str, index: int, count: int) -> str:
+def _insert(tx: Transaction, new: NewServer, reservation_id: str, index: int, count: int) -> str:
     server_id, suffix = tx.new_id(), f"-{index + 1}" if count > 1 else ""
     row = {
         "project_id": tx.caller.project_id,
@@ -75,13 +75,13 @@ def _note(tx: Transaction, new: NewServer, reservation_id: str, index: int, coun
         **new.attributes,
         "name": new.attributes["name"][: 255 - len(suffix)] + suffix,
     }
-    if row["name"]:  # a later name does not change it
-        row["hostname"] = servers.hostname_of({"id": server_id, "hostname": "", **row})
+    if row["name"] and not row.get("hostname"):  # stored, so that renaming does not change it
+        row["hostname"] = servers.default_hostname(server_id, row["name"])
     tx.insert(SERVERS, id=server_id, **row)
     for number, disk in enumerate(new.disks):
         servers.add_disk(tx, server_id, number, disk)
-    for number, asked in enumerate(new.interfaces):
-        servers.add_interface(tx, server_id, number, asked, new.groups)
+    for number, request in enumerate(new.interfaces):
+        servers.add_interface(tx, server_id, number, request, new.groups)
     if new.tags:
         tags.replace(tx, server_id, new.tags)
     return server_id
@@ -94,17 +94,17 @@ async def _open_ports(job: Job, _facts: Facts) -> None:
 
 
 async def _close_disks(job: Job, _facts: Facts) -> None:
-    """Delete the volumes that were made for the server. Those that its user brought stay."""
+    """Detach all disks, and delete the volumes that this saga created."""
     for row in await devices.disks(job):
         await devices.close_disk(job, row, deletes=row["source"] is not None)
 
 
-def _launch(tx: Transaction, server: Json, _facts: Facts) -> None:
+def _launch(tx: Transaction, server: ServerRow, _facts: Facts) -> None:
     servers.change(tx, server["id"], launched_at=tx.now(), vm_state=states.ACTIVE)
 
 
-def _give_up(tx: Transaction, server: Json, _facts: Facts) -> None:
-    """Leave a server that cannot be, for its user to see why and to delete."""
+def _give_up(tx: Transaction, server: ServerRow, _facts: Facts) -> None:
+    """Put a server that could not be created into ERROR, and release its host."""
     if server["task_state"] != states.DELETING:
         guests.undefine(tx, server)
         servers.change(tx, server["id"], vm_state=states.ERROR, host="")

@@ -1,9 +1,9 @@
-"""How a server goes, in whatever state it is, and with whatever other sagas left half done."""
+"""Saga that deletes a server in any state, including what other sagas left half done."""
 
 from __future__ import annotations
 
-from atoll.json_types import Json
 from atoll.saga import Facts, Step
+from compute.model import ServerRow
 from compute.protocol.desired_state import Power
 from compute.service import actions, migrations, power, servers, states
 from compute.service.hosts import allocations
@@ -13,17 +13,18 @@ from compute.service.transaction import Transaction
 
 
 def delete(tx: Transaction, server_id: str) -> None:
-    """Delete a server at once, even where deleted servers are kept for a time."""
+    """Start deleting a server, even if soft deletion is enabled."""
     server = servers.find_unlocked(tx, server_id)
     if server["task_state"] != states.DELETING:
         actions.end_power(tx, server_id, "The server was deleted meanwhile.")
-        REMOVE.begin(tx, server)
+        REMOVE.start(tx, server)
 
 
 def delete_softly(tx: Transaction, server_id: str) -> None:
-    """Switch a server off and hide it, until it is restored or reclaimed.
+    """Soft-delete a server: stop and hide it until it is restored or reclaimed.
 
-    One that is busy, or has no plain state to come back to, is deleted at once.
+    A server that is running a saga, or is not active, stopped, paused or suspended, is deleted at
+    once.
     """
     server = servers.find_unlocked(tx, server_id)
     is_plain = server["vm_state"] in states.OF_POWER.values()
@@ -46,7 +47,7 @@ async def _close_disks(job: Job, _facts: Facts) -> None:
         await job.compute.clients.images.delete(server["project_id"], server["snapshot_id"])
 
 
-def _forget(tx: Transaction, server: Json, _facts: Facts) -> None:
+def _mark_deleted(tx: Transaction, server: ServerRow, _facts: Facts) -> None:
     if server["vm_state"] == states.RESIZED:
         migrations.change(tx, server["id"], status="confirmed")
     secrets = {"user_data": "", "password": "", "admin_password": "", "personality": []}
@@ -63,5 +64,5 @@ REMOVE = ServerSaga(
         Step("block_device_mapping", _close_disks),
     ),
     task=states.DELETING,
-    succeed=_forget,
+    succeed=_mark_deleted,
 )

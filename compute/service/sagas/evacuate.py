@@ -1,7 +1,7 @@
-"""Starts the servers of a dead host elsewhere, with their addresses and all that they wrote.
+"""Sagas that restart a dead host's servers elsewhere, with their addresses and data.
 
-Nobody asks the old host. Its disks are fenced before the new guest starts, and a tombstone waits
-for its agent.
+The old host is not contacted. Its disks are fenced before the new guest starts, and a tombstone
+makes its agent destroy the old guest if it returns.
 """
 
 from __future__ import annotations
@@ -12,10 +12,10 @@ import trio
 from sqlalchemy import ColumnElement, select
 
 from atoll.failures import InvalidError
-from atoll.json_types import Json
 from atoll.saga import Facts, Step
 from atoll.times import format_time_ms
 from compute.errors import NoHostError
+from compute.model import ServerRow
 from compute.protocol.desired_state import FENCE_S, Power
 from compute.service import migrations, servers, states
 from compute.service.hosts import allocations, hosts
@@ -25,12 +25,12 @@ from compute.service.sagas.base import Job, ServerSaga
 from compute.service.servers import SERVERS
 from compute.service.transaction import Transaction
 
-REST_MS = 30_000
-"""After which what failed is tried again."""
+RETRY_MS = 30_000
+"""The delay before a failed evacuation or recovery is retried."""
 
 
 def evacuate(tx: Transaction, server_id: str, host: str = "", *, stops: bool = False) -> None:
-    """Begin to move a server away from a host that is down; it runs there if it ran."""
+    """Start evacuating a server from a dead host. A running server is restarted, unless `stops`."""
     movable = *states.OF_POWER.values(), states.RESCUED, states.ERROR
     server = servers.find_ready(tx, server_id, "evacuate", *movable)
     if host and hosts.get(tx, host)["name"] == server["host"]:
@@ -43,39 +43,42 @@ def evacuate(tx: Transaction, server_id: str, host: str = "", *, stops: bool = F
     guests.undefine(tx, server)
     power = Power.ON if server["power"] == Power.ON and not stops else Power.OFF
     servers.change(tx, server_id, power=power)
-    EVACUATE.begin(tx, server, host=host, left=[server["host"]], power=power)
+    EVACUATE.start(tx, server, host=host, left=[server["host"]], power=power)
 
 
 def _is_due(tx: Transaction) -> ColumnElement[bool]:
-    """Return the condition of idle servers that have not failed a moment ago."""
+    """Return the SQL condition for launched servers with no task and no recent fault."""
     has_rested = SERVERS.c.fault.is_(None) | (
-        SERVERS.c.updated_at < format_time_ms(tx.now_ms - REST_MS)
+        SERVERS.c.updated_at < format_time_ms(tx.now_ms - RETRY_MS)
     )
     return (SERVERS.c.task_state == "") & (SERVERS.c.launched_at != "") & has_rested
 
 
-def _should_run(server: Json) -> bool:
+def _should_run(server: ServerRow) -> bool:
     if server["vm_state"] == states.ERROR:
-        return (server["fault"] or {}).get("code") == states.TRANSIENT
+        return servers.has_transient_fault(server)
     return server["vm_state"] in (states.ACTIVE, states.STOPPED, states.RESIZED, states.RESCUED)
 
 
 def stranded(tx: Transaction, *conditions: ColumnElement[bool]) -> list[str]:
-    """Return the servers that should run on silent hosts.
+    """Return the ids of the servers to evacuate automatically, because their hosts are down.
 
-    There are none while most hosts are silent: then it is rather control that is cut off. A host
-    that was declared down or disabled is in its operator's hands.
+    If more than half of the hosts are down, none are returned: the control process is probably the
+    one
+    that is cut off. Hosts that are disabled or forced down are left to the operator.
     """
     watched = select(HOSTS.c.name).where(HOSTS.c.is_enabled, ~HOSTS.c.is_forced_down)
     silent = watched.where(~hosts.is_up(tx))
     if not 0 < 2 * tx.count(silent) <= tx.count(watched):
         return []
-    there = select(SERVERS).where(SERVERS.c.host.in_(silent), SERVERS.c.power == Power.ON)
-    return [row["id"] for row in tx.rows(there.where(_is_due(tx), *conditions)) if _should_run(row)]
+    rows = tx.where(
+        SERVERS, SERVERS.c.host.in_(silent), _is_due(tx), *conditions, power=Power.ON.value
+    )
+    return [row["id"] for row in rows if _should_run(row)]
 
 
 def rescue_stranded(tx: Transaction, server_id: str) -> None:
-    """Evacuate a server if it is still stranded, or say why that cannot be."""
+    """Evacuate a server if its host is still down. If no other host fits, record a fault."""
     if not stranded(tx, SERVERS.c.id == server_id):
         return
     before = servers.find(tx, server_id)["vm_state"]
@@ -84,47 +87,47 @@ def rescue_stranded(tx: Transaction, server_id: str) -> None:
     try:
         evacuate(tx, server_id)
     except NoHostError as error:
-        reason = f"Its host does not answer. {error}"
-        state = before if before == states.RESCUED else states.ERROR  # which would heal to ACTIVE
+        reason = f"The host of server {server_id} is down, and evacuation failed. {error}"
+        state = before if before == states.RESCUED else states.ERROR  # ERROR heals to ACTIVE
         servers.set_fault(tx, server_id, reason, states.TRANSIENT, vm_state=state)
 
 
 def unsettled(tx: Transaction, *conditions: ColumnElement[bool]) -> list[str]:
-    """Return the servers that a saga gave up half way, on hosts that are up."""
+    """Return the ids of servers on live hosts that a failed saga left without a guest."""
     is_up = SERVERS.c.host.in_(select(HOSTS.c.name).where(hosts.is_up(tx)))
     left = select(SERVERS).filter_by(deleted_at="", vm_state=states.ERROR, is_defined=False)
     return [
         row["id"]
-        for row in tx.rows(left.where(is_up, _is_due(tx), *conditions))
+        for row in tx.rows(left.where(is_up, _is_due(tx), *conditions), ServerRow)
         if _should_run(row)
     ]
 
 
 def try_again(tx: Transaction, server_id: str) -> None:
-    """Bring a server's disks, ports and guest to its host, if it is still unsettled."""
+    """Start recovering a server's disks, ports and guest, if it is still `unsettled`."""
     if unsettled(tx, SERVERS.c.id == server_id):
         server = servers.find(tx, server_id)
         moves = tx.rows(select(migrations.MIGRATIONS).filter_by(server_id=server_id))
         left = sorted({move[end] for move in moves for end in ("source", "destination")})
-        RECOVER.begin(tx, server, host=server["host"], left=left, power=server["power"])
+        RECOVER.start(tx, server, host=server["host"], left=left, power=server["power"])
 
 
 async def _move(job: Job, facts: Facts) -> None:
     await devices.move(job, facts["host"], *facts["left"])
-    await trio.sleep(FENCE_S)  # its guest may have run there until now
+    await trio.sleep(FENCE_S)  # the old guest may run until its host freezes it
 
 
-def _succeed(tx: Transaction, server: Json, facts: Facts) -> None:
+def _succeed(tx: Transaction, server: ServerRow, facts: Facts) -> None:
     migrations.change(tx, server["id"], status="done")
     allocations.reconcile(tx, server["id"])
     guests.follow_power(tx, server, facts)
 
 
-def _fail(tx: Transaction, server: Json, _facts: Facts) -> None:
+def _fail(tx: Transaction, server: ServerRow, _facts: Facts) -> None:
     migrations.change(tx, server["id"], status=migrations.FAILED)
     allocations.reconcile(tx, server["id"])
 
 
-_STEPS = (Step("move", _move), guests.START_FOR_GOOD)
+_STEPS = (Step("move", _move), guests.START_WITHOUT_UNDO)
 EVACUATE = ServerSaga("evacuate", _STEPS, task=states.REBUILDING, succeed=_succeed, fail=_fail)
 RECOVER = ServerSaga("recover", _STEPS, task=states.RECOVERING, succeed=guests.follow_power)

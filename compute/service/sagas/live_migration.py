@@ -1,13 +1,13 @@
-"""Moves a server while it runs. `compute.service.migrations` has the moment that decides."""
+"""Saga that live-migrates a server. `compute.service.migrations` commits or aborts it."""
 
 from __future__ import annotations
 
 from dataclasses import replace
 
 from atoll.failures import ConflictError, InvalidError, UnavailableError
-from atoll.json_types import Json
 from atoll.saga import Facts, Step
 from atoll.sql.transaction import SYSTEM
+from compute.model import MigrationRow, ServerRow
 from compute.service import actions, migrations, servers, states
 from compute.service.hosts import allocations, hosts
 from compute.service.sagas import devices, guests
@@ -18,7 +18,7 @@ DEADLINE_S = 3600.0
 
 
 def migrate(tx: Transaction, server_id: str, host: str = "") -> None:
-    """Begin to move a running server to another host."""
+    """Start live-migrating an active or paused server to another host."""
     server = servers.find_ready(tx, server_id, "os-migrateLive", states.ACTIVE, states.PAUSED)
     source = hosts.get(tx, server["host"])
     if not source["is_up"]:
@@ -26,31 +26,31 @@ def migrate(tx: Transaction, server_id: str, host: str = "") -> None:
     if host == source["name"]:
         raise InvalidError(f"Unable to migrate instance ({server_id}) to current host ({host}).")
     if not (kind := allocations.live_kind(source)):
-        raise InvalidError(f"The hypervisor of {source['name']} has no live migration.")
+        raise InvalidError(f"The hypervisor of {source['name']} does not support live migration.")
     request = replace(
         allocations.request_of(tx, server), host=host, leaves=source["name"], live_kind=kind
     )
     host = allocations.allocate(tx, server_id, request)
     migrations.create(tx, server, migrations.LIVE, host)
-    MIGRATE.begin(tx, server, source=source["name"], destination=host)
+    MIGRATE.start(tx, server, source=source["name"], destination=host)
 
 
-def cancel(tx: Transaction, migration: Json) -> None:
-    """End a live migration, with the server where it was."""
+def cancel(tx: Transaction, migration: MigrationRow) -> None:
+    """Abort a live migration. The server stays on its source host."""
     server = _under_way(tx, migration, "abort", migrations.PREPARING, migrations.RUNNING)
     actions.record(tx, server, "live_migration_cancel")
     migrations.abort(tx, server["id"], "The live migration was cancelled.", migrations.CANCELLED)
 
 
-def force(tx: Transaction, migration: Json) -> None:
-    """Pause a server, so that its live migration ends."""
+def force(tx: Transaction, migration: MigrationRow) -> None:
+    """Force a live migration to complete, by pausing the guest."""
     server = _under_way(tx, migration, "force complete", migrations.RUNNING)
     actions.record(tx, server, "live_migration_force_complete")
     migrations.change(tx, server["id"], is_forced=True)
     servers.notify_host(tx, server)
 
 
-def _under_way(tx: Transaction, migration: Json, verb: str, *statuses: str) -> Json:
+def _under_way(tx: Transaction, migration: MigrationRow, verb: str, *statuses: str) -> ServerRow:
     if migration["status"] not in statuses:
         raise InvalidError(
             f"Migration {migration['number']} state of instance {migration['server_id']} is "
@@ -60,34 +60,34 @@ def _under_way(tx: Transaction, migration: Json, verb: str, *statuses: str) -> J
 
 
 async def _prepare(job: Job, facts: Facts) -> None:
-    """Have disks and ports on both hosts, and nothing left there of an earlier stay."""
+    """Attach disks and bind ports on the destination, once any old guest there is destroyed."""
     clients = job.compute.clients
     await guests.wait_for_tombstones(job)
     for row in await devices.disks(job):
         if row["state"] == servers.OPEN:
             spare = await devices.ensure_spare(job, row, facts["destination"])
-            spare["uri"] = await clients.volumes.attach_beside(devices.attachment(row | spare))
+            spare["uri"] = await clients.volumes.attach_beside(devices.attachment(row, spare))
             await devices.change(job, servers.DISKS, row, spare=spare)
     await clients.networks.bind_also(await job.compute.interfaces(job.id), facts["destination"])
 
 
 async def _transfer(job: Job, facts: Facts) -> None:
-    """Have the hosts send the guest, until that is decided."""
+    """Start the transfer between the hosts, and wait until it is committed or aborted."""
     began_ms, destination = job.compute.now_ms(), facts["destination"]
 
-    def begin(tx: Transaction, server: Json) -> None:
+    def start(tx: Transaction, server: ServerRow) -> None:
         if migrations.last(tx, job.id)["status"] == migrations.PREPARING:
             migrations.change(tx, job.id, status=migrations.RUNNING)
             hosts.remove_tombstone(tx, destination, job.id)
             servers.notify_host(tx, server)
             tx.hosts.add(destination)
 
-    def is_decided(tx: Transaction, _server: Json) -> bool:
+    def is_decided(tx: Transaction, _server: ServerRow) -> bool:
         if tx.now_ms - began_ms > guests.PATIENCE_MS and not hosts.is_alive(tx, destination):
-            raise UnavailableError("The live migration failed: the new host does not answer.")
+            raise UnavailableError("The live migration failed: the destination host is down.")
         return bool(migrations.last(tx, job.id)["status"] != migrations.RUNNING)
 
-    await job.write(begin)
+    await job.write(start)
     try:
         await guests.wait(job, is_decided, "The live migration failed", DEADLINE_S)
     except UnavailableError as error:
@@ -103,8 +103,8 @@ async def _abort(job: Job, facts: Facts) -> None:
     await job.compute.write(SYSTEM, migrations.abort, job.id, facts["cause"])
 
 
-async def _tidy(job: Job, facts: Facts) -> None:
-    """Have disks and ports only where the guest goes on, whichever host that is."""
+async def _clean_up(job: Job, facts: Facts) -> None:
+    """Remove attachments and port bindings from whichever host the guest did not end up on."""
     clients, host = job.compute.clients, job.server["host"]
     ports = await job.compute.interfaces(job.id)
     await clients.networks.activate(ports, host)
@@ -116,7 +116,7 @@ async def _tidy(job: Job, facts: Facts) -> None:
     await clients.networks.unbind(ports, other)
 
 
-def _end(tx: Transaction, server: Json, facts: Facts) -> None:
+def _end(tx: Transaction, server: ServerRow, facts: Facts) -> None:
     migrations.abort(tx, server["id"], facts.get("cause", ""))
     if server["host"] == facts["destination"]:
         migrations.change(tx, server["id"], status="completed")
@@ -126,9 +126,9 @@ def _end(tx: Transaction, server: Json, facts: Facts) -> None:
 MIGRATE = ServerSaga(
     "live-migration",
     (
-        Step("pre_live_migration", _prepare, undo=_tidy),
+        Step("pre_live_migration", _prepare, undo=_clean_up),
         Step("live_migration", _transfer, undo=_abort),
-        Step("post_live_migration", _tidy),
+        Step("post_live_migration", _clean_up),
     ),
     task=states.MIGRATING,
     succeed=_end,

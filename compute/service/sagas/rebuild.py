@@ -1,4 +1,4 @@
-"""Rebuild: the disk that a server boots from becomes an image anew; ports and volumes stay."""
+"""Saga that rebuilds a server: it reimages the root disk, and keeps ports and volumes."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from atoll.json_types import Json
 from atoll.saga import Facts, Step
 from atoll.sql.transaction import SYSTEM
 from compute.clients.volumes import Image
+from compute.model import ServerRow
 from compute.protocol.desired_state import Power
 from compute.service import quotas, servers, states
 from compute.service.sagas import devices, guests
@@ -25,14 +26,12 @@ def rebuild(
     keeps_root: bool = False,
     keeps_ephemeral: bool = False,
 ) -> None:
-    """Begin to rebuild a server.
+    """Start rebuilding a server from an image.
 
     Args:
-        tx: the transaction.
-        image: that it is to boot.
-        attributes: columns that change with it.
-        keeps_root: whether the disk that it boots from stays as it is.
-        keeps_ephemeral: whether its ephemeral disks do.
+        attributes: other columns of the server to update.
+        keeps_root: whether to leave the root disk's content unchanged.
+        keeps_ephemeral: whether to leave the ephemeral disks' content unchanged.
     """
     server = servers.find_ready(tx, server_id, REBUILD.name, *STATES)
     root, *others = servers.disks_of(tx, server_id)
@@ -46,16 +45,16 @@ def rebuild(
     }
     servers.change(tx, server_id, **new)
     stays = [row for row in others if not row["role"] or keeps_ephemeral]
-    REBUILD.begin(
+    REBUILD.start(
         tx,
         server,
         image_id="" if keeps_root else image.id,
         size_gib=image.size_gib,
         flavor=server["flavor"],
         keeps_ephemeral=keeps_ephemeral,
-        before={name: server[name] for name in new},
+        before={name: value for name, value in server.items() if name in new},
         power=Power.OFF if server["vm_state"] == states.STOPPED else Power.ON,
-        is_abrupt=not keeps_root and not stays,  # nothing that it could still write is kept
+        is_abrupt=not keeps_root and not stays,  # no disk survives, so skip the shutdown
     )
 
 
@@ -64,14 +63,14 @@ async def _halt(job: Job, facts: Facts) -> Facts:
     return {"is_touched": True}
 
 
-async def _go_on(job: Job, facts: Facts) -> None:
-    """Let the guest run again, unless its disk may be half replaced."""
+async def _restart(job: Job, facts: Facts) -> None:
+    """Restart the guest after a failure, unless its root disk may be half replaced."""
     if not facts.get("is_touched"):
         await guests.define(job, facts)
 
 
 async def _replace(job: Job, facts: Facts) -> None:
-    await devices.move(job, job.server["host"])  # ends the old guest, and any unfinished move
+    await devices.move(job, job.server["host"])  # also completes any unfinished move
     await devices.drop_disks(job, servers.RESCUE)
     volumes, (root, *_) = job.compute.clients.volumes, await devices.disks(job)
     if facts["image_id"]:
@@ -85,7 +84,7 @@ async def _replace(job: Job, facts: Facts) -> None:
     await devices.fit_flavor(job, facts)
 
 
-def _fail(tx: Transaction, server: Json, facts: Facts) -> None:
+def _fail(tx: Transaction, server: ServerRow, facts: Facts) -> None:
     left = {"vm_state": states.ERROR} if facts.get("is_touched") else facts["before"]
     servers.change(tx, server["id"], **left)
 
@@ -93,9 +92,9 @@ def _fail(tx: Transaction, server: Json, facts: Facts) -> None:
 REBUILD = ServerSaga(
     "rebuild",
     (
-        Step("power_off", _halt, undo=_go_on),
+        Step("power_off", _halt, undo=_restart),
         Step("block_device_mapping", _replace, undo=nothing),
-        guests.START_FOR_GOOD,
+        guests.START_WITHOUT_UNDO,
     ),
     task=states.REBUILDING,
     succeed=guests.follow_power,

@@ -1,10 +1,10 @@
-"""Rescue: a server boots from a fresh disk, and has its own disks behind that."""
+"""Sagas that rescue a server: it boots from a temporary disk, with its own disks still attached."""
 
 from __future__ import annotations
 
-from atoll.json_types import Json
 from atoll.saga import Facts, Step
 from compute.clients.volumes import Image
+from compute.model import ServerRow
 from compute.protocol.desired_state import Power
 from compute.service import servers, states
 from compute.service.sagas import devices, guests
@@ -15,18 +15,18 @@ STATES = (states.ACTIVE, states.STOPPED, states.ERROR)
 
 
 def rescue(tx: Transaction, server_id: str, image: Image) -> None:
-    """Begin to boot a server from an image."""
+    """Start rebooting a server from a rescue image."""
     server = servers.find_ready(tx, server_id, RESCUE.name, *STATES)
     servers.free_number(tx, servers.DISKS, server_id)
-    RESCUE.begin(
+    RESCUE.start(
         tx, server, image_id=image.id, size_gib=max(1, image.size_gib), power=server["power"]
     )
 
 
 def unrescue(tx: Transaction, server_id: str) -> None:
-    """Boot a server from its own disk again."""
+    """Start rebooting a rescued server from its own root disk."""
     server = servers.find_ready(tx, server_id, UNRESCUE.name, states.RESCUED)
-    UNRESCUE.begin(tx, server, power=Power.ON)
+    UNRESCUE.start(tx, server, power=Power.ON)
 
 
 async def _add_disk(job: Job, facts: Facts) -> None:
@@ -50,7 +50,7 @@ async def _start(job: Job, _facts: Facts) -> None:
     await guests.start(job, {"power": Power.ON})
 
 
-def _rescued(tx: Transaction, server: Json, _facts: Facts) -> None:
+def _rescued(tx: Transaction, server: ServerRow, _facts: Facts) -> None:
     servers.change(tx, server["id"], vm_state=states.RESCUED)
 
 
@@ -66,7 +66,7 @@ RESCUE = ServerSaga(
 )
 UNRESCUE = ServerSaga(
     "unrescue",
-    (guests.HALT, Step("rescue_disk", _drop_disk), guests.START_FOR_GOOD),
+    (guests.HALT, Step("rescue_disk", _drop_disk), guests.START_WITHOUT_UNDO),
     task="unrescuing",
     succeed=guests.follow_power,
 )

@@ -1,6 +1,7 @@
-"""Resize and cold migration. The old room is held until the user confirms or reverts.
+"""Sagas for resize and cold migration.
 
-Disks are never copied, so a revert loses no write. They never shrink, either.
+The old flavor's vCPUs and memory stay allocated until the user confirms or reverts. Disks are never
+copied, so a revert loses no writes. They are never shrunk either.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ from atoll.failures import ConflictError, InvalidError, UnavailableError
 from atoll.json_types import Json
 from atoll.saga import Facts, Step
 from compute.driver.interface import Found, Phase
+from compute.model import ServerFlavor, ServerRow
 from compute.service import actions, desired_state, flavors, migrations, quotas, servers, states
 from compute.service.hosts import allocations, hosts
 from compute.service.sagas import devices, guests
@@ -21,7 +23,7 @@ GROW_DEADLINE_S = 30.0
 
 
 def resize(tx: Transaction, /, server_id: str, flavor_id: str, **attributes: object) -> None:
-    """Begin to give a server another flavor: while it runs, if its guest takes that."""
+    """Start resizing a server, without a reboot if its guest supports live resize."""
     server = _ready(tx, server_id, "resize")
     old, flavor = server["flavor"], flavors.copy_of(tx, flavor_id)
     if flavor["id"] == old["id"]:
@@ -39,47 +41,47 @@ def resize(tx: Transaction, /, server_id: str, flavor_id: str, **attributes: obj
         flavor["vcpus"], flavor["memory_mib"]
     )
     is_live = is_live and desired_state.has_option(server, "live_resize")
-    (GROW if is_live else RESIZE).begin(tx, server, "resize", **_facts(server, host, flavor))
+    (GROW if is_live else RESIZE).start(tx, server, "resize", **_facts(server, host, flavor))
 
 
 def migrate(tx: Transaction, server_id: str, host: str = "") -> None:
-    """Begin to stop a server, and to start it on another host."""
+    """Start a cold migration: stop a server, and start it on another host."""
     server = _ready(tx, server_id, "migrate")
     if host == server["host"]:
         raise InvalidError("The target host can't be the same one.")
     request = replace(allocations.request_of(tx, server), host=host, leaves=server["host"])
     host = allocations.allocate(tx, server_id, request)
     migrations.create(tx, server, migrations.COLD, host)
-    RESIZE.begin(tx, server, "migrate", **_facts(server, host, server["flavor"]))
+    RESIZE.start(tx, server, "migrate", **_facts(server, host, server["flavor"]))
 
 
 def confirm(tx: Transaction, server_id: str) -> None:
-    """Keep a server's new size and host."""
+    """Confirm a resize or cold migration, and release the old allocation."""
     server = servers.find_ready(tx, server_id, "confirmResize", states.RESIZED)
     actions.record(tx, server, "confirmResize")
     _close(tx, server, "confirmed")
 
 
 def revert(tx: Transaction, server_id: str) -> None:
-    """Give a server its old size and host again; what it wrote meanwhile stays."""
+    """Start reverting a server to its old flavor and host. Data written since then is kept."""
     server = servers.find_ready(tx, server_id, "revertResize", states.RESIZED)
     migration = migrations.last(tx, server_id)
     host, flavor = migration["source"], migration["before"]["flavor"]
     if not hosts.is_alive(tx, host):
-        raise ConflictError(f"The former host of instance {server_id} does not answer.")
+        raise ConflictError(f"The former host of instance {server_id} is down.")
     _admit(tx, server, flavor)
     migrations.change(tx, server_id, status="reverting")
-    REVERT.begin(tx, server, **_facts(server, host, flavor))
+    REVERT.start(tx, server, **_facts(server, host, flavor))
 
 
-def _ready(tx: Transaction, server_id: str, action: str) -> Json:
+def _ready(tx: Transaction, server_id: str, action: str) -> ServerRow:
     server = servers.find_ready(tx, server_id, action, states.ACTIVE, states.STOPPED)
     if not hosts.is_alive(tx, server["host"]):
-        raise ConflictError(f"The host of instance {server_id} does not answer.")
+        raise ConflictError(f"The host of instance {server_id} is down.")
     return server
 
 
-def _admit(tx: Transaction, server: Json, flavor: Json) -> None:
+def _admit(tx: Transaction, server: ServerRow, flavor: ServerFlavor) -> None:
     old = server["flavor"]
     more = {
         "cores": flavor["vcpus"] - old["vcpus"],
@@ -88,21 +90,21 @@ def _admit(tx: Transaction, server: Json, flavor: Json) -> None:
     quotas.admit(tx, more, owner=server)
 
 
-def _guest(server: Json) -> Found:
-    told = server["found"]
-    return Found(phase=Phase(told.get("phase", Phase.DEAD)), **told.get("size", {}))
+def _guest(server: ServerRow) -> Found:
+    reported = server["found"]
+    return Found(phase=Phase(reported.get("phase", Phase.DEAD)), **reported.get("size", {}))
 
 
-def _facts(server: Json, host: str, flavor: Json) -> Json:
+def _facts(server: ServerRow, host: str, flavor: ServerFlavor) -> Json:
     back = {"host": server["host"], "left": host, "flavor": server["flavor"]}
-    there = {"host": host, "left": server["host"], "flavor": flavor}
-    return {**there, "back": back, "power": server["power"]}
+    forward = {"host": host, "left": server["host"], "flavor": flavor}
+    return {**forward, "back": back, "power": server["power"]}
 
 
 async def _set_flavor(job: Job, facts: Facts) -> None:
-    def run(transaction: Transaction, server: Json) -> None:
-        flavor = {**facts["flavor"], "since": transaction.now()}
-        servers.notify_host(transaction, server, flavor=flavor)
+    def run(tx: Transaction, server: ServerRow) -> None:
+        flavor = {**facts["flavor"], "since": tx.now()}
+        servers.notify_host(tx, server, flavor=flavor)
 
     await job.write(run)
 
@@ -118,15 +120,15 @@ async def _move_back(job: Job, facts: Facts) -> None:
 
 
 async def _grow(job: Job, facts: Facts) -> None:
-    """Have a running guest take its new size. One that does not is restarted with it."""
+    """Hot-plug vCPUs and memory. If the guest does not take them, reboot it with the new size."""
 
-    def has_grown(_work: Transaction, server: Json) -> bool:
+    def has_grown(_tx: Transaction, server: ServerRow) -> bool:
         guest, flavor = _guest(server), facts["flavor"]
         return (guest.vcpus, guest.memory_mib) == (flavor["vcpus"], flavor["memory_mib"])
 
     await _set_flavor(job, facts)
     try:
-        await guests.wait(job, has_grown, "The guest did not grow", GROW_DEADLINE_S)
+        await guests.wait(job, has_grown, "The live resize failed", GROW_DEADLINE_S)
     except UnavailableError:
         await guests.halt(job, facts)
     await guests.start(job, facts)
@@ -138,22 +140,22 @@ async def _shrink(job: Job, facts: Facts) -> None:
     await guests.define(job, facts)
 
 
-def _await_verdict(tx: Transaction, server: Json, _facts: Facts) -> None:
+def _await_confirmation(tx: Transaction, server: ServerRow, _facts: Facts) -> None:
     migrations.change(tx, server["id"], status="finished")
     servers.change(tx, server["id"], vm_state=states.RESIZED)
 
 
-def _close(tx: Transaction, server: Json, status: str) -> None:
+def _close(tx: Transaction, server: ServerRow, status: str) -> None:
     migrations.change(tx, server["id"], status=status)
     allocations.reconcile(tx, server["id"])
     guests.follow_power(tx, server, {})
 
 
-def _failed(tx: Transaction, server: Json, _facts: Facts) -> None:
+def _failed(tx: Transaction, server: ServerRow, _facts: Facts) -> None:
     _close(tx, server, migrations.FAILED)
 
 
-def _reverted(tx: Transaction, server: Json, _facts: Facts) -> None:
+def _reverted(tx: Transaction, server: ServerRow, _facts: Facts) -> None:
     _close(tx, server, "reverted")
 
 
@@ -163,7 +165,7 @@ RESIZE = ServerSaga(
     "resize",
     (guests.HALT, _MOVE, _DISKS, guests.START),
     task=states.RESIZING,
-    succeed=_await_verdict,
+    succeed=_await_confirmation,
     fail=_failed,
 )
 GROW = replace(RESIZE, name="grow", steps=(_DISKS, Step("grow", _grow, undo=_shrink)))
@@ -172,5 +174,5 @@ REVERT = ServerSaga(
     (guests.HALT, _MOVE, guests.START),
     task=states.REVERTING,
     succeed=_reverted,
-    fail=_await_verdict,
+    fail=_await_confirmation,
 )

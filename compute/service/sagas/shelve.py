@@ -1,18 +1,18 @@
-"""Shelving: a server gives up its host, and keeps its disks and addresses.
+"""Sagas that shelve a server: it releases its host, and keeps its disks and addresses.
 
-Its disks stay in the store, so it comes back without a copy. The image `NAME-shelved` is for those
-who expect one of Nova.
+The disks stay in the store, so unshelving copies nothing. The image `NAME-shelved` is created only
+because Nova's clients expect it.
 """
 
 from __future__ import annotations
 
 from dataclasses import replace
 
-from atoll.json_types import Json
 from atoll.saga import Facts, Step
 from atoll.sql.transaction import Caller
 from compute.errors import StateError
 from compute.facade import Compute
+from compute.model import ServerRow
 from compute.protocol.desired_state import Power
 from compute.service import servers, states
 from compute.service.hosts import allocations
@@ -22,12 +22,12 @@ from compute.service.transaction import Transaction
 
 
 async def shelve(compute: Compute, caller: Caller, server_id: str) -> None:
-    """Begin to shelve a server."""
+    """Start shelving a server."""
 
     def without_image(tx: Transaction) -> None:
         fresh, _ = snapshots.find_with_disks(tx, server_id, SHELVE.name)
         servers.change(tx, server_id, snapshot_id="")
-        SHELVE.begin(tx, fresh, image_id="", copy=None, **facts)
+        SHELVE.start(tx, fresh, image_id="", copy=None, **facts)
 
     await compute.read(caller, servers.find_unlocked, server_id)
     server, disks = await compute.read(caller, snapshots.find_with_disks, server_id, SHELVE.name)
@@ -41,13 +41,13 @@ async def shelve(compute: Compute, caller: Caller, server_id: str) -> None:
 
 
 def offload(tx: Transaction, server_id: str) -> None:
-    """Take a shelved server off its host."""
+    """Start removing a shelved server from its host."""
     server = servers.find_ready(tx, server_id, OFFLOAD.name, states.SHELVED)
-    OFFLOAD.begin(tx, server, offloads=True)
+    OFFLOAD.start(tx, server, offloads=True)
 
 
 def unshelve(tx: Transaction, server_id: str, zone: str | None = None, host: str = "") -> None:
-    """Begin to start a shelved server. A zone pins it there from now on; an empty one unpins it."""
+    """Start unshelving a server. A `zone` pins it to that zone; an empty string unpins it."""
     server = servers.find_ready(tx, server_id, UNSHELVE.name, states.SHELVED, states.OFFLOADED)
     if server["host"] and (host or zone is not None):
         raise StateError(UNSHELVE.name, server_id, "vm_state", server["vm_state"])
@@ -56,7 +56,7 @@ def unshelve(tx: Transaction, server_id: str, zone: str | None = None, host: str
         server["hints"] |= {"zone": zone}
         servers.change(tx, server_id, hints=server["hints"])
     request = replace(allocations.request_of(tx, server), host=host)
-    UNSHELVE.begin(
+    UNSHELVE.start(
         tx,
         server,
         host=server["host"] or allocations.allocate(tx, server_id, request),
@@ -66,7 +66,7 @@ def unshelve(tx: Transaction, server_id: str, zone: str | None = None, host: str
     )
 
 
-async def _go_on(job: Job, facts: Facts) -> None:
+async def _restart(job: Job, facts: Facts) -> None:
     await snapshots.drop_image(job, facts)
     await guests.define(job, facts)
 
@@ -82,7 +82,7 @@ async def _move(job: Job, facts: Facts) -> None:
     await devices.move(job, facts["host"])
 
 
-def _rest(tx: Transaction, server: Json, facts: Facts) -> None:
+def _mark_shelved(tx: Transaction, server: ServerRow, facts: Facts) -> None:
     servers.change(tx, server["id"], vm_state=states.SHELVED, power=Power.OFF)
     if facts["offloads"]:
         guests.undefine(tx, server)
@@ -94,15 +94,17 @@ def _rest(tx: Transaction, server: Json, facts: Facts) -> None:
 _OFFLOAD = Step("offload", _offload)
 SHELVE = ServerSaga(
     "shelve",
-    (replace(guests.HALT, undo=_go_on), *snapshots.COPY, _OFFLOAD),
+    (replace(guests.HALT, undo=_restart), *snapshots.COPY, _OFFLOAD),
     task="shelving",
-    succeed=_rest,
+    succeed=_mark_shelved,
 )
-OFFLOAD = ServerSaga("shelveOffload", (_OFFLOAD,), task="shelving_offloading", succeed=_rest)
+OFFLOAD = ServerSaga(
+    "shelveOffload", (_OFFLOAD,), task="shelving_offloading", succeed=_mark_shelved
+)
 UNSHELVE = ServerSaga(
     "unshelve",
     (Step("move", _move, undo=_offload), guests.START, Step("delete_image", snapshots.drop_image)),
     task="unshelving",
     succeed=guests.follow_power,
-    fail=_rest,
+    fail=_mark_shelved,
 )

@@ -1,7 +1,7 @@
-"""Images and backups of servers, also while they run.
+"""Sagas that create images and backups of servers, including running ones.
 
-The disk that a server boots from is cloned; the clone becomes the image, and ends. The image of a
-server that boots from a volume has no bytes: it names a snapshot of each of the server's volumes.
+The root disk is cloned, and the clone is uploaded and deleted. The image of a volume-backed server
+has no data; it refers to a snapshot of each of the server's volumes.
 """
 
 from __future__ import annotations
@@ -20,12 +20,13 @@ from atoll.sql.transaction import SYSTEM, Caller
 from compute.clients.volumes import NewImage, Source
 from compute.errors import StateError
 from compute.facade import Compute
+from compute.model import DiskRow, ServerRow
 from compute.service import servers, states
 from compute.service.sagas.base import Job, ServerSaga, nothing, wait_for_sagas
 from compute.service.transaction import Transaction
 
 MAPPING = "block_device_mapping"
-LOOK_S = 0.5
+POLL_S = 0.5
 _UNFINISHED = ("queued", "saving")
 _NOT_INHERITED = (
     "img_signature",
@@ -39,8 +40,10 @@ _NOT_INHERITED = (
 )
 
 
-def find_with_disks(tx: Transaction, server_id: str, action: str) -> tuple[Json, list[Json]]:
-    """Return a server that can be copied now, and its disks."""
+def find_with_disks(
+    tx: Transaction, server_id: str, action: str
+) -> tuple[ServerRow, list[DiskRow]]:
+    """Return a server and its attached disks, if the server's state allows creating an image."""
     server = servers.find(tx, server_id)
     servers.check_state(server, action, *states.OF_POWER.values())
     return server, [row for row in servers.disks_of(tx, server_id) if row["state"] == servers.OPEN]
@@ -55,15 +58,13 @@ async def start_snapshot(
     *,
     by_reference: bool = False,
 ) -> str:
-    """Begin to make an image of a server; return the image's id.
+    """Start creating an image of a server, and return the image's id.
 
     Args:
-        compute: the servers.
-        caller: who asks.
-        by_reference: whether a server that boots from a volume gets snapshots instead of a copy.
+        by_reference: whether a volume-backed server gets volume snapshots instead of a copy.
 
     Raises:
-        Failure: there is no such server, or there can be no image of it now.
+        Failure: the server does not exist, or its state does not allow this.
     """
     server, disks = await compute.read(caller, find_with_disks, server_id, SNAPSHOT.name)
     if await _status(compute, server["project_id"], server["snapshot_id"]) in _UNFINISHED:
@@ -74,15 +75,22 @@ async def start_snapshot(
         await compute.read(SYSTEM, Transaction.new_id): row for row in disks if not row["is_hidden"]
     }
     mapping = json.dumps([_mapping(id_, row) for id_, row in shots.items()])
-    told = {**properties, MAPPING: mapping, "bdm_v2": "True", "root_device_name": "/dev/vda"}
+    all_properties = {
+        **properties,
+        MAPPING: mapping,
+        "bdm_v2": "True",
+        "root_device_name": "/dev/vda",
+    }
     volumes = {id_: row["volume_id"] for id_, row in shots.items()}
     facts = {"snapshots": volumes, "label": f"snapshot for {name}"[:255]}
-    image_id = await start_with_image(compute, caller, BY_REFERENCE, server_id, name, told, **facts)
+    image_id = await start_with_image(
+        compute, caller, BY_REFERENCE, server_id, name, all_properties, **facts
+    )
     await wait_for_sagas(compute, server_id)  # clients look for the snapshots at once
     return image_id
 
 
-def _mapping(snapshot_id: str, disk: Json) -> Json:
+def _mapping(snapshot_id: str, disk: DiskRow) -> Json:
     return {
         "source_type": "snapshot",
         "destination_type": "volume",
@@ -103,14 +111,14 @@ async def start_backup(
     kind: str,
     rotation: int,
 ) -> str:
-    """Begin an image of a server, after which only its newest `rotation` of that kind stay."""
+    """Start a backup of a server. Afterwards only the newest `rotation` of this kind are kept."""
     _, disks = await compute.read(caller, find_with_disks, server_id, BACKUP.name)
     if not disks[0]["is_hidden"]:
         raise InvalidError("Backup is not supported for volume-backed instances.")
     series = {"image_type": "backup", "backup_type": kind, "instance_uuid": server_id}
-    told = {**properties, **series, "backup_ms": str(compute.now_ms())}
+    all_properties = {**properties, **series, "backup_ms": str(compute.now_ms())}
     return await start_with_image(
-        compute, caller, BACKUP, server_id, name, told, series=series, rotation=rotation
+        compute, caller, BACKUP, server_id, name, all_properties, series=series, rotation=rotation
     )
 
 
@@ -123,21 +131,21 @@ async def start_with_image(
     properties: Mapping[str, str],
     **facts: object,
 ) -> str:
-    """Have an image without bytes, and begin the saga that fills it; return its id."""
+    """Create an image without data, start the saga that fills it, and return the image's id."""
     action = saga.name.partition(" ")[0]
     server, (root, *_) = await compute.read(caller, find_with_disks, server_id, action)
     images, project_id = compute.clients.images, server["project_id"]
     image = await _describe(compute, server, root, name, properties)
     image_id = await images.create(project_id, replace(image, has_bytes=saga is not BY_REFERENCE))
 
-    def note(tx: Transaction) -> None:
+    def start(tx: Transaction) -> None:
         fresh, _ = find_with_disks(tx, server_id, action)
         servers.change(tx, server_id, snapshot_id=image_id)
         copy = {"volume_id": root["volume_id"], "size_gib": image.size_gib, "id": tx.new_id()}
-        saga.begin(tx, fresh, action, image_id=image_id, copy=copy, **facts)
+        saga.start(tx, fresh, action, image_id=image_id, copy=copy, **facts)
 
     try:
-        await compute.write(caller, note)
+        await compute.write(caller, start)
     except Failure:
         await images.delete(project_id, image_id)
         raise
@@ -145,21 +153,30 @@ async def start_with_image(
 
 
 async def _describe(
-    compute: Compute, server: Json, disk: Json, name: str, properties: Mapping[str, str]
+    compute: Compute, server: ServerRow, disk: DiskRow, name: str, properties: Mapping[str, str]
 ) -> NewImage:
-    """Return the image that a server becomes; it keeps what is said of the one it was made from."""
+    """Return the attributes of a server's new image, which inherits its base image's properties."""
     clients, project_id = compute.clients, server["project_id"]
-    size_gib, memory_mib_min, said = disk["size_gib"], 0, server["image_properties"]
+    size_gib, memory_mib_min, base_properties = disk["size_gib"], 0, server["image_properties"]
     if not disk["is_hidden"]:
         size_gib = (await clients.volumes.get(project_id, disk["volume_id"])).size_gib
     if server["image_id"]:
         with suppress(NotFoundError):
             origin = await clients.images.get(project_id, server["image_id"])
             memory_mib_min = origin.memory_mib_min
-            said = {**origin.properties, "base_image_ref": origin.id}
-    inherited = {key: value for key, value in said.items() if not key.startswith(_NOT_INHERITED)}
-    told = {**inherited, "image_type": "snapshot", **properties, "instance_uuid": server["id"]}
-    return NewImage(name=name, size_gib=size_gib, memory_mib_min=memory_mib_min, properties=told)
+            base_properties = {**origin.properties, "base_image_ref": origin.id}
+    inherited = {
+        key: value for key, value in base_properties.items() if not key.startswith(_NOT_INHERITED)
+    }
+    all_properties = {
+        **inherited,
+        "image_type": "snapshot",
+        **properties,
+        "instance_uuid": server["id"],
+    }
+    return NewImage(
+        name=name, size_gib=size_gib, memory_mib_min=memory_mib_min, properties=all_properties
+    )
 
 
 async def _status(compute: Compute, project_id: str, image_id: str) -> str:
@@ -170,16 +187,16 @@ async def _status(compute: Compute, project_id: str, image_id: str) -> str:
 
 
 async def drop_image(job: Job, facts: Facts) -> None:
-    """Have no image of the facts' `image_id`, if they have one."""
+    """Delete the image `facts["image_id"]`, if there is one."""
     if facts["image_id"]:
         await job.compute.clients.images.delete(job.server["project_id"], facts["image_id"])
 
 
 async def _copy(job: Job, facts: Facts) -> None:
     if copy := facts["copy"]:
-        what = Source(volume_id=copy["volume_id"]), copy["size_gib"]
+        arguments = Source(volume_id=copy["volume_id"]), copy["size_gib"]
         volumes = job.compute.clients.volumes
-        await volumes.create(copy["id"], job.server["project_id"], *what, is_hidden=True)
+        await volumes.create(copy["id"], job.server["project_id"], *arguments, is_hidden=True)
 
 
 async def _drop_copy(job: Job, facts: Facts) -> None:
@@ -194,14 +211,14 @@ async def _upload(job: Job, facts: Facts) -> None:
 
 
 async def _rotate(job: Job, facts: Facts) -> None:
-    """Delete old backups, and only once the new one is whole."""
+    """Wait until the new backup is active, then delete the oldest ones."""
     images, project_id = job.compute.clients.images, job.server["project_id"]
     while (status := await _status(job.compute, project_id, facts["image_id"])) in _UNFINISHED:
-        await trio.sleep(LOOK_S)
+        await trio.sleep(POLL_S)
     if status != "active":
-        raise ConflictError("The backup was not finished, so the older ones stay.")
-    found = await images.find(project_id, facts["series"])
-    newest = sorted(found, key=lambda one: str(one.properties.get("backup_ms", "")), reverse=True)
+        raise ConflictError(f"Backup {facts['image_id']} is {status}, so older backups were kept.")
+    backups = await images.find(project_id, facts["series"])
+    newest = sorted(backups, key=lambda one: str(one.properties.get("backup_ms", "")), reverse=True)
     for image in newest[facts["rotation"] :]:
         await images.delete(project_id, image.id)
 
@@ -219,8 +236,8 @@ async def _drop_snapshots(job: Job, facts: Facts) -> None:
     await drop_image(job, facts)
 
 
-async def _rotate_or_tell(job: Job, facts: Facts) -> Facts | None:
-    """Rotate. A failure is the saga's, but does not take the new backup back."""
+async def _try_rotate(job: Job, facts: Facts) -> Facts | None:
+    """Rotate backups. A failure is recorded in the saga, but does not delete the new backup."""
     try:
         await _rotate(job, facts)
     except Failure as failure:
@@ -230,7 +247,7 @@ async def _rotate_or_tell(job: Job, facts: Facts) -> Facts | None:
 
 COPY = (Step("copy", _copy, undo=_drop_copy), Step("upload", _upload, undo=nothing))
 SNAPSHOT = ServerSaga("createImage", COPY, task="image_snapshot")
-BACKUP = ServerSaga("createBackup", (*COPY, Step("rotate", _rotate_or_tell)), task="image_backup")
+BACKUP = ServerSaga("createBackup", (*COPY, Step("rotate", _try_rotate)), task="image_backup")
 BY_REFERENCE = ServerSaga(
     "createImage by reference",
     (Step("snapshot", _snapshot_volumes, undo=_drop_snapshots),),
