@@ -1,4 +1,4 @@
-"""What the bodies of requests are made of. Nova takes numbers and truths as text too."""
+"""Field types for request bodies. Like Nova, they accept numbers and booleans as strings."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def _printable(text: str) -> str:
 
 def _trimmed(text: str) -> str:
     if text != text.strip():
-        raise ValueError("must neither begin nor end with a space")
+        raise ValueError("must not begin or end with a space")
     return text
 
 
@@ -39,7 +39,7 @@ Tag = Annotated[str, Field(pattern=r"^[^,/]{1,60}$"), AfterValidator(_printable)
 
 
 class Body(BaseModel):
-    """What all bodies keep to: nothing that nobody knows."""
+    """Base class of request bodies. Unknown fields are rejected."""
 
     model_config = ConfigDict(extra="forbid", defer_build=True)
 

@@ -1,4 +1,4 @@
-"""What all of Nova's operations share: routes, queries, links and times."""
+"""Helpers for all of Nova's operations: routes, query parameters, links and times."""
 
 from __future__ import annotations
 
@@ -30,6 +30,7 @@ from atoll.web import (
 from atoll.web.dialect import JSON
 from atoll.web.links import Links, resource_links
 from compute.facade import Compute
+from compute.model import ServerRow
 from compute.service import servers
 
 VERSION = "/v2.1"
@@ -46,14 +47,14 @@ _EPOCH = datetime.fromtimestamp(0, UTC)
 
 Handler: TypeAlias = Callable[[Compute, Call[Any]], Awaitable[ResponseBody | Response]]
 NOTHING = dict[str, Any] | str | None
-"""What clients send with an action that takes no arguments."""
+"""The body of an action that takes no arguments; clients send any of these."""
 
 
 class NovaListing(Listing):
-    """A listing whose unknown parameters are refused only from 2.75 on, as in Nova."""
+    """A listing that rejects unknown parameters only from microversion 2.75, as Nova does."""
 
     def read(self, query: Iterable[tuple[str, str]]) -> Page:
-        """Return the page that a query asks for."""
+        """Return the page that a query's paging parameters select."""
         return super().read(one for one in query if one[0] in _PAGING)
 
 
@@ -68,20 +69,20 @@ def route(
     until: int = 0,
     **more: Any,
 ) -> Route[Compute, Any]:
-    """Return an operation below /v2.1. `since` and `until` are the minor parts of microversions."""
+    """Return a route below /v2.1. `since` and `until` are minor microversion numbers."""
 
     @wraps(handler)
     async def handle(compute: Compute, call: Call[Any]) -> Response:
-        if made.listing and call.at_least(75):
-            Listing.read(made.listing, call.query.multi_items())
+        if declared.listing and call.at_least(75):
+            Listing.read(declared.listing, call.query.multi_items())
         result = await handler(compute, call)
-        response = result if isinstance(result, Response) else answer(result, status)
+        response = result if isinstance(result, Response) else respond(result, status)
         response.headers["x-compute-request-id"] = call.request_id
         return response
 
     spoken = {"since": since, "until": until}
     more |= {name: Microversion(2, minor) for name, minor in spoken.items() if minor}
-    made: Route[Compute, Any] = Route(
+    declared: Route[Compute, Any] = Route(
         method,
         f"{VERSION}/{path}".rstrip("/"),
         handle,
@@ -89,7 +90,7 @@ def route(
         status=status,
         **more,
     )
-    return made
+    return declared
 
 
 def action(
@@ -102,56 +103,56 @@ def action(
     of: str = SERVER,
     **more: Any,
 ) -> Route[Compute, Any]:
-    """Return an operation that the body of its request names."""
-    whole = enclosed(name, Annotated[body, name])  # so the schema is called after the action
+    """Return the route of an action, which the request body's only key selects."""
+    whole = enclosed(name, Annotated[body, name])  # names the schema after the action
     return route(
         "POST", f"{of}/action", handler, permission, status, action=name, body=whole, **more
     )
 
 
-def answer(body: ResponseBody, status: int, **headers: str) -> Response:
-    """Return an answer. Nova has empty ones with any status."""
+def respond(body: ResponseBody, status: int, **headers: str) -> Response:
+    """Return a response. A body of None gives an empty response with any status, as in Nova."""
     response = Response(status_code=status) if body is None else JSON.write(body, status)
     response.headers.update(headers)
     return response
 
 
-def asked(call: Call[Any]) -> Any:
-    """Return what the only member of a body holds."""
+def payload(call: Call[Any]) -> Any:
+    """Return the value of the request body's only key."""
     (inner,) = vars(call.body).values()
     return inner
 
 
-def item_of(call: Call[Any], told: Json) -> Json:
-    """Return the one item of a body, which the path names too."""
-    if list(told) != [call.path["key"]]:
+def item_of(call: Call[Any], body: Json) -> Json:
+    """Return a body of one key-value pair, after checking that the path names the same key."""
+    if list(body) != [call.path["key"]]:
         raise InvalidError("Request body and URI mismatch")
-    return told
+    return body
 
 
 async def with_quotas(compute: Compute, caller: Caller) -> Caller:
-    """Return a caller whose quotas are held."""
+    """Return the caller with their project's quota limits loaded."""
     return replace(caller, quotas=await compute.quotas(caller.project_id))
 
 
-async def server_of(compute: Compute, call: Call[Any]) -> Json:
-    """Return the server that a path names."""
+async def server_of(compute: Compute, call: Call[Any]) -> ServerRow:
+    """Return the server in the request's path."""
     return await compute.read(caller_of(call), servers.find, call.path["server_id"])
 
 
 async def with_owners_quotas(compute: Compute, call: Call[Any]) -> Caller:
-    """Return a caller who is held to the quotas of the project whose server the path names."""
+    """Return the caller with the quota limits of the project that owns the server in the path."""
     server = await server_of(compute, call)
     return replace(caller_of(call), quotas=await compute.quotas(server["project_id"]))
 
 
 def links(call: Call[Any], path: str) -> Links:
-    """Return the addresses of something: of this version of the API, and for good."""
+    """Return a resource's `self` and `bookmark` links."""
     return resource_links(call.url(""), VERSION, path)
 
 
 def page_of(call: Call[Any], rows: Sequence[RowT], key: str = "id") -> Sequence[RowT]:
-    """Return the part of a short list that `marker`, `offset` and `limit` ask for."""
+    """Apply `marker`, `offset` and `limit` to a list in memory."""
     start, marker = call.query.number("offset"), call.page.marker
     keys = [str(row[key]) for row in rows]
     if marker and marker not in keys:
@@ -160,7 +161,7 @@ def page_of(call: Call[Any], rows: Sequence[RowT], key: str = "id") -> Sequence[
 
 
 def parse_ms(text: str) -> int:
-    """Return a time of ISO 8601 in milliseconds since 1970; one without a zone is in UTC."""
+    """Parse an ISO 8601 time, by default in UTC, into milliseconds since 1970."""
     try:
         time = parse_datetime(text.strip()).astimezone(UTC)
     except (ValueError, OverflowError) as error:
@@ -169,7 +170,7 @@ def parse_ms(text: str) -> int:
 
 
 def changes_ms(call: Call[Any]) -> tuple[int, int]:
-    """Return the period that `changes-since` and `changes-before` ask for."""
+    """Return the range that the parameters `changes-since` and `changes-before` select."""
     query = call.query
     first_ms = parse_ms(query.get("changes-since", "1970-01-01"))
     last_ms = parse_ms(query.get("changes-before", "9999-12-31"))
@@ -180,6 +181,6 @@ def changes_ms(call: Call[Any]) -> tuple[int, int]:
     return first_ms, last_ms
 
 
-def moment(time_ms: int) -> str | None:
-    """Return a time as most of Nova shows it: in UTC, without saying so."""
+def format_time(time_ms: int) -> str | None:
+    """Format a time as most Nova responses do: in UTC, without a zone. 0 becomes None."""
     return format_time_ms(time_ms, TimeFormat.MICROSECONDS_NO_ZONE) if time_ms else None

@@ -1,4 +1,4 @@
-"""Flavors."""
+"""The flavors API, with extra specs and access lists."""
 
 from __future__ import annotations
 
@@ -14,8 +14,9 @@ from atoll.json_types import Json
 from atoll.sql.transaction import Caller
 from atoll.web import Call, ResponseBody, Versions, caller_of, enclosed, next_links
 from compute.api.bodies import EMPTY_IS_NULL, Amount, Body, Count, Key, Name, Text
-from compute.api.calls import NovaListing, action, asked, item_of, links, route
+from compute.api.calls import NovaListing, action, item_of, links, payload, route
 from compute.facade import Compute
+from compute.model import FlavorRow
 from compute.service import flavors
 from compute.service.flavors import FLAVORS
 
@@ -58,7 +59,7 @@ class NewFlavor(Body):
 
 
 class FlavorChanges(Body):
-    """What can be changed of a flavor."""
+    """The new description of a flavor."""
 
     description: Description
 
@@ -68,17 +69,17 @@ class ExtraSpec(RootModel[Specs]):
 
 
 class ProjectAccess(Body):
-    """A project that sees a flavor."""
+    """A project to add to or remove from a private flavor's access list."""
 
     tenant: Annotated[str, Field(min_length=1, max_length=64)]
 
 
-def _summary(call: Call[Any], row: Json) -> Json:
-    shown = {"id": row["id"], "name": row["name"], "links": links(call, f"flavors/{row['id']}")}
-    return shown | call.since(55, description=row["description"] or None)
+def _summary(call: Call[Any], row: FlavorRow) -> Json:
+    view = {"id": row["id"], "name": row["name"], "links": links(call, f"flavors/{row['id']}")}
+    return view | call.since(55, description=row["description"] or None)
 
 
-def show(call: Call[Any], row: Json) -> Json:
+def show(call: Call[Any], row: FlavorRow) -> Json:
     """Return a flavor as Nova shows it."""
     return {
         **_summary(call, row),
@@ -98,23 +99,23 @@ def show(call: Call[Any], row: Json) -> Json:
 async def list_flavors(compute: Compute, call: Call[None]) -> ResponseBody:
     """List flavors."""
     rows = await _find(compute, call)
-    shown = [_summary(call, row) for row in rows]
-    return {"flavors": shown, **next_links(call, "flavors", rows)}
+    view = [_summary(call, row) for row in rows]
+    return {"flavors": view, **next_links(call, "flavors", rows)}
 
 
 async def list_details(compute: Compute, call: Call[None]) -> ResponseBody:
-    """List flavors in full."""
+    """List flavors with details."""
     rows = await _find(compute, call)
     return {"flavors": [show(call, row) for row in rows], **next_links(call, "flavors", rows)}
 
 
-async def _find(compute: Compute, call: Call[None]) -> list[Json]:
+async def _find(compute: Compute, call: Call[None]) -> list[FlavorRow]:
     caller = caller_of(call)
     return await compute.read(caller, flavors.list_flavors, call.page, *_conditions(call, caller))
 
 
 def _conditions(call: Call[None], caller: Caller) -> Iterator[ColumnElement[bool]]:
-    """Yield what a query asks for; only administrators see others than those they can use."""
+    """Yield the query's filters. Only administrators can filter by `is_public`."""
     is_public = call.query.get("is_public")
     if caller.is_admin and (is_public or "").lower() != "none":
         yield FLAVORS.c.is_public.is_(is_public is None or call.query.flag("is_public"))
@@ -130,25 +131,25 @@ async def get_flavor(compute: Compute, call: Call[None]) -> ResponseBody:
 
 async def create_flavor(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Create a flavor."""
-    told: NewFlavor = call.body.flavor
+    body: NewFlavor = call.body.flavor
     row = {
-        "id": "" if told.id in (None, "auto") else str(told.id),
-        "name": told.name,
-        "vcpus": told.vcpus,
-        "memory_mib": told.ram,
-        "disk_gib": told.disk,
-        "ephemeral_gib": told.ephemeral,
-        "swap_mib": told.swap or 0,
-        "rxtx_factor": told.rxtx_factor,
-        "is_public": told.is_public,
-        "description": told.description or "",
+        "id": "" if body.id in (None, "auto") else str(body.id),
+        "name": body.name,
+        "vcpus": body.vcpus,
+        "memory_mib": body.ram,
+        "disk_gib": body.disk,
+        "ephemeral_gib": body.ephemeral,
+        "swap_mib": body.swap or 0,
+        "rxtx_factor": body.rxtx_factor,
+        "is_public": body.is_public,
+        "description": body.description or "",
     }
     return {"flavor": show(call, await compute.write(caller_of(call), flavors.create, row))}
 
 
 async def update_flavor(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Change the description of a flavor."""
-    what = call.path["flavor_id"], asked(call).description or ""
+    what = call.path["flavor_id"], payload(call).description or ""
     return {"flavor": show(call, await compute.write(caller_of(call), flavors.describe, *what))}
 
 
@@ -171,12 +172,12 @@ async def get_spec(compute: Compute, call: Call[None]) -> ResponseBody:
 
 
 async def set_specs(compute: Compute, call: Call[Any]) -> ResponseBody:
-    """Add extra specs to a flavor, or set the one that the path names."""
-    specs = item_of(call, asked(call)) if "key" in call.path else asked(call)
+    """Add extra specs to a flavor, or set the one in the path."""
+    specs = item_of(call, payload(call)) if "key" in call.path else payload(call)
     for key in specs.keys() & call.since(86, **_SPECS):
         if not re.fullmatch(_SPECS[key], specs[key]):
             raise InvalidError(
-                f"Validation failed; '{specs[key]}' is no value of extra spec {key}."
+                f"Validation failed; '{specs[key]}' is not a valid value for extra spec {key}."
             )
     await compute.write(caller_of(call), flavors.set_specs, call.path["flavor_id"], specs)
     return specs if "key" in call.path else {"extra_specs": specs}
@@ -190,19 +191,19 @@ async def delete_spec(compute: Compute, call: Call[None]) -> ResponseBody:
 
 
 async def list_access(compute: Compute, call: Call[None]) -> ResponseBody:
-    """List the projects that see a flavor which is not public."""
+    """List the projects that have access to a private flavor."""
     return await _show_access(compute, call)
 
 
 async def add_access(compute: Compute, call: Call[Any]) -> ResponseBody:
-    """Let a project see a flavor."""
+    """Give a project access to a private flavor."""
     tenant = call.body.addTenantAccess.tenant
     await compute.write(caller_of(call), flavors.add_access, call.path["flavor_id"], tenant)
     return await _show_access(compute, call)
 
 
 async def remove_access(compute: Compute, call: Call[Any]) -> ResponseBody:
-    """Let a project see a flavor no longer."""
+    """Revoke a project's access to a private flavor."""
     tenant = call.body.removeTenantAccess.tenant
     await compute.write(caller_of(call), flavors.remove_access, call.path["flavor_id"], tenant)
     return await _show_access(compute, call)
@@ -210,8 +211,8 @@ async def remove_access(compute: Compute, call: Call[Any]) -> ResponseBody:
 
 async def _show_access(compute: Compute, call: Call[Any]) -> ResponseBody:
     flavor_id = call.path["flavor_id"]
-    found = await compute.read(caller_of(call), flavors.projects, flavor_id)
-    return {"flavor_access": [{"flavor_id": flavor_id, "tenant_id": one} for one in found]}
+    project_ids = await compute.read(caller_of(call), flavors.projects, flavor_id)
+    return {"flavor_access": [{"flavor_id": flavor_id, "tenant_id": one} for one in project_ids]}
 
 
 _ONE = "flavors/{flavor_id}"

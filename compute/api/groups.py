@@ -1,4 +1,4 @@
-"""Server groups."""
+"""The server groups API."""
 
 from __future__ import annotations
 
@@ -11,8 +11,9 @@ from atoll.json_types import Json
 from atoll.listing import ALL
 from atoll.web import Call, ResponseBody, Versions, caller_of, enclosed
 from compute.api.bodies import Body, Count, Name
-from compute.api.calls import NovaListing, asked, page_of, route, with_quotas
+from compute.api.calls import NovaListing, page_of, payload, route, with_quotas
 from compute.facade import Compute
+from compute.model import GroupRow
 from compute.service import groups
 from compute.service.transaction import Transaction
 
@@ -20,7 +21,7 @@ Policy = Literal["affinity", "anti-affinity", "soft-affinity", "soft-anti-affini
 
 
 class Rules(Body):
-    """How many servers of a group with anti-affinity may share a host."""
+    """How many members of an anti-affinity group may share a host."""
 
     max_server_per_host: Count = 0
 
@@ -34,7 +35,7 @@ class NewGroup(Body):
     rules: Annotated[Rules, Versions(64)] = Field(default_factory=Rules)
 
 
-def _show(tx: Transaction, call: Call[Any], row: Json) -> Json:
+def _show(tx: Transaction, call: Call[Any], row: GroupRow) -> Json:
     rules = {"max_server_per_host": row["per_host_max"]} if row["per_host_max"] else {}
     return {
         "id": row["id"],
@@ -50,26 +51,26 @@ async def list_groups(compute: Compute, call: Call[None]) -> ResponseBody:
     """List server groups."""
     caller = caller_of(call)
 
-    def run(transaction: Transaction) -> list[Json]:
+    def run(tx: Transaction) -> list[Json]:
         rows = groups.list_groups(
-            transaction, ALL, of_all=caller.is_admin and call.query.flag("all_projects")
+            tx, ALL, of_all=caller.is_admin and call.query.flag("all_projects")
         )
-        return [_show(transaction, call, row) for row in page_of(call, rows)]
+        return [_show(tx, call, row) for row in page_of(call, rows)]
 
     return {"server_groups": await compute.read(caller, run)}
 
 
 async def create_group(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Create a server group."""
-    told = asked(call)
-    (policy,), per_host_max = told.policies or (told.policy,), told.rules.max_server_per_host
+    body = payload(call)
+    (policy,), per_host_max = body.policies or (body.policy,), body.rules.max_server_per_host
     if policy is None:
-        raise InvalidError("Invalid input for server_group: it needs a policy.")
+        raise InvalidError("Invalid input for server_group: a policy is required.")
     if per_host_max and policy != "anti-affinity":
         raise InvalidError("Only anti-affinity policy supports rules.")
 
-    def run(transaction: Transaction) -> Json:
-        return _show(transaction, call, groups.create(transaction, told.name, policy, per_host_max))
+    def run(tx: Transaction) -> Json:
+        return _show(tx, call, groups.create(tx, body.name, policy, per_host_max))
 
     return {"server_group": await compute.write(await with_quotas(compute, caller_of(call)), run)}
 
@@ -77,8 +78,8 @@ async def create_group(compute: Compute, call: Call[Any]) -> ResponseBody:
 async def get_group(compute: Compute, call: Call[None]) -> ResponseBody:
     """Show a server group."""
 
-    def run(transaction: Transaction) -> Json:
-        return _show(transaction, call, groups.get(transaction, call.path["server_group_id"]))
+    def run(tx: Transaction) -> Json:
+        return _show(tx, call, groups.get(tx, call.path["server_group_id"]))
 
     return {"server_group": await compute.read(caller_of(call), run)}
 

@@ -1,4 +1,4 @@
-"""Key pairs, which belong to users."""
+"""The key pairs API. Key pairs belong to users, not to projects."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from atoll.web import Call, ResponseBody, Versions, caller_of, enclosed, next_li
 from compute.api.bodies import Body, Name
 from compute.api.calls import (
     NovaListing,
-    answer,
-    asked,
-    moment,
+    format_time,
     page_of,
     parse_ms,
+    payload,
+    respond,
     route,
     with_quotas,
 )
@@ -31,7 +31,7 @@ from compute.service.certificates import Authority
 
 
 class NewKeyPair(Body):
-    """A new key pair. Until 2.91, one is made where there is no public key."""
+    """A new key pair. Up to microversion 2.91, a key is generated if `public_key` is omitted."""
 
     name: Annotated[Name, Field(pattern=r"^[\w .@-]+$")]
     public_key: Annotated[str, Field(min_length=1, max_length=16_384)] | None = None
@@ -40,17 +40,17 @@ class NewKeyPair(Body):
 
 
 def _owner(call: Call[Any], named: str = "") -> str:
-    """Return the user whose key pairs are meant; administrators may name another."""
+    """Return the user whose key pairs the request is about. Administrators may name any user."""
     caller = caller_of(call)
     user_id = named or call.query.get("user_id") or caller.user_id
     if user_id != caller.user_id and not caller.is_admin:
-        raise ForbiddenError("Only administrators see and change the key pairs of others.")
+        raise ForbiddenError("Only administrators can access other users' key pairs.")
     return user_id
 
 
 def _show(call: Call[Any], row: KeyPairRow, **more: str) -> Json:
-    shown = {"name": row["name"], "public_key": row["public_key"]}
-    return shown | {"fingerprint": row["fingerprint"], **more} | call.since(2, type=row["kind"])
+    view = {"name": row["name"], "public_key": row["public_key"]}
+    return view | {"fingerprint": row["fingerprint"], **more} | call.since(2, type=row["kind"])
 
 
 async def list_key_pairs(compute: Compute, call: Call[None]) -> ResponseBody:
@@ -62,19 +62,19 @@ async def list_key_pairs(compute: Compute, call: Call[None]) -> ResponseBody:
 
 
 async def create_key_pair(compute: Compute, call: Call[Any]) -> Response:
-    """Create a key pair, or keep a public key or a certificate."""
-    caller, told = await with_quotas(compute, caller_of(call)), asked(call)
-    user_id, private, public = _owner(call, told.user_id), "", told.public_key
+    """Generate a key pair, or import a public key or certificate."""
+    caller, body = await with_quotas(compute, caller_of(call)), payload(call)
+    user_id, private, public = _owner(call, body.user_id), "", body.public_key
     if public is None and call.at_least(92):
         raise InvalidError("Invalid input for keypair: 'public_key' is a required property")
-    if public is None and told.type == "x509":
+    if public is None and body.type == "x509":
         authority = Authority(compute.cloud, compute.authority_key)
         private, public = await trio.to_thread.run_sync(authority.issue, user_id, compute.now_s())
     elif public is None:
         private, public = await trio.to_thread.run_sync(key_pairs.generate)
-    row = await compute.write(caller, key_pairs.create, user_id, told.name, public, told.type)
-    shown = _show(call, row, user_id=row["user_id"]) | ({"private_key": private} if private else {})
-    return answer({"keypair": shown}, 201 if call.at_least(2) else 200)
+    row = await compute.write(caller, key_pairs.create, user_id, body.name, public, body.type)
+    view = _show(call, row, user_id=row["user_id"]) | ({"private_key": private} if private else {})
+    return respond({"keypair": view}, 201 if call.at_least(2) else 200)
 
 
 async def get_key_pair(compute: Compute, call: Call[None]) -> ResponseBody:
@@ -83,7 +83,7 @@ async def get_key_pair(compute: Compute, call: Call[None]) -> ResponseBody:
         caller_of(call), key_pairs.get, _owner(call), call.path["keypair_name"]
     )
     times = {
-        "created_at": moment(parse_ms(row["created_at"])),
+        "created_at": format_time(parse_ms(row["created_at"])),
         "deleted_at": None,
         "updated_at": None,
     }
@@ -101,18 +101,18 @@ async def get_key_pair(compute: Compute, call: Call[None]) -> ResponseBody:
 async def delete_key_pair(compute: Compute, call: Call[None]) -> Response:
     """Delete a key pair."""
     await compute.write(caller_of(call), key_pairs.remove, _owner(call), call.path["keypair_name"])
-    return answer(None, 204 if call.at_least(2) else 202)
+    return respond(None, 204 if call.at_least(2) else 202)
 
 
 async def get_authority(compute: Compute, call: Call[None]) -> ResponseBody:
-    """Show the certificate of the authority that signs key pairs of the type x509."""
+    """Show the certificate of the authority that signs x509 key pairs."""
     call.allow()
     data = Authority(compute.cloud, compute.authority_key).certificate()
     return {"certificate": {"data": data, "private_key": None}}
 
 
 async def get_bundle_certificate(compute: Compute, call: Call[None]) -> ResponseBody:
-    """Show the certificate for which bundles of images are encrypted."""
+    """Show the certificate with which to encrypt EC2 image bundles."""
     call.allow()
     key = (await compute.bundle_key.get()).public_key()
     data = Authority(compute.cloud, compute.authority_key).certify_for_bundles(key)

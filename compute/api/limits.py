@@ -1,4 +1,4 @@
-"""How much a project may have, and has. Identity keeps the quotas, with those of all services."""
+"""The limits and quotas API. The identity service stores the projects' limits."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from atoll.quotas import below_usage, quota_details
 from atoll.sql.transaction import SYSTEM
 from atoll.web import Call, ResponseBody, enclosed
 from compute.api.bodies import Body
-from compute.api.calls import NovaListing, asked, route
+from compute.api.calls import NovaListing, payload, route
 from compute.errors import NotFoundError
 from compute.facade import Compute
 from compute.service import quotas
@@ -23,7 +23,7 @@ _OF_NETWORKS = {
     "security_groups": "security_group",
     "security_group_rules": "security_group_rule",
 }
-"""Quotas of the service for networks that early microversions show and set."""
+"""Network quotas that early microversions expose, with their names in the network service."""
 _ABSOLUTE = {
     "instances": "maxTotalInstances",
     "cores": "maxTotalCores",
@@ -50,12 +50,12 @@ _FIELDS: Any = dict.fromkeys(
     (*QUOTAS, *_OF_NETWORKS), (Annotated[int, Field(ge=-1, le=2**31 - 1)], -1)
 )
 Quotas = create_model(
-    "Quotas", __base__=Body, __doc__="Quotas; -1 is no limit.", force=(bool, False), **_FIELDS
+    "Quotas", __base__=Body, __doc__="Quotas; -1 means unlimited.", force=(bool, False), **_FIELDS
 )
 
 
 def _names(call: Call[Any]) -> list[str]:
-    """Return the quotas that a microversion has."""
+    """Return the names of the quotas that the request's microversion exposes."""
     has_networks = not call.at_least(50 if "class_id" in call.path else 36)
     gone = () if has_networks else ("fixed_ips", *_OF_NETWORKS)
     return [
@@ -72,30 +72,30 @@ def _user(call: Call[Any]) -> str:
 async def _limits(
     compute: Compute, call: Call[Any], project_id: str, user_id: str = ""
 ) -> dict[str, int]:
-    found, names = dict(await compute.quotas(project_id)), _names(call)
+    limits, names = dict(await compute.quotas(project_id)), _names(call)
     if "floating_ips" in names:
         theirs = await compute.clients.identity.quotas("network", project_id)
-        found |= {name: theirs.get(other, -1) for name, other in _OF_NETWORKS.items()}
+        limits |= {name: theirs.get(other, -1) for name, other in _OF_NETWORKS.items()}
     if user_id:
-        found |= await compute.read(SYSTEM, quotas.of_user, project_id, user_id)
-    return {name: found[name] for name in names}
+        limits |= await compute.read(SYSTEM, quotas.of_user, project_id, user_id)
+    return {name: limits[name] for name in names}
 
 
 async def _used(compute: Compute, call: Call[Any], project_id: str) -> Mapping[str, int]:
-    found = await compute.read(SYSTEM, quotas.used, project_id, _user(call))
+    usage = await compute.read(SYSTEM, quotas.used, project_id, _user(call))
     if "floating_ips" in _names(call):
-        found |= await compute.clients.networks.used(project_id)
-    return found
+        usage |= await compute.clients.networks.used(project_id)
+    return usage
 
 
 async def get_limits(compute: Compute, call: Call[None]) -> ResponseBody:
-    """Show what the project may have, and has."""
+    """Show the project's limits and usage."""
     project_id = call.query.get("tenant_id", call.caller.project_id)
     call.allow(project=project_id)
     limit, has = await _limits(compute, call, project_id), await _used(compute, call, project_id)
     absolute = {
-        **{told: limit[name] for name, told in _ABSOLUTE.items() if name in limit},
-        **{told: has[name] for name, told in _USED.items() if name in limit},
+        **{field: limit[name] for name, field in _ABSOLUTE.items() if name in limit},
+        **{field: has[name] for name, field in _USED.items() if name in limit},
         **call.until(38, maxImageMeta=limit["metadata_items"]),
     }
     return {"limits": {"rate": [], "absolute": absolute}}
@@ -110,12 +110,12 @@ async def get_quotas(compute: Compute, call: Call[None]) -> ResponseBody:
 
 
 async def get_default_quotas(compute: Compute, call: Call[None]) -> ResponseBody:
-    """Show the quotas of projects that have none of their own."""
+    """Show the default quotas."""
     return {"quota_set": {"id": call.project_in_path(), **await _limits(compute, call, "")}}
 
 
 async def get_quota_details(compute: Compute, call: Call[None]) -> ResponseBody:
-    """Show the quotas of a project, and what of them is used."""
+    """Show a project's quotas with their usage."""
     project_id = call.project_in_path()
     limit, has = (
         await _limits(compute, call, project_id, _user(call)),
@@ -124,49 +124,49 @@ async def get_quota_details(compute: Compute, call: Call[None]) -> ResponseBody:
     return {"quota_set": {"id": project_id, **quota_details(limit, has)}}
 
 
-def _wanted(call: Call[Any]) -> dict[str, int]:
-    wanted: dict[str, int] = asked(call).model_dump(exclude_unset=True, exclude={"force"})
-    for name in wanted.keys() - _names(call):
+def _requested(call: Call[Any]) -> dict[str, int]:
+    requested: dict[str, int] = payload(call).model_dump(exclude_unset=True, exclude={"force"})
+    for name in requested.keys() - _names(call):
         raise InvalidError(f"Additional properties are not allowed ('{name}' was unexpected)")
-    return wanted
+    return requested
 
 
-def _by_service(wanted: Mapping[str, int]) -> dict[str, dict[str, int]]:
-    ours = {name: wanted[name] for name in wanted if name in QUOTAS}
-    theirs = {_OF_NETWORKS[name]: wanted[name] for name in wanted if name not in QUOTAS}
+def _by_service(requested: Mapping[str, int]) -> dict[str, dict[str, int]]:
+    ours = {name: requested[name] for name in requested if name in QUOTAS}
+    theirs = {_OF_NETWORKS[name]: requested[name] for name in requested if name not in QUOTAS}
     return {"compute": ours, **({"network": theirs} if theirs else {})}
 
 
 async def set_quotas(compute: Compute, call: Call[Any]) -> ResponseBody:
-    """Set quotas of a project, or of a user in it; below what is used only with `force`."""
-    project_id, user_id, wanted = call.project_in_path(), _user(call), _wanted(call)
+    """Set quotas of a project, or of a user in it. A limit below current usage needs `force`."""
+    project_id, user_id, requested = call.project_in_path(), _user(call), _requested(call)
     has = await _used(compute, call, project_id)
-    too_low = [] if asked(call).force else below_usage(wanted, has)
-    for name, limit in wanted.items():
+    too_low = [] if payload(call).force else below_usage(requested, has)
+    for name, limit in requested.items():
         if name in too_low:
             raise InvalidError(
                 f"Quota limit {limit} for {name} must be greater than or equal to already used and "
                 f"reserved {has[name]}."
             )
         if user_id and name not in quotas.COUNTED:
-            raise InvalidError(f"The quota {name} is set for a whole project, not for a user.")
+            raise InvalidError(f"The quota {name} can be set only for a project, not for a user.")
     if user_id:
-        await compute.write(SYSTEM, quotas.set_of_user, project_id, user_id, wanted)
+        await compute.write(SYSTEM, quotas.set_of_user, project_id, user_id, requested)
     else:
-        for kind, some in _by_service(wanted).items():
+        for kind, some in _by_service(requested).items():
             await compute.clients.identity.set_quotas(kind, project_id, some)
     return {"quota_set": await _limits(compute, call, project_id, user_id)}
 
 
 async def reset_quotas(compute: Compute, call: Call[None]) -> None:
-    """Give a project the default quotas, or a user those of the project."""
+    """Reset a project's quotas to the defaults, or a user's to those of the project."""
     await compute.write(SYSTEM, quotas.reset_users, call.project_in_path(), _user(call))
     if not _user(call):
         await compute.clients.identity.reset_quotas("compute", call.project_in_path())
 
 
 async def get_quota_class(compute: Compute, call: Call[Any]) -> ResponseBody:
-    """Show the default quotas; there is no other class than `default`."""
+    """Show the default quotas. The only quota class is `default`."""
     call.allow()
     if call.path["class_id"] != "default":
         raise NotFoundError(f"Quota class {call.path['class_id']} could not be found.")
@@ -176,7 +176,7 @@ async def get_quota_class(compute: Compute, call: Call[Any]) -> ResponseBody:
 async def set_quota_class(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Set the default quotas."""
     await get_quota_class(compute, call)
-    for kind, some in _by_service(_wanted(call)).items():
+    for kind, some in _by_service(_requested(call)).items():
         await compute.clients.identity.set_default_quotas(kind, some)
     return {"quota_class_set": await _limits(compute, call, "")}
 

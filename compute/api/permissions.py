@@ -1,4 +1,4 @@
-"""Who may do what, unless an operator's policy file says else."""
+"""The default policy rule of each compute permission. The policy file can override them."""
 
 from __future__ import annotations
 

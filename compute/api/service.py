@@ -1,4 +1,4 @@
-"""Servers as a service of the cloud."""
+"""Assembles the compute service from its routes, sagas, duties and agent handlers."""
 
 from __future__ import annotations
 
@@ -54,34 +54,34 @@ SAGAS = (
 _FAULT_NAMES = {**FAULT_NAMES, 415: "badMediaType", 501: "notImplemented"}
 
 
-async def answer(compute: Compute, message: Message) -> Body:
-    """Hear how a host is, and tell its agent what is wanted there."""
+async def handle_report(compute: Compute, message: Message) -> Body:
+    """Handle an agent's report, and return the changes to its host's desired state."""
     try:
         report = parse(message.body)
     except ValueError as error:
-        raise InvalidError(f"This is no report of a host: {error}") from error
+        raise InvalidError(f"Invalid host report: {error}") from error
     return await compute.handle_report(report)
 
 
-async def _hear_of_growth(compute: Compute, message: Message) -> None:
-    told = {name: message.body[name] for name in ("server_id", "volume_id", "size_gib")}
-    await compute.write(SYSTEM, attach.record_extension, **told)
+async def _handle_extension(compute: Compute, message: Message) -> None:
+    event = {name: message.body[name] for name in ("server_id", "volume_id", "size_gib")}
+    await compute.write(SYSTEM, attach.record_extension, **event)
 
 
-async def _begin_with_flavors(_context: ServiceContext, _compute: Compute) -> None:
-    """Have nothing ready but flavors."""
+async def _no_defaults(_context: ServiceContext, _compute: Compute) -> None:
+    """Create no defaults other than flavors."""
     await trio.lowlevel.checkpoint()
 
 
 def service(
     find_clients: Callable[[ServiceContext], Clients],
-    begin: Callable[[ServiceContext, Compute], Awaitable[None]] = _begin_with_flavors,
+    create_defaults: Callable[[ServiceContext, Compute], Awaitable[None]] = _no_defaults,
 ) -> Service[Compute]:
-    """Return the service.
+    """Return the declaration of the compute service.
 
     Args:
-        find_clients: finds the services that servers are made with among those before this one.
-        begin: has more ready for the first server; called before the tables have any flavors.
+        find_clients: returns the clients of the services that were opened earlier.
+        create_defaults: creates a new cloud's defaults. It runs before the flavors are created.
     """
 
     @asynccontextmanager
@@ -95,9 +95,9 @@ def service(
             runner = Runner(compute, SAGAS, f"{os.uname().nodename}:{context.data}"[:255], nursery)
             compute.on_saga = runner.start
             context.duties.add("compute.sagas", runner.resume, interval_s=RESUME_INTERVAL_S)
-            grown = partial(_hear_of_growth, compute)
+            grown = partial(_handle_extension, compute)
             await nursery.start(context.bus.listen, "compute-volumes", EXTENDED, grown)
-            await begin(context, compute)
+            await create_defaults(context, compute)
             await compute.write(SYSTEM, prepare)
             yield compute
             nursery.cancel_scope.cancel()
@@ -115,7 +115,7 @@ def service(
         catalog=(CatalogEntry("compute", "nova", VERSION),),
         purge=purge,
         quotas=QUOTAS,
-        agents={"compute": answer, **AGENTS},
+        agents={"compute": handle_report, **AGENTS},
         duties=(
             Duty("watch", duties.watch, interval_s=5),
             Duty("reopen_disks", duties.reopen_disks, interval_s=3),

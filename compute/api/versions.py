@@ -1,4 +1,4 @@
-"""Versions and extensions, which clients ask for first."""
+"""Version discovery and the list of extensions."""
 
 from __future__ import annotations
 
@@ -57,11 +57,11 @@ EXTENSIONS = {
     "os-user-data": "UserData",
     "os-volumes": "Volumes",
 }
-"""Alias → name, of what was an extension once and is there."""
+"""The supported former extensions of Nova: their names, by alias."""
 
 
 def canonical_path(path: str) -> str:
-    """Return a path below /v2.1. Older clients write /v2, or put their project's id behind it."""
+    """Rewrite older clients' paths, which begin with /v2 or include a project id, to /v2.1."""
     return _ROOT.sub(VERSION, path)
 
 
@@ -89,7 +89,7 @@ async def get_version(_compute: Compute, call: Call[None]) -> ResponseBody:
 
 
 async def get_legacy_version(_compute: Compute, call: Call[None]) -> ResponseBody:
-    """Show v2.0, which is another name of microversion 2.1."""
+    """Show version 2.0, which is an alias of microversion 2.1."""
     return {"version": _legacy_version(call, f"{_MEDIA_TYPE};version=2")}
 
 

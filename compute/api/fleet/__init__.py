@@ -1,4 +1,4 @@
-"""Hosts, under all the names that Nova has for them."""
+"""The APIs for compute hosts: hypervisors, services, aggregates and drift."""
 
 from compute.api.fleet import aggregates, drift, hypervisors, services
 

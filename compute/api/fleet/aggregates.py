@@ -1,4 +1,4 @@
-"""Host aggregates."""
+"""The host aggregates API."""
 
 from __future__ import annotations
 
@@ -10,9 +10,10 @@ from pydantic import Field
 from atoll.json_types import Json
 from atoll.web import Call, ResponseBody, caller_of, enclosed
 from compute.api.bodies import EMPTY_IS_NULL, Body, Id, Key, Name, Text
-from compute.api.calls import action, asked, moment, route
+from compute.api.calls import action, format_time, payload, route
 from compute.api.proxies.forwarder import forward
 from compute.facade import Compute
+from compute.model import AggregateRow
 from compute.service.hosts import aggregates
 
 
@@ -36,7 +37,7 @@ class Member(Body):
 
 
 class Labels(Body):
-    """Metadata of an aggregate; null removes a key."""
+    """Metadata to set on an aggregate; null deletes a key."""
 
     metadata: dict[Key, Text | None]
 
@@ -47,25 +48,25 @@ class CachedImage(Body):
     id: Id
 
 
-def _summary(call: Call[Any], row: Json) -> Json:
+def _summary(call: Call[Any], row: AggregateRow) -> Json:
     return {
         "id": row["number"],
         "name": row["name"],
         "availability_zone": row["metadata"].get(aggregates.ZONE),
-        "created_at": moment(row["created_ms"]),
-        "updated_at": moment(row["updated_ms"]),
+        "created_at": format_time(row["created_ms"]),
+        "updated_at": format_time(row["updated_ms"]),
         "deleted": False,
         "deleted_at": None,
         **call.since(41, uuid=row["id"]),
     }
 
 
-def _show(call: Call[Any], row: Json) -> Json:
+def _show(call: Call[Any], row: AggregateRow) -> Json:
     return {**_summary(call, row), "hosts": row["hosts"], "metadata": row["metadata"]}
 
 
 async def _change(
-    compute: Compute, call: Call[Any], change: Callable[..., Json], *arguments: object
+    compute: Compute, call: Call[Any], change: Callable[..., AggregateRow], *arguments: object
 ) -> ResponseBody:
     row = await compute.write(caller_of(call), change, call.path["aggregate_id"], *arguments)
     return {"aggregate": _show(call, row)}
@@ -79,8 +80,8 @@ async def list_aggregates(compute: Compute, call: Call[None]) -> ResponseBody:
 
 async def create_aggregate(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Create an aggregate."""
-    told = asked(call)
-    row = await compute.write(caller_of(call), aggregates.create, told.name, told.availability_zone)
+    body = payload(call)
+    row = await compute.write(caller_of(call), aggregates.create, body.name, body.availability_zone)
     return {"aggregate": _summary(call, row)}
 
 
@@ -91,9 +92,9 @@ async def get_aggregate(compute: Compute, call: Call[Any]) -> ResponseBody:
 
 
 async def update_aggregate(compute: Compute, call: Call[Any]) -> ResponseBody:
-    """Rename an aggregate, or its zone."""
-    zone = asked(call).model_dump(exclude_unset=True, exclude={"name"})
-    return await _change(compute, call, aggregates.change, zone, asked(call).name)
+    """Change an aggregate's name or availability zone."""
+    zone = payload(call).model_dump(exclude_unset=True, exclude={"name"})
+    return await _change(compute, call, aggregates.change, zone, payload(call).name)
 
 
 async def delete_aggregate(compute: Compute, call: Call[None]) -> None:
@@ -102,25 +103,26 @@ async def delete_aggregate(compute: Compute, call: Call[None]) -> None:
 
 
 async def add_host(compute: Compute, call: Call[Any]) -> ResponseBody:
-    """Put a host into an aggregate."""
-    return await _change(compute, call, aggregates.add_host, asked(call).host)
+    """Add a host to an aggregate."""
+    return await _change(compute, call, aggregates.add_host, payload(call).host)
 
 
 async def remove_host(compute: Compute, call: Call[Any]) -> ResponseBody:
-    """Take a host out of an aggregate."""
-    return await _change(compute, call, aggregates.remove_host, asked(call).host)
+    """Remove a host from an aggregate."""
+    return await _change(compute, call, aggregates.remove_host, payload(call).host)
 
 
 async def set_labels(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Set or remove keys of an aggregate's metadata."""
-    return await _change(compute, call, aggregates.change, asked(call).metadata)
+    return await _change(compute, call, aggregates.change, payload(call).metadata)
 
 
 async def cache_images(compute: Compute, call: Call[Any]) -> None:
-    """Have images ready to be cloned on the hosts of an aggregate."""
+    """Cache images on the hosts of an aggregate, so that servers boot from them faster."""
     row = await compute.read(caller_of(call), aggregates.get, call.path["aggregate_id"])
-    for image in asked(call):
-        for host in row["hosts"] or [None]:
+    hosts: list[str | None] = [*row["hosts"]] or [None]
+    for image in payload(call):
+        for host in hosts:
             body = {"image_base": {"image_id": image.id, "host": host}}
             await forward(compute, call, "volume", "POST", "image-bases", body=body)
 

@@ -1,4 +1,4 @@
-"""Drift between the tables and the hosts; `atoll compute` asks here."""
+"""Atoll's API extension for drift between the database and the hosts, used by `atoll compute`."""
 
 from __future__ import annotations
 
@@ -7,31 +7,31 @@ from typing import Any
 
 from atoll.web import Call, ResponseBody, caller_of
 from compute.api.bodies import Body
-from compute.api.calls import action, asked, route
+from compute.api.calls import action, payload, route
 from compute.facade import Compute
 from compute.service.hosts import drift
 
 
 class Mending(Body):
-    """Whether guests that no server stands for are ended."""
+    """Whether to also destroy guests that belong to no server."""
 
     end_unknown: bool = False
 
 
-def _show(found: Iterable[drift.Drift]) -> ResponseBody:
+def _show(entries: Iterable[drift.Drift]) -> ResponseBody:
     names = "kind", "host", "server_id", "detail"
-    return {"drift": [{name: getattr(one, name) for name in names} for one in found]}
+    return {"drift": [{name: getattr(one, name) for name in names} for one in entries]}
 
 
 async def list_drift(compute: Compute, call: Call[None]) -> ResponseBody:
-    """List where the tables disagree with each other or with the hosts (Atoll's own)."""
+    """List inconsistencies within the database, or between it and the hosts (Atoll extension)."""
     return await compute.read(caller_of(call), lambda tx: _show(drift.find(tx)))
 
 
 async def mend_drift(compute: Compute, call: Call[Any]) -> ResponseBody:
-    """Mend drift, and list what was mended (Atoll's own)."""
+    """Repair drift, and list what was repaired (Atoll extension)."""
     return _show(
-        await compute.write(caller_of(call), drift.repair, ends_unknown=asked(call).end_unknown)
+        await compute.write(caller_of(call), drift.repair, ends_unknown=payload(call).end_unknown)
     )
 
 

@@ -1,25 +1,25 @@
-"""Hosts as services that operators switch, as availability zones, and as `os-hosts`."""
+"""The APIs for compute services, availability zones and `os-hosts`."""
 
 from __future__ import annotations
 
 from typing import Annotated, Any, Literal
 
-from sqlalchemy import String, cast, select
+from sqlalchemy import String, cast
 
 from atoll.failures import InvalidError
 from atoll.json_types import Json
 from atoll.web import Call, HttpError, ResponseBody, Versions, caller_of
 from compute.api.bodies import Body, Name
-from compute.api.calls import NovaListing, moment, route
+from compute.api.calls import NovaListing, format_time, route
 from compute.errors import NotFoundError
 from compute.facade import Compute
 from compute.service.hosts import aggregates, hosts
-from compute.service.hosts.hosts import HOSTS
+from compute.service.hosts.hosts import HOSTS, HostStatus
 from compute.service.servers import SERVERS
 from compute.service.transaction import Transaction
 
 BINARY = "nova-compute"
-"""As operators and their scripts know the agent of a host."""
+"""The name under which operators and their scripts know a host's agent."""
 _OLD_ACTIONS = {
     "enable": ("status",),
     "disable": ("status",),
@@ -29,7 +29,7 @@ _OLD_ACTIONS = {
 
 
 class ServiceChanges(Body):
-    """Whether a host gets new servers, and whether it counts as down."""
+    """Whether a host is enabled for scheduling, and whether it is forced down."""
 
     status: Annotated[Literal["enabled", "disabled"] | None, Versions(53)] = None
     disabled_reason: Name = ""
@@ -39,79 +39,79 @@ class ServiceChanges(Body):
 
 
 class HostChanges(Body):
-    """Whether a host gets new servers."""
+    """Whether a host is enabled for scheduling."""
 
     status: Literal["enable", "disable"] | None = None
     maintenance_mode: Literal["enable", "disable"] | None = None
 
 
-def identify(call: Call[Any], host: Json) -> Json:
-    """Return what services and hypervisors both show of a host."""
+def identify(call: Call[Any], host: HostStatus) -> Json:
+    """Return the fields that a host's service view and hypervisor view share."""
     return {
-        "id": host["id" if call.at_least(53) else "number"],
+        "id": host["id"] if call.at_least(53) else host["number"],
         "state": "up" if host["is_up"] else "down",
         "status": "enabled" if host["is_enabled"] else "disabled",
     }
 
 
-def by_id(tx: Transaction, kind: str, id_: str) -> Json:
+def by_id(tx: Transaction, kind: str, id_: str) -> HostStatus:
     """Return a host by its number or its UUID."""
     for host in hosts.list_hosts(tx, (HOSTS.c.id == id_) | (cast(HOSTS.c.number, String) == id_)):
         return host
     raise NotFoundError(f"{kind} with ID '{id_}' could not be found.")
 
 
-def _show(call: Call[Any], host: Json) -> Json:
+def _show(call: Call[Any], host: HostStatus) -> Json:
     return {
         **identify(call, host),
         "binary": BINARY,
         "host": host["name"],
         "zone": host["zone"],
-        "updated_at": moment(host["heard_ms"]),
+        "updated_at": format_time(host["heard_ms"]),
         "disabled_reason": host["disabled_reason"] or None,
         **call.since(11, forced_down=host["is_forced_down"]),
     }
 
 
 async def list_services(compute: Compute, call: Call[None]) -> ResponseBody:
-    """List services: the agent of each host."""
+    """List compute services: one agent per host."""
     query = call.query
     only = [HOSTS.c.name == name for name in query.getlist("host")[-1:]]
     rows = await compute.read(caller_of(call), hosts.list_hosts, *only)
     return {"services": [_show(call, row) for row in rows if query.get("binary", BINARY) == BINARY]}
 
 
-def _columns(told: ServiceChanges, status: str | None) -> Json:
-    if told.disabled_reason and status != "disabled":
+def _columns(body: ServiceChanges, status: str | None) -> Json:
+    if body.disabled_reason and status != "disabled":
         raise InvalidError("Specifying 'disabled_reason' needs the status 'disabled'.")
-    found: Json = {} if told.forced_down is None else {"is_forced_down": told.forced_down}
+    columns: Json = {} if body.forced_down is None else {"is_forced_down": body.forced_down}
     if status:
-        found |= {"is_enabled": status == "enabled", "disabled_reason": told.disabled_reason}
-    if not found:
+        columns |= {"is_enabled": status == "enabled", "disabled_reason": body.disabled_reason}
+    if not columns:
         raise InvalidError(
             "No updates were requested. Fields 'status' or 'forced_down' should be specified."
         )
-    return found
+    return columns
 
 
 async def update_service(compute: Compute, call: Call[ServiceChanges]) -> ResponseBody:
-    """Enable or disable a host, or declare it down. Until 2.52 the path names the action."""
-    caller, told, named = caller_of(call), call.body, call.path["service_id"]
+    """Enable, disable or force down a host. Up to microversion 2.52, the path names the action."""
+    caller, body, named = caller_of(call), call.body, call.path["service_id"]
     if call.at_least(53):
         name = (await compute.read(caller, by_id, "Service", named))["name"]
-        host = await compute.write(caller, hosts.change, name, **_columns(told, told.status))
+        host = await compute.write(caller, hosts.change, name, **_columns(body, body.status))
         return {"service": _show(call, host)}
-    if named not in _OLD_ACTIONS or told.binary != BINARY:
-        raise NotFoundError(f"Could not find action {named} of binary {told.binary}.")
+    if named not in _OLD_ACTIONS or body.binary != BINARY:
+        raise NotFoundError(f"Could not find action {named} of binary {body.binary}.")
     status = None if named == "force-down" else f"{named.partition('-')[0]}d"
-    shown = _show(
-        call, await compute.write(caller, hosts.change, told.host, **_columns(told, status))
+    view = _show(
+        call, await compute.write(caller, hosts.change, body.host, **_columns(body, status))
     )
-    return {"service": {name: shown[name] for name in ("host", "binary", *_OLD_ACTIONS[named])}}
+    return {"service": {name: view[name] for name in ("host", "binary", *_OLD_ACTIONS[named])}}
 
 
 async def delete_service(compute: Compute, call: Call[None]) -> None:
-    """Forget a host that has no servers. It comes back if its agent still runs."""
+    """Delete the service of a host without servers. It reappears if its agent still runs."""
     host = await compute.read(caller_of(call), by_id, "Service", call.path["service_id"])
     await compute.write(caller_of(call), aggregates.forget_host, host["name"])
 
@@ -127,17 +127,17 @@ async def list_zone_details(compute: Compute, call: Call[None]) -> ResponseBody:
     return {"availabilityZoneInfo": _zones(await compute.read(caller_of(call), hosts.list_hosts))}
 
 
-def _zones(rows: list[Json]) -> list[Json]:
+def _zones(rows: list[HostStatus]) -> list[Json]:
     usable = {row["zone"] for row in rows if row["is_up"] and row["is_enabled"]}
     agents: dict[str, Json] = {name: {} for name in hosts.zones_of(rows)}
     for row in rows:
         state = {"available": row["is_up"], "active": row["is_enabled"]}
         agents[row["zone"]][row["name"]] = {
-            BINARY: {**state, "updated_at": moment(row["heard_ms"])}
+            BINARY: {**state, "updated_at": format_time(row["heard_ms"])}
         }
     return [
-        {"zoneName": name, "zoneState": {"available": name in usable}, "hosts": found}
-        for name, found in agents.items()
+        {"zoneName": name, "zoneState": {"available": name in usable}, "hosts": by_host}
+        for name, by_host in agents.items()
     ]
 
 
@@ -153,13 +153,13 @@ async def list_hosts(compute: Compute, call: Call[None]) -> ResponseBody:
 
 
 async def get_host(compute: Compute, call: Call[None]) -> ResponseBody:
-    """Show what a host has, and what each project uses of it."""
+    """Show a host's capacity, and each project's usage of it."""
 
-    def run(transaction: Transaction) -> list[Json]:
-        host = hosts.get(transaction, call.path["host_name"])
+    def run(tx: Transaction) -> list[Json]:
+        host = hosts.get(tx, call.path["host_name"])
         sizes = {"(total)": (host["vcpus"], host["memory_mib"])}
         sizes["(used_now)"] = sizes["(used_max)"] = host["vcpus_used"], host["memory_used_mib"]
-        for server in transaction.rows(select(SERVERS).filter_by(host=host["name"])):
+        for server in tx.where(SERVERS, host=host["name"]):
             (vcpus, memory_mib), flavor = sizes.get(server["project_id"], (0, 0)), server["flavor"]
             sizes[server["project_id"]] = vcpus + flavor["vcpus"], memory_mib + flavor["memory_mib"]
         return [
@@ -178,19 +178,19 @@ async def get_host(compute: Compute, call: Call[None]) -> ResponseBody:
 
 async def update_host(compute: Compute, call: Call[HostChanges]) -> ResponseBody:
     """Enable or disable a host."""
-    name, told = call.path["host_name"], call.body
-    if told.maintenance_mode:
+    name, body = call.path["host_name"], call.body
+    if body.maintenance_mode:
         await refuse_power(compute, call)
-    if not told.status:
+    if not body.status:
         raise InvalidError("'status' or 'maintenance_mode' needed for host update")
     await compute.write(
-        caller_of(call), hosts.change, name, is_enabled=told.status == "enable", disabled_reason=""
+        caller_of(call), hosts.change, name, is_enabled=body.status == "enable", disabled_reason=""
     )
-    return {"host": name, "status": f"{told.status}d"}
+    return {"host": name, "status": f"{body.status}d"}
 
 
 async def refuse_power(compute: Compute, call: Call[Any]) -> None:
-    """Answer 501, as Nova does with libvirt: hosts are not switched through the API."""
+    """Respond with 501, as Nova does with libvirt: host power actions are not supported."""
     await compute.read(caller_of(call), hosts.get, call.path["host_name"])
     raise HttpError(501, "The requested functionality is not supported.")
 

@@ -1,4 +1,4 @@
-"""Images, volumes and networks in Nova's old words. Their own APIs do the work, and judge it."""
+"""Nova's deprecated image, volume and network APIs. The owning service authorizes each request."""
 
 from compute.api.proxies import images, networks, security_groups, volumes
 

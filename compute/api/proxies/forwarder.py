@@ -1,4 +1,4 @@
-"""Asks another service in the caller's name."""
+"""Forwards requests to other services, with the caller's token."""
 
 from __future__ import annotations
 
@@ -23,10 +23,10 @@ async def forward(
     query: Mapping[str, object] | None = None,
     body: object = None,
 ) -> Any:
-    """Return what a service answers.
+    """Send a request to another service, and return the response body.
 
     Raises:
-        HttpError: it refuses, with its status and its sentence.
+        HttpError: the service returned an error; this carries its status and message.
     """
     token = call.request.headers["x-auth-token"]
     client = InternalClient.for_request(compute.operations, call.request, token)
@@ -45,16 +45,16 @@ async def forward(
 def proxy(
     method: str, path: str, handler: Handler, status: int = 200, *, until: int = 35, **more: Any
 ) -> Route[Compute, Any]:
-    """Return an operation that only passes a request on."""
+    """Return the route of a deprecated proxy operation."""
     permission = "read_by_proxy" if method == "GET" else "change_by_proxy"
     return route(method, path, handler, permission, status, until=until, **more)
 
 
 async def refuse_empty_id(_compute: Compute, _call: Call[Any]) -> None:
-    """Answer 404: nothing has an empty id."""
+    """Respond with 404 to a path that ends in an empty id."""
     raise NotFoundError("The resource could not be found.")
 
 
 def without_id(path: str) -> Route[Compute, Any]:
-    """Return the operation that answers the deletion of an empty id."""
+    """Return the route that responds with 404 to a DELETE without an id."""
     return proxy("DELETE", path, refuse_empty_id, 404)

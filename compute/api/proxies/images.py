@@ -1,4 +1,4 @@
-"""Images and their metadata."""
+"""Nova's proxy API for images and their metadata."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def _summary(call: Call[Any], image: Json) -> Json:
 
 
 def _show(call: Call[Any], image: Json) -> Json:
-    shown = _summary(call, image) | {
+    view = _summary(call, image) | {
         "status": _STATUSES.get(image["status"], "UNKNOWN"),
         "progress": _PROGRESS.get(image["status"], 0),
         "created": image["created_at"],
@@ -52,29 +52,27 @@ def _show(call: Call[Any], image: Json) -> Json:
         "metadata": _metadata(image),
     }
     if server_id := image.get("instance_uuid"):
-        shown["server"] = {"id": server_id, "links": links(call, f"servers/{server_id}")}
-    return shown
+        view["server"] = {"id": server_id, "links": links(call, f"servers/{server_id}")}
+    return view
 
 
 async def list_images(compute: Compute, call: Call[None]) -> ResponseBody:
     """List images."""
-    told = dict(call.query)
-    told |= {
-        "status": told.get("status", "").lower(),
-        "server": told.get("server", "").rpartition("/")[2],
+    params = dict(call.query)
+    params |= {
+        "status": params.get("status", "").lower(),
+        "server": params.get("server", "").rpartition("/")[2],
     }
-    query = {theirs: told.get(ours) for ours, theirs in _FILTERS.items()}
+    query = {theirs: params.get(ours) for ours, theirs in _FILTERS.items()}
     query |= {"limit": str(call.page.limit), "marker": call.page.marker}
-    if "changes-since" in told:
-        query["updated_at"] = f"gte:{format_time_ms(parse_ms(told['changes-since']))}"
+    if "changes-since" in params:
+        query["updated_at"] = f"gte:{format_time_ms(parse_ms(params['changes-since']))}"
     query = {name: value for name, value in query.items() if value}
     rows = (await forward(compute, call, "image", "GET", "images", query=query))["images"]
     show = _show if call.request.url.path.endswith("/detail") else _summary
     memory, disk = call.query.number("minRam"), call.query.number("minDisk")
-    shown = [
-        show(call, row) for row in rows if row["min_ram"] >= memory and row["min_disk"] >= disk
-    ]
-    return {"images": shown, **next_links(call, "images", rows)}
+    view = [show(call, row) for row in rows if row["min_ram"] >= memory and row["min_disk"] >= disk]
+    return {"images": view, **next_links(call, "images", rows)}
 
 
 async def _image(
@@ -95,8 +93,8 @@ async def delete_image(compute: Compute, call: Call[None]) -> None:
 
 async def get_image_metadata(compute: Compute, call: Call[None]) -> ResponseBody:
     """Show the metadata of an image, or one item of it."""
-    found, key = _metadata(await _image(compute, call)), call.path.get("key")
-    return {"meta": {key: metadata.item(found, key)}} if key else {"metadata": found}
+    items, key = _metadata(await _image(compute, call)), call.path.get("key")
+    return {"meta": {key: metadata.item(items, key)}} if key else {"metadata": items}
 
 
 async def _patch(

@@ -1,4 +1,4 @@
-"""Networks and floating IPs."""
+"""Nova's proxy API for networks and floating IPs."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from atoll.json_types import Json
 from atoll.sql.transaction import SYSTEM
 from atoll.web import Call, ResponseBody
 from compute.api.bodies import Body, Name, Text
-from compute.api.calls import action, asked, server_of
+from compute.api.calls import action, payload, server_of
 from compute.api.proxies.forwarder import forward, proxy
 from compute.errors import NotFoundError
 from compute.facade import Compute
@@ -17,7 +17,7 @@ from compute.service import interfaces
 
 
 class Pool(Body):
-    """The external network that a floating IP comes from; by default the first."""
+    """The external network to allocate a floating IP from; by default the first one."""
 
     pool: Text | None = None
 
@@ -29,15 +29,15 @@ class FloatingAddress(Body):
 
 
 class Association(FloatingAddress):
-    """A floating IP, and the address of a server that it is to lead to."""
+    """A floating IP, and the server's fixed IP to associate it with."""
 
     fixed_address: Text | None = None
 
 
 async def listed(compute: Compute, call: Call[Any], plural: str, **query: object) -> list[Json]:
-    """Return what the API of networks lists."""
-    found = await forward(compute, call, "network", "GET", plural, query=query)
-    return list(found[plural.replace("-", "_")])
+    """Return a collection from the network API."""
+    response = await forward(compute, call, "network", "GET", plural, query=query)
+    return list(response[plural.replace("-", "_")])
 
 
 async def list_networks(compute: Compute, call: Call[None]) -> ResponseBody:
@@ -45,10 +45,10 @@ async def list_networks(compute: Compute, call: Call[None]) -> ResponseBody:
     only = {"id": call.path["network_id"]} if call.path else {}
     ranges = {one["network_id"]: one["cidr"] for one in await listed(compute, call, "subnets")}
     rows = await listed(compute, call, "networks", **only)
-    shown = [{"id": row["id"], "label": row["name"], "cidr": ranges.get(row["id"])} for row in rows]
-    if only and not shown:
+    view = [{"id": row["id"], "label": row["name"], "cidr": ranges.get(row["id"])} for row in rows]
+    if only and not view:
         raise NotFoundError("Network not found")
-    return {"network": shown[0]} if only else {"networks": shown}
+    return {"network": view[0]} if only else {"networks": view}
 
 
 async def _pools(compute: Compute, call: Call[Any]) -> dict[str, str]:
@@ -57,7 +57,7 @@ async def _pools(compute: Compute, call: Call[Any]) -> dict[str, str]:
 
 
 async def list_pools(compute: Compute, call: Call[None]) -> ResponseBody:
-    """List the networks that floating IPs come from."""
+    """List the external networks from which floating IPs are allocated."""
     return {
         "floating_ip_pools": [{"name": name} for name in (await _pools(compute, call)).values()]
     }
@@ -92,15 +92,15 @@ async def create_floating_ip(compute: Compute, call: Call[Pool]) -> ResponseBody
     for id_, name in (await _pools(compute, call)).items():
         if call.body.pool in (None, id_, name):
             body = {"floatingip": {"floating_network_id": id_}}
-            made = await forward(compute, call, "network", "POST", "floatingips", body=body)
-            return {"floating_ip": (await _show(compute, call, made["floatingip"]))[0]}
+            response = await forward(compute, call, "network", "POST", "floatingips", body=body)
+            return {"floating_ip": (await _show(compute, call, response["floatingip"]))[0]}
     raise NotFoundError("Floating IP pool not found.")
 
 
 async def get_floating_ip(compute: Compute, call: Call[None]) -> ResponseBody:
     """Show a floating IP."""
-    found = await forward(compute, call, "network", "GET", "floatingips", *call.path.values())
-    return {"floating_ip": (await _show(compute, call, found["floatingip"]))[0]}
+    response = await forward(compute, call, "network", "GET", "floatingips", *call.path.values())
+    return {"floating_ip": (await _show(compute, call, response["floatingip"]))[0]}
 
 
 async def delete_floating_ip(compute: Compute, call: Call[None]) -> None:
@@ -109,10 +109,10 @@ async def delete_floating_ip(compute: Compute, call: Call[None]) -> None:
 
 
 async def associate(compute: Compute, call: Call[Any]) -> None:
-    """Have a floating IP lead to a server, or no longer."""
-    server_id, told = (await server_of(compute, call))["id"], asked(call)
-    found = await listed(compute, call, "floatingips", floating_ip_address=told.address)
-    if not found:
+    """Associate a floating IP with a server, or disassociate it."""
+    server_id, body = (await server_of(compute, call))["id"], payload(call)
+    matches = await listed(compute, call, "floatingips", floating_ip_address=body.address)
+    if not matches:
         raise NotFoundError("floating IP not found")
     ports = (await compute.ports([server_id])).get(server_id, ())
     fixed = {
@@ -122,17 +122,23 @@ async def associate(compute: Compute, call: Call[Any]) -> None:
         if one.subnet_id and "." in one.ip
     }
     target: Json = {"port_id": None}
-    if isinstance(told, Association):
-        address = told.fixed_address or next(iter(fixed), "")
+    if isinstance(body, Association):
+        address = body.fixed_address or next(iter(fixed), "")
         if address not in fixed:
             raise InvalidError("Specified fixed address not assigned to instance")
         target = {"port_id": fixed[address], "fixed_ip_address": address}
-    elif found[0]["port_id"] not in fixed.values():
+    elif matches[0]["port_id"] not in fixed.values():
         raise ConflictError(
-            f"Floating IP {told.address} is not associated with instance {server_id}."
+            f"Floating IP {body.address} is not associated with instance {server_id}."
         )
     await forward(
-        compute, call, "network", "PUT", "floatingips", found[0]["id"], body={"floatingip": target}
+        compute,
+        call,
+        "network",
+        "PUT",
+        "floatingips",
+        matches[0]["id"],
+        body={"floatingip": target},
     )
 
 

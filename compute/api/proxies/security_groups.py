@@ -1,4 +1,4 @@
-"""Security groups in Nova's old words; the API of networks has them in full."""
+"""Nova's proxy API for security groups. It shows only ingress rules."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from atoll.failures import InvalidError
 from atoll.json_types import Json
 from atoll.web import Call, ResponseBody, caller_of, enclosed
 from compute.api.bodies import Body, Id, OptionalId, Text
-from compute.api.calls import SERVER, asked, route, server_of
+from compute.api.calls import SERVER, payload, route, server_of
 from compute.api.proxies.forwarder import forward, without_id
 from compute.api.proxies.networks import listed
 from compute.facade import Compute
@@ -19,19 +19,19 @@ from compute.facade import Compute
 GROUPS, RULES = "security-groups", "security-group-rules"
 EVERYWHERE = "0.0.0.0/0"
 ANY = -1
-"""Stands for all ports, and for all types and codes of ICMP."""
+"""The port number that means all ports, or all ICMP types and codes."""
 _PORTS = (1, 65_535)
 
 
 class Group(Body):
-    """What one says of a security group."""
+    """The name and description of a security group."""
 
     name: Annotated[Text, Field(pattern=r"\S")]
     description: Text = ""
 
 
 class NewRule(Body):
-    """A new rule for what comes in."""
+    """A new ingress rule."""
 
     parent_group_id: Id
     ip_protocol: Text | None = None
@@ -46,10 +46,10 @@ RuleBody = enclosed("security_group_rule", NewRule)
 
 
 def _show(group: Mapping[str, Any], names: Mapping[str, str]) -> Json:
-    told = {name: group[name] for name in ("id", "name", "description", "tenant_id")}
+    fields = {name: group[name] for name in ("id", "name", "description", "tenant_id")}
     rules = [one for one in group["security_group_rules"] if one["direction"] == "ingress"]
     return {
-        **told,
+        **fields,
         "rules": [_show_rule(one, names) for one in rules],
     }
 
@@ -71,15 +71,15 @@ def _show_rule(rule: Mapping[str, Any], names: Mapping[str, str]) -> Json:
     }
 
 
-async def _ask(compute: Compute, call: Call[Any], plural: str, **body: Json) -> Any:
-    """Pass a request on, with its method and its id."""
+async def _forward(compute: Compute, call: Call[Any], plural: str, **body: Json) -> Any:
+    """Forward the request to the network API, with the same method and resource id."""
     target = call.request.method.replace("HEAD", "GET"), plural, *call.path.values()
-    found = await forward(compute, call, "network", *target, body=body or None)
-    return found and next(iter(found.values()))
+    response = await forward(compute, call, "network", *target, body=body or None)
+    return response and next(iter(response.values()))
 
 
 async def _names(compute: Compute, call: Call[Any], project_id: str) -> Mapping[str, str]:
-    """Return the names of a project's groups, by which rules refer to them."""
+    """Return the names of a project's security groups, by id."""
     return {
         one["id"]: one["name"] for one in await listed(compute, call, GROUPS, project_id=project_id)
     }
@@ -88,11 +88,11 @@ async def _names(compute: Compute, call: Call[Any], project_id: str) -> Mapping[
 async def list_groups(compute: Compute, call: Call[None]) -> ResponseBody:
     """List security groups."""
     is_of_all = caller_of(call).is_admin and call.query.flag("all_tenants")
-    found = await listed(
+    groups = await listed(
         compute, call, GROUPS, **({} if is_of_all else {"project_id": call.caller.project_id})
     )
-    names = {one["id"]: one["name"] for one in found}
-    return {"security_groups": [_show(one, names) for one in found]}
+    names = {one["id"]: one["name"] for one in groups}
+    return {"security_groups": [_show(one, names) for one in groups]}
 
 
 async def list_groups_of_server(compute: Compute, call: Call[None]) -> ResponseBody:
@@ -100,43 +100,47 @@ async def list_groups_of_server(compute: Compute, call: Call[None]) -> ResponseB
     server = await server_of(compute, call)
     ports = (await compute.ports([server["id"]])).get(server["id"], ())
     ids = [id_ for port in ports for id_ in port.groups]
-    found = await listed(compute, call, GROUPS, id=ids) if ids else []
+    groups = await listed(compute, call, GROUPS, id=ids) if ids else []
     names = await _names(compute, call, server["project_id"])
-    return {"security_groups": [_show(one, names) for one in found]}
+    return {"security_groups": [_show(one, names) for one in groups]}
 
 
 async def pass_group(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Create, show, rename or delete a security group."""
-    body = {"security_group": asked(call).model_dump(exclude_unset=True)} if call.body else {}
-    if found := await _ask(compute, call, GROUPS, **body):
-        return {"security_group": _show(found, await _names(compute, call, found["tenant_id"]))}
+    body = {"security_group": payload(call).model_dump(exclude_unset=True)} if call.body else {}
+    if group := await _forward(compute, call, GROUPS, **body):
+        return {"security_group": _show(group, await _names(compute, call, group["tenant_id"]))}
     return None
 
 
 async def create_rule(compute: Compute, call: Call[Any]) -> ResponseBody:
-    """Let something in to a security group."""
-    told = asked(call)
-    if told.cidr and told.group_id:
-        raise InvalidError("A rule has either a cidr or a group_id.")
-    first, last = (None if one == ANY else one for one in (told.from_port, told.to_port))
+    """Add an ingress rule to a security group."""
+    body = payload(call)
+    if body.cidr and body.group_id:
+        raise InvalidError("Specify either cidr or group_id, not both.")
+    first, last = (None if one == ANY else one for one in (body.from_port, body.to_port))
     rule = {
-        "security_group_id": told.parent_group_id,
+        "security_group_id": body.parent_group_id,
         "direction": "ingress",
-        "ethertype": "IPv6" if ":" in (told.cidr or "") else "IPv4",
-        "protocol": told.ip_protocol,
+        "ethertype": "IPv6" if ":" in (body.cidr or "") else "IPv4",
+        "protocol": body.ip_protocol,
         "port_range_min": first,
         "port_range_max": last,
-        "remote_ip_prefix": None if told.group_id else told.cidr or EVERYWHERE,
-        "remote_group_id": told.group_id,
+        "remote_ip_prefix": None if body.group_id else body.cidr or EVERYWHERE,
+        "remote_group_id": body.group_id,
     }
-    made = await _ask(compute, call, RULES, security_group_rule=rule)
-    made["remote_ip_prefix"] = rule["remote_ip_prefix"]  # as it was written, with its host bits
-    return {"security_group_rule": _show_rule(made, await _names(compute, call, made["tenant_id"]))}
+    created = await _forward(compute, call, RULES, security_group_rule=rule)
+    created["remote_ip_prefix"] = rule["remote_ip_prefix"]  # as it was written, with its host bits
+    return {
+        "security_group_rule": _show_rule(
+            created, await _names(compute, call, created["tenant_id"])
+        )
+    }
 
 
 async def delete_rule(compute: Compute, call: Call[None]) -> None:
     """Delete a rule of a security group."""
-    await _ask(compute, call, RULES)
+    await _forward(compute, call, RULES)
 
 
 _SEE, _CHANGE = "list_security_groups", "update_security_groups"

@@ -1,4 +1,4 @@
-"""Volumes and their snapshots."""
+"""Nova's proxy API for volumes and snapshots."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any
 from atoll.json_types import Json
 from atoll.web import Call, ResponseBody, Route, enclosed
 from compute.api.bodies import Body, Count, Id, Metadata, Text
-from compute.api.calls import NovaListing, asked, page_of
+from compute.api.calls import NovaListing, page_of, payload
 from compute.api.proxies.forwarder import forward, proxy, refuse_empty_id, without_id
 from compute.facade import Compute
 
@@ -35,18 +35,18 @@ class NewSnapshot(_Named):
     force: bool = False
 
 
-def _basics(found: Json) -> Json:
+def _basics(resource: Json) -> Json:
     return {
-        **{name: found[name] for name in ("id", "status", "size")},
-        "createdAt": found["created_at"],
-        "displayName": found["name"],
-        "displayDescription": found["description"],
+        **{name: resource[name] for name in ("id", "status", "size")},
+        "createdAt": resource["created_at"],
+        "displayName": resource["name"],
+        "displayDescription": resource["description"],
     }
 
 
 def _show_volume(volume: Json) -> Json:
     ids = dict.fromkeys(("id", "volumeId"), volume["id"])
-    held = [
+    attachments = [
         {**ids, "serverId": one["server_id"], "device": one["device"]}
         for one in volume["attachments"]
     ]
@@ -55,7 +55,7 @@ def _show_volume(volume: Json) -> Json:
         "volumeType": volume["volume_type"],
         "snapshotId": volume["snapshot_id"],
         "metadata": volume["metadata"],
-        "attachments": held or [{}],
+        "attachments": attachments or [{}],
     }
 
 
@@ -69,22 +69,22 @@ def _routes(
     plural = f"{name}s"
 
     async def list_all(compute: Compute, call: Call[None]) -> ResponseBody:
-        """List them."""
+        """List volumes or snapshots."""
         if call.request.url.path.endswith("/"):
             await refuse_empty_id(compute, call)
-        found = await forward(compute, call, "volume", "GET", plural, "detail")
-        return {plural: [show(one) for one in page_of(call, found[plural])]}
+        response = await forward(compute, call, "volume", "GET", plural, "detail")
+        return {plural: [show(one) for one in page_of(call, response[plural])]}
 
     async def create(compute: Compute, call: Call[Any]) -> ResponseBody:
-        """Create one."""
-        told = asked(call).model_dump(exclude_none=True)
-        body = {name: {key.removeprefix("display_"): value for key, value in told.items()}}
+        """Create a volume or snapshot."""
+        fields = payload(call).model_dump(exclude_none=True)
+        body = {name: {key.removeprefix("display_"): value for key, value in fields.items()}}
         return {
             name: show((await forward(compute, call, "volume", "POST", plural, body=body))[name])
         }
 
     async def get(compute: Compute, call: Call[None]) -> ResponseBody:
-        """Show one."""
+        """Show a volume or snapshot."""
         return {
             name: show(
                 (await forward(compute, call, "volume", "GET", plural, *call.path.values()))[name]
@@ -92,7 +92,7 @@ def _routes(
         }
 
     async def delete(compute: Compute, call: Call[None]) -> None:
-        """Delete one."""
+        """Delete a volume or snapshot."""
         await forward(compute, call, "volume", "DELETE", plural, *call.path.values())
 
     path, listing = f"os-{plural}", NovaListing(also=("offset",))

@@ -1,4 +1,4 @@
-"""Servers, what they have, and what is done to them."""
+"""The servers API, with its sub-resources and actions."""
 
 from compute.api.servers import actions, consoles, devices, history, moves, parts, resource
 

@@ -1,4 +1,4 @@
-"""What is done to a server on its host: power, locks, rescue, images."""
+"""Server actions that keep the host and flavor: power, locks, rescue and images."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from starlette.responses import Response
 from atoll.failures import InvalidError
 from atoll.web import Call, ResponseBody, Versions, caller_of
 from compute.api.bodies import Amount, Body, Line, Metadata, Name, Text
-from compute.api.calls import Handler, action, answer, asked, with_owners_quotas
+from compute.api.calls import Handler, action, payload, respond, with_owners_quotas
 from compute.api.servers.mappings import find_image, with_bytes
 from compute.api.servers.resource import origin_of, password_of
 from compute.facade import Compute
@@ -22,7 +22,7 @@ from compute.service.transaction import Transaction
 
 
 class Reboot(Body):
-    """How to reboot."""
+    """The type of a reboot."""
 
     type: Annotated[
         Literal["SOFT", "HARD"],
@@ -31,40 +31,40 @@ class Reboot(Body):
 
 
 class Lock(Body):
-    """Why a server is locked."""
+    """The reason for locking a server."""
 
     locked_reason: Annotated[Line | None, Versions(73)] = None
 
 
 class Reset(Body):
-    """The state that a server is to have."""
+    """The state to reset a server to."""
 
     state: Literal["active", "error"]
 
 
 class Rescue(Body):
-    """What a server is to boot from; by default the image that it was made of."""
+    """The rescue image; by default the server's own image."""
 
     rescue_image_ref: Name | None = None
     adminPass: Text | None = None  # noqa: N815 - Nova's
 
 
 class NewImage(Body):
-    """An image that is to be made of a server."""
+    """The name and metadata of an image to create from a server."""
 
     name: Name
     metadata: Metadata = Field(default_factory=dict)
 
 
 class NewBackup(NewImage):
-    """An image of a series, of which the newest `rotation` are kept."""
+    """A backup of a server. The newest `rotation` backups of its type are kept."""
 
     backup_type: Text
     rotation: Amount
 
 
 def plain(change: Callable[[Transaction, str], None]) -> Handler:
-    """Return the handler of an action without arguments, named and described as the change is."""
+    """Return the handler of an action without arguments, with the name and docs of `change`."""
 
     async def handle(compute: Compute, call: Call[Any]) -> None:
         await compute.write(caller_of(call), change, call.path["server_id"])
@@ -74,55 +74,55 @@ def plain(change: Callable[[Transaction, str], None]) -> Handler:
 
 
 async def reboot(compute: Compute, call: Call[Any]) -> None:
-    """Reboot a server: let it do so itself (SOFT), or cut its power (HARD)."""
-    is_hard = asked(call).type == "HARD"
+    """Reboot a server, with a graceful shutdown (SOFT) or by cutting its power (HARD)."""
+    is_hard = payload(call).type == "HARD"
     await compute.write(caller_of(call), power.reboot, call.path["server_id"], is_hard=is_hard)
 
 
 async def lock(compute: Compute, call: Call[Any]) -> None:
-    """Have nothing done to a server until it is unlocked."""
-    reason = (asked(call) or Lock()).locked_reason or ""
+    """Lock a server, so that only administrators can act on it."""
+    reason = (payload(call) or Lock()).locked_reason or ""
     await compute.write(caller_of(call), locks.lock, call.path["server_id"], reason)
 
 
 async def reset_state(compute: Compute, call: Call[Any]) -> None:
-    """Set a server's state by hand."""
+    """Reset a server's state to active or error."""
     await compute.write(
-        caller_of(call), power.reset_state, call.path["server_id"], asked(call).state
+        caller_of(call), power.reset_state, call.path["server_id"], payload(call).state
     )
 
 
 def inject_network_info(tx: Transaction, server_id: str) -> None:
-    """Send a server's ports to its host again. Guests read their networks from the metadata."""
+    """Resend a server's ports to its host. Guests read their network settings from metadata."""
     servers.notify_host(tx, servers.find_unlocked(tx, server_id))
 
 
 async def rescue(compute: Compute, call: Call[Any]) -> ResponseBody:
-    """Boot a server from a fresh disk, with its own disks behind that."""
-    caller, server_id, told = caller_of(call), call.path["server_id"], asked(call) or Rescue()
+    """Boot a server from a rescue image, with its own disks still attached."""
+    caller, server_id, body = caller_of(call), call.path["server_id"], payload(call) or Rescue()
     server = await compute.read(caller, servers.find_ready, server_id, "rescue", *rescuing.STATES)
     root, *_ = await compute.read(caller, servers.disks_of, server_id)
-    if not (reference := told.rescue_image_ref or await origin_of(compute, server, root)):
-        raise InvalidError(f"Instance {server_id} cannot be rescued: name a rescue_image_ref.")
+    if not (reference := body.rescue_image_ref or await origin_of(compute, server, root)):
+        raise InvalidError(f"Instance {server_id} cannot be rescued: specify a rescue_image_ref.")
     image = with_bytes(await find_image(compute, server["project_id"], reference, server["flavor"]))
-    password = password_of(call, told.adminPass)
+    password = password_of(call, body.adminPass)
 
-    def run(transaction: Transaction) -> None:
-        rescuing.rescue(transaction, server_id, image)
+    def run(tx: Transaction) -> None:
+        rescuing.rescue(tx, server_id, image)
         if server["has_config_drive"]:
-            servers.change(transaction, server_id, admin_password=password)
+            servers.change(tx, server_id, admin_password=password)
 
     await compute.write(caller, run)
     return {"adminPass": password}
 
 
 async def create_image(compute: Compute, call: Call[Any]) -> ResponseBody | Response:
-    """Make an image of a server, which may run. A backup replaces the oldest of its kind."""
-    caller, told = await with_owners_quotas(compute, call), asked(call)
-    await compute.read(caller, quotas.check_contents, {"metadata": told.metadata})
-    what = compute, caller, call.path["server_id"], told.name, told.metadata
-    if isinstance(told, NewBackup):
-        image_id = await snapshots.start_backup(*what, told.backup_type, told.rotation)
+    """Create an image or a backup of a server. A backup also deletes the oldest of its type."""
+    caller, body = await with_owners_quotas(compute, call), payload(call)
+    await compute.read(caller, quotas.check_contents, {"metadata": body.metadata})
+    what = compute, caller, call.path["server_id"], body.name, body.metadata
+    if isinstance(body, NewBackup):
+        image_id = await snapshots.start_backup(*what, body.backup_type, body.rotation)
     else:
         _, (root, *_) = await compute.read(
             caller, snapshots.find_with_disks, call.path["server_id"], snapshots.SNAPSHOT.name
@@ -132,7 +132,7 @@ async def create_image(compute: Compute, call: Call[Any]) -> ResponseBody | Resp
         image_id = await snapshots.start_snapshot(*what, by_reference=True)
     if call.at_least(45):
         return {"image_id": image_id}
-    return answer(None, 202, location=call.url(f"/images/{image_id}"))
+    return respond(None, 202, location=call.url(f"/images/{image_id}"))
 
 
 _NEW_IMAGE = ("image:create_image", "image:upload_image")

@@ -1,4 +1,4 @@
-"""What users say of a server when they create, change or rebuild it."""
+"""Request bodies for creating, updating and rebuilding servers."""
 
 from __future__ import annotations
 
@@ -29,12 +29,12 @@ from compute.service import tags
 
 USER_DATA_LENGTH_MAX = 65_535
 SERVERS_MAX = 1000
-"""Of one request."""
+"""The most servers that one request can create."""
 _LABEL = "[a-zA-Z0-9]([a-zA-Z0-9-]{0,61}[a-zA-Z0-9])?"
 
 
 def _base64(text: str) -> str:
-    """Return base64 in one line; `base64` and MIME break it into several."""
+    """Validate base64 and remove its line breaks, which `base64` and MIME encoders insert."""
     joined = "".join(text.split())
     try:
         b64decode(joined, validate=True)
@@ -54,7 +54,7 @@ Address4 = Annotated[str, AfterValidator(lambda text: text and str(IPv4Address(t
 Address6 = Annotated[
     str, Field(max_length=64), AfterValidator(lambda text: text and str(IPv6Address(text)))
 ]
-"""Addresses are kept in their shortest form; empty is none."""
+"""Addresses are stored in their shortest form. An empty string means no address."""
 DiskConfig = Annotated[Literal["AUTO", "MANUAL"], Field(alias="OS-DCF:diskConfig")]
 Hostname = Annotated[Text, Field(pattern=rf"^{_LABEL}(\.{_LABEL})*$")]
 Ids = Annotated[list[Id], BeforeValidator(lambda ids: [ids] if isinstance(ids, str) else ids)]
@@ -71,7 +71,7 @@ class Interface(Body):
 
 
 class OldDiskMapping(Body):
-    """A volume of a new server, by its device (`block_device_mapping`)."""
+    """A volume of a new server, in the legacy format `block_device_mapping`."""
 
     device_name: Text | None = None
     volume_id: OptionalId = None
@@ -82,7 +82,7 @@ class OldDiskMapping(Body):
 
 
 class DiskMapping(OldDiskMapping):
-    """A disk of a new server (`block_device_mapping_v2`). All are disks on virtio."""
+    """A disk of a new server, in the format `block_device_mapping_v2`. All disks use virtio."""
 
     source_type: Literal["volume", "image", "snapshot", "blank"] = "volume"
     destination_type: Literal["local", "volume"] | None = None
@@ -103,14 +103,14 @@ class GroupName(Body):
 
 
 class File(Body):
-    """A file that a server begins with."""
+    """A file to inject into a server."""
 
     path: Annotated[str, Field(min_length=1)]
     contents: Base64
 
 
 class ServerChanges(Body):
-    """What can be changed of a server."""
+    """The attributes of a server that can be updated."""
 
     name: Name = ""
     disk_config: DiskConfig = "AUTO"
@@ -120,12 +120,12 @@ class ServerChanges(Body):
     hostname: Annotated[Hostname, Versions(90)] = ""
 
     def columns(self) -> dict[str, Any]:
-        """Return the columns of a server that were set, as far as they need no look-up."""
-        told = self.model_dump(include=self.model_fields_set & _COLUMNS.keys())
-        found = {_COLUMNS[name]: "" if value is None else value for name, value in told.items()}
+        """Return the column values of the fields that the request set and that need no lookup."""
+        fields = self.model_dump(include=self.model_fields_set & _COLUMNS.keys())
+        columns = {_COLUMNS[name]: "" if value is None else value for name, value in fields.items()}
         if "disk_config" in self.model_fields_set:
-            found["is_auto_disk"] = self.disk_config == "AUTO"
-        return found
+            columns["is_auto_disk"] = self.disk_config == "AUTO"
+        return columns
 
 
 _COLUMNS = {
@@ -148,7 +148,7 @@ class _System(ServerChanges):
 
 
 class Rebuild(_System):
-    """The image that a server is to have, and what changes with it."""
+    """The image to rebuild a server from, and attributes to update with it."""
 
     imageRef: Name
     preserve_ephemeral: bool = False
@@ -181,7 +181,7 @@ class NewServer(_System):
 
 
 class Hints(BaseModel):
-    """Where a new server should be. As in Nova, a hint that no filter knows has no effect."""
+    """Scheduler hints. As in Nova, unknown hints are ignored."""
 
     model_config = ConfigDict(extra="allow")
 

@@ -1,4 +1,4 @@
-"""The ways into a guest: its consoles, its password, and its counters."""
+"""The API for a server's consoles, administrator password and diagnostics."""
 
 from __future__ import annotations
 
@@ -15,18 +15,19 @@ from atoll.json_types import Json
 from atoll.web import Call, ResponseBody, caller_of, enclosed
 from atoll.web.call import origin
 from compute.api.bodies import EMPTY_IS_NULL, Body, Line
-from compute.api.calls import SERVER, action, asked, route, server_of
+from compute.api.calls import SERVER, action, payload, route, server_of
 from compute.console.tokens import console_url, read_token
 from compute.driver.interface import Console, Diagnostics
 from compute.errors import NotFoundError
 from compute.facade import Compute
+from compute.model import DiskRow, ServerRow
 from compute.protocol.desired_state import Power
 from compute.service import actions, desired_state, servers, states
 from compute.service.agent_rpc import GuestRpc
 from compute.service.hosts import hosts
 
 CONSOLE_SIZE_BYTES_MAX = 100 * 1024
-"""As much as Nova shows."""
+"""The size of console log that Nova returns."""
 _CONSOLES = {"novnc": Console.VNC, "serial": Console.SERIAL}
 _NIC_COUNTERS = [
     f"{way}_{name}"
@@ -36,13 +37,13 @@ _NIC_COUNTERS = [
 
 
 class ConsoleOutput(Body):
-    """How many lines of a console log."""
+    """The number of console log lines to return."""
 
     length: Annotated[Annotated[int, Field(ge=-1)] | None, EMPTY_IS_NULL] = None
 
 
 class ConsoleType(Body):
-    """A console; there are `novnc` and `serial`."""
+    """A console type. Only `novnc` and `serial` are available."""
 
     type: Literal["novnc", "serial", "xvpvnc", "spice-html5", "rdp-html5", "webmks"]
 
@@ -60,11 +61,11 @@ class Password(Body):
 
 
 @contextmanager
-def _asking(compute: Compute, server: Json) -> Iterator[GuestRpc]:
-    """Ask a server's host.
+def _guest_rpc(compute: Compute, server: ServerRow) -> Iterator[GuestRpc]:
+    """Yield an RPC client for a server's guest, and translate its errors.
 
     Raises:
-        ConflictError: it has no guest, or the host does not answer.
+        ConflictError: the server has no guest, or its host does not respond.
     """
     unready = ConflictError(f"Instance {server['id']} is not ready")
     if not server["is_defined"]:
@@ -74,46 +75,46 @@ def _asking(compute: Compute, server: Json) -> Iterator[GuestRpc]:
     except failures.NotFoundError as error:
         raise unready from error
     except UnavailableError as error:
-        raise ConflictError(f"The host of instance {server['id']} does not answer.") from error
+        raise ConflictError(f"The host of instance {server['id']} is not responding.") from error
 
 
-async def _running(compute: Compute, call: Call[Any]) -> Json:
-    """Return a server whose guest has a process."""
+async def _running(compute: Compute, call: Call[Any]) -> ServerRow:
+    """Return the server in the path, if its guest is running or paused."""
     server = await server_of(compute, call)
     if not server["is_defined"] or server["power"] not in (Power.ON, Power.PAUSED):
         raise ConflictError(f"Instance {server['id']} is not running.")
     return server
 
 
-async def read_console(compute: Compute, server: Json) -> str:
-    """Return the end of what a server wrote to its console; raises ConflictError."""
-    with _asking(compute, server) as guest:
+async def read_console(compute: Compute, server: ServerRow) -> str:
+    """Return the end of a server's console log; raises ConflictError."""
+    with _guest_rpc(compute, server) as guest:
         return await guest.read_console(CONSOLE_SIZE_BYTES_MAX)
 
 
 async def get_console_output(compute: Compute, call: Call[Any]) -> ResponseBody:
-    """Show the end of what a server wrote to its console."""
+    """Show the end of a server's console log."""
     lines = (await read_console(compute, await server_of(compute, call))).split("\n")
-    length = asked(call).length
+    length = payload(call).length
     return {
         "output": "\n".join(lines if length in (None, -1) else lines[max(0, len(lines) - length) :])
     }
 
 
 async def open_console(compute: Compute, call: Call[Any]) -> ResponseBody:
-    """Return the address of a server's screen or serial console; it is good for ten minutes."""
-    server, told = await _running(compute, call), asked(call).model_dump()
-    console = _CONSOLES.get(told["type"])
-    if console is None or console != told.get("protocol", console):
-        raise InvalidError(f"Unavailable console type {told['type']}.")
+    """Return the URL of a server's VNC or serial console. It is valid for ten minutes."""
+    server, body = await _running(compute, call), payload(call).model_dump()
+    console = _CONSOLES.get(body["type"])
+    if console is None or console != body.get("protocol", console):
+        raise InvalidError(f"Unavailable console type {body['type']}.")
     url = console_url(
         compute.metadata_key, origin(call.request), console, server["id"], compute.now_s()
     )
-    return {"remote_console" if "protocol" in told else "console": {**told, "url": url}}
+    return {"remote_console" if "protocol" in body else "console": {**body, "url": url}}
 
 
 async def get_console_token(compute: Compute, call: Call[None]) -> ResponseBody:
-    """Show where the token of a console leads."""
+    """Show the server and host that a console token gives access to."""
     caller = caller_of(call)
     access = read_token(compute.metadata_key, call.path["token"], compute.now_s())
     if access is None:
@@ -134,12 +135,12 @@ async def change_password(compute: Compute, call: Call[Any]) -> None:
         raise ConflictError(
             "QEMU guest agent is not enabled: set hw_qemu_guest_agent=yes on the image."
         )
-    said = server["image_properties"]
-    user = said.get(
-        "os_admin_user", "Administrator" if said.get("os_type") == "windows" else "root"
+    properties = server["image_properties"]
+    user = properties.get(
+        "os_admin_user", "Administrator" if properties.get("os_type") == "windows" else "root"
     )
-    with _asking(compute, server) as guest:
-        await guest.set_password(user, asked(call).adminPass)
+    with _guest_rpc(compute, server) as guest:
+        await guest.set_password(user, payload(call).adminPass)
     await compute.write(caller, actions.record, server, name)
 
 
@@ -149,7 +150,7 @@ async def get_password(compute: Compute, call: Call[None]) -> ResponseBody:
 
 
 async def clear_password(compute: Compute, call: Call[None]) -> None:
-    """Forget the password that a guest has posted."""
+    """Clear the encrypted password that a guest has posted."""
     server = await server_of(compute, call)
     await compute.write(caller_of(call), servers.change, server["id"], password="")
 
@@ -158,67 +159,74 @@ async def trigger_crash_dump(compute: Compute, call: Call[Any]) -> None:
     """Send a guest a non-maskable interrupt."""
     caller, server = caller_of(call), await _running(compute, call)
     await compute.read(caller, servers.find_unlocked, server["id"])
-    with _asking(compute, server) as guest:
+    with _guest_rpc(compute, server) as guest:
         await guest.interrupt()
     await compute.write(caller, actions.record, server, "trigger_crash_dump")
 
 
 async def get_load(compute: Compute, call: Call[None]) -> ResponseBody:
-    """Show the counters of a running server to its users (Atoll's own)."""
-    with _asking(compute, await _running(compute, call)) as guest:
+    """Show a running server's usage counters to its project's users (Atoll extension)."""
+    with _guest_rpc(compute, await _running(compute, call)) as guest:
         return _load(await guest.diagnose())
 
 
-def _load(found: Diagnostics) -> Json:
-    times = enumerate(found.cpu_times_ns)
+def _load(diagnostics: Diagnostics) -> Json:
+    times = enumerate(diagnostics.cpu_times_ns)
     return {
-        "uptime": found.uptime_s,
-        "num_cpus": len(found.cpu_times_ns),
-        "num_disks": len(found.disks),
-        "num_nics": len(found.macs),
+        "uptime": diagnostics.uptime_s,
+        "num_cpus": len(diagnostics.cpu_times_ns),
+        "num_disks": len(diagnostics.disks),
+        "num_nics": len(diagnostics.macs),
         "cpu_details": [
             {"id": id_, "time": time_ns, "utilisation": None} for id_, time_ns in times
         ],
-        "memory_details": {"maximum": found.memory_mib, "used": found.memory_used_mib},
-        "disk_details": [asdict(disk) for disk in found.disks.values()],
-        "nic_details": [{"mac_address": mac, **dict.fromkeys(_NIC_COUNTERS)} for mac in found.macs],
+        "memory_details": {"maximum": diagnostics.memory_mib, "used": diagnostics.memory_used_mib},
+        "disk_details": [asdict(disk) for disk in diagnostics.disks.values()],
+        "nic_details": [
+            {"mac_address": mac, **dict.fromkeys(_NIC_COUNTERS)} for mac in diagnostics.macs
+        ],
     }
 
 
 async def get_diagnostics(compute: Compute, call: Call[None]) -> ResponseBody:
-    """Show the counters of a running server."""
+    """Show the diagnostics of a running server."""
     caller, server = caller_of(call), await _running(compute, call)
-    with _asking(compute, server) as guest:
-        found = await guest.diagnose()
+    with _guest_rpc(compute, server) as guest:
+        diagnostics = await guest.diagnose()
     if not call.at_least(48):
-        return _old_diagnostics(found, await compute.read(caller, servers.disks_of, server["id"]))
+        return _old_diagnostics(
+            diagnostics, await compute.read(caller, servers.disks_of, server["id"])
+        )
     facts = (await compute.read(caller, hosts.get, server["host"]))["facts"]
-    return _load(found) | {
+    return _load(diagnostics) | {
         "state": "running" if server["power"] == Power.ON else "paused",
-        "driver": "libvirt",  # of the names that clients accept, the one for QEMU
+        "driver": "libvirt",  # the name that clients accept for QEMU
         "hypervisor": "kvm" if facts["accelerator"] == "kvm" else facts["kind"].lower(),
         "hypervisor_os": "linux",
         "config_drive": server["has_config_drive"],
     }
 
 
-def _old_diagnostics(found: Diagnostics, disks: list[Json]) -> Json:
-    shown = {f"cpu{number}_time": time_ns for number, time_ns in enumerate(found.cpu_times_ns)}
+def _old_diagnostics(diagnostics: Diagnostics, disks: list[DiskRow]) -> Json:
+    view = {f"cpu{number}_time": time_ns for number, time_ns in enumerate(diagnostics.cpu_times_ns)}
     for disk in disks:
-        if counters := found.disks.get(disk["id"]):
+        if counters := diagnostics.disks.get(disk["id"]):
             name = disk["device"].removeprefix("/dev/")
-            shown |= {
+            view |= {
                 f"{name}_read": counters.read_bytes,
                 f"{name}_read_req": counters.read_requests,
                 f"{name}_write": counters.write_bytes,
                 f"{name}_write_req": counters.write_requests,
                 f"{name}_errors": counters.errors_count,
             }
-    return shown | {"memory": found.memory_mib * 1024, "memory-rss": found.memory_used_mib * 1024}
+    return view | {
+        "memory": diagnostics.memory_mib * 1024,
+        "memory-rss": diagnostics.memory_used_mib * 1024,
+    }
 
 
 async def get_topology(compute: Compute, call: Call[None]) -> ResponseBody:
-    """Show the NUMA nodes of a server: guests have none."""
+    """Show a server's NUMA topology, which is always empty."""
     await server_of(compute, call)
     return {"nodes": [], "pagesize_kb": None}
 

@@ -1,4 +1,4 @@
-"""Volumes and interfaces that come to servers and go again, and news of them from outside."""
+"""The API for a server's volume attachments and interfaces, and for external events."""
 
 from __future__ import annotations
 
@@ -15,12 +15,13 @@ from atoll.json_types import Json
 from atoll.sql.transaction import Caller
 from atoll.web import Call, ResponseBody, Versions, caller_of, enclosed
 from compute.api.bodies import EMPTY_IS_NULL, Body, Id, OptionalId, Tag, Text
-from compute.api.calls import SERVER, NovaListing, answer, asked, page_of, route, server_of
+from compute.api.calls import SERVER, NovaListing, page_of, payload, respond, route, server_of
 from compute.api.servers.bodies import Address
 from compute.api.servers.plan import port_permission
 from compute.clients.networks import PortRequest
 from compute.errors import NotFoundError
 from compute.facade import Compute
+from compute.model import DiskRow
 from compute.service import power, servers
 from compute.service.sagas import attach
 from compute.service.servers import DISKS
@@ -28,7 +29,7 @@ from compute.service.transaction import Transaction
 
 
 class NewVolumeAttachment(Body):
-    """A volume for a server. As with libvirt, the guest names the device."""
+    """A volume to attach. As with libvirt, the guest chooses the device name."""
 
     volumeId: Id
     device: Annotated[Text | None, EMPTY_IS_NULL] = None
@@ -37,7 +38,7 @@ class NewVolumeAttachment(Body):
 
 
 class VolumeAttachmentChanges(NewVolumeAttachment):
-    """An attachment, of which only `delete_on_termination` may differ."""
+    """An update of a volume attachment. Only `delete_on_termination` can change."""
 
     delete_on_termination: Annotated[bool, Versions(85)] = False
     serverId: Id = ""
@@ -45,13 +46,13 @@ class VolumeAttachmentChanges(NewVolumeAttachment):
 
 
 class FixedAddress(Body):
-    """An address that an interface is to have."""
+    """The fixed IP of a new interface."""
 
     ip_address: Address
 
 
 class NewInterface(Body):
-    """An interface for a server."""
+    """An interface to attach to a server."""
 
     net_id: OptionalId = None
     port_id: OptionalId = None
@@ -60,7 +61,7 @@ class NewInterface(Body):
 
 
 class Event(Body):
-    """Something that happened to what a server has."""
+    """An external event about a server's port, volume or power state."""
 
     server_uuid: Id
     name: Literal[
@@ -77,7 +78,7 @@ class Event(Body):
     tag: Text | None = None
 
 
-def _show_disk(call: Call[Any], row: Json) -> Json:
+def _show_disk(call: Call[Any], row: DiskRow) -> Json:
     ids = {"id": row["volume_id"]}
     if call.at_least(89) and call.request.method == "GET":
         ids = {"attachment_id": row["attachment_id"], "bdm_uuid": row["id"]}
@@ -100,38 +101,40 @@ async def list_volumes(compute: Compute, call: Call[None]) -> ResponseBody:
 
 
 async def get_volume(compute: Compute, call: Call[None]) -> ResponseBody:
-    """Show how a server has a volume."""
+    """Show a volume attachment."""
     row = await compute.read(caller_of(call), attach.find_disk, **call.path)
     return {"volumeAttachment": _show_disk(call, row)}
 
 
 async def attach_volume(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Attach a volume to a server."""
-    told = asked(call)
-    if told.delete_on_termination:
+    body = payload(call)
+    if body.delete_on_termination:
         call.require("volume:delete_volume")
-    what = caller_of(call), call.path["server_id"], told.volumeId
+    what = caller_of(call), call.path["server_id"], body.volumeId
     row = await attach.attach(
-        compute, *what, tag=told.tag or "", dies_with_server=told.delete_on_termination
+        compute, *what, tag=body.tag or "", dies_with_server=body.delete_on_termination
     )
     return {"volumeAttachment": _show_disk(call, row)}
 
 
 async def update_volume(compute: Compute, call: Call[Any]) -> None:
-    """Say whether a volume is deleted with its server."""
+    """Set whether a volume is deleted with its server."""
 
-    def run(transaction: Transaction) -> None:
-        row = attach.find_disk(transaction, **call.path)
-        servers.find_unlocked(transaction, row["server_id"])
-        told = asked(call).model_dump(exclude_unset=True)
-        dies = told.pop("delete_on_termination", row["dies_with_server"])
+    def run(tx: Transaction) -> None:
+        row = attach.find_disk(tx, **call.path)
+        servers.find_unlocked(tx, row["server_id"])
+        body = payload(call).model_dump(exclude_unset=True)
+        dies = body.pop("delete_on_termination", row["dies_with_server"])
         if dies and not row["dies_with_server"]:
             call.require("volume:delete_volume")
-        if told["volumeId"] != row["volume_id"]:
-            raise ConflictError("Volumes are not swapped: detach one, and attach the other.")
-        for name, _ in told.items() - _show_disk(call, row).items():
+        if body["volumeId"] != row["volume_id"]:
+            raise ConflictError(
+                "Swapping volumes is not supported. Detach one, and attach the other."
+            )
+        for name, _ in body.items() - _show_disk(call, row).items():
             raise InvalidError(f"The {name} property is immutable.")
-        transaction.update(DISKS, DISKS.c.id == row["id"], dies_with_server=dies)
+        tx.update(DISKS, DISKS.c.id == row["id"], dies_with_server=dies)
 
     await compute.write(caller_of(call), run)
 
@@ -169,41 +172,41 @@ async def list_interfaces(compute: Compute, call: Call[None]) -> ResponseBody:
 
 async def get_interface(compute: Compute, call: Call[Any], port_id: str = "") -> ResponseBody:
     """Show an interface of a server."""
-    found, port_id = await _interfaces(compute, call), port_id or call.path["port_id"]
-    if port_id not in found:
+    by_port, port_id = await _interfaces(compute, call), port_id or call.path["port_id"]
+    if port_id not in by_port:
         raise NotFoundError(
             f"Instance {call.path['server_id']} does not have a port with id {port_id}"
         )
-    return {"interfaceAttachment": found[port_id]}
+    return {"interfaceAttachment": by_port[port_id]}
 
 
 async def attach_interface(compute: Compute, call: Call[Any]) -> ResponseBody:
-    """Give a server an interface: a port that is there, or a new one in a network."""
-    told = asked(call)
-    if told.net_id and told.port_id:
+    """Attach an existing port, or a new port in a network, to a server."""
+    body = payload(call)
+    if body.net_id and body.port_id:
         raise InvalidError("Must not input both network_id and port_id")
-    if told.fixed_ips and not told.net_id:
+    if body.fixed_ips and not body.net_id:
         raise InvalidError("Must input network_id when request IP address")
-    wanted = PortRequest(
-        network_id=told.net_id or "",
-        port_id=told.port_id or "",
-        address=told.fixed_ips[0].ip_address if told.fixed_ips else "",
-        tag=told.tag,
+    request = PortRequest(
+        network_id=body.net_id or "",
+        port_id=body.port_id or "",
+        address=body.fixed_ips[0].ip_address if body.fixed_ips else "",
+        tag=body.tag,
     )
-    call.require(port_permission(wanted))
-    port_id = await attach.plug_in(compute, caller_of(call), call.path["server_id"], wanted)
+    call.require(port_permission(request))
+    port_id = await attach.plug_in(compute, caller_of(call), call.path["server_id"], request)
     return await get_interface(compute, call, port_id)
 
 
 async def detach_interface(compute: Compute, call: Call[None]) -> None:
-    """Take an interface from a server."""
+    """Detach an interface from a server."""
     await compute.write(caller_of(call), attach.unplug, **call.path)
 
 
 async def create_events(compute: Compute, call: Call[Any]) -> Response:
-    """Tell servers that a port is gone, a volume has grown, or that they are to look again."""
-    shown = []
-    for event in asked(call):
+    """Notify servers of external events, such as a deleted port or an extended volume."""
+    results = []
+    for event in payload(call):
         try:
             await _deliver(compute, caller_of(call), event)
             outcome: Json = {"code": 200}
@@ -212,14 +215,14 @@ async def create_events(compute: Compute, call: Call[Any]) -> Response:
                 "code": 404 if isinstance(failure, failures.NotFoundError) else 422,
                 "status": "failed",
             }
-        shown.append(event.model_dump(exclude_none=True) | outcome)
-    return answer({"events": shown}, 200 if all(one["code"] == 200 for one in shown) else 207)
+        results.append(event.model_dump(exclude_none=True) | outcome)
+    return respond({"events": results}, 200 if all(one["code"] == 200 for one in results) else 207)
 
 
 async def _deliver(compute: Compute, caller: Caller, event: Event) -> None:
     server = await compute.read(caller, servers.find, event.server_uuid)
     if not server["host"]:
-        raise ConflictError("It has no host.")
+        raise ConflictError(f"Event {event.name}: server {server['id']} has no host.")
     match event.name, event.tag:
         case "network-vif-deleted", _:
             await attach.forget_lost_ports(compute, [server["id"]])
@@ -233,7 +236,9 @@ async def _deliver(compute: Compute, caller: Caller, event: Event) -> None:
                 caller, power.start if event.tag == "POWER_ON" else power.stop, server["id"]
             )
         case "power-update" | "volume-extended" | "accelerator-request-bound", _:
-            raise InvalidError("It names nothing that the server has.")
+            raise InvalidError(
+                f"Event {event.name}: tag {event.tag!r} does not apply to server {server['id']}."
+            )
         case _:
             await compute.write(caller, servers.notify_host, server)
 

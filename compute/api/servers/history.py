@@ -1,4 +1,4 @@
-"""What was done to servers: their actions with the events of each, and their migrations."""
+"""The API for servers' action logs and migrations."""
 
 from __future__ import annotations
 
@@ -8,12 +8,22 @@ from typing import Any
 from sqlalchemy import or_, select
 
 from atoll.json_types import Json
-from atoll.sql.paging import read_page
+from atoll.sql.paging import narrowed
 from atoll.web import Call, ResponseBody, caller_of, next_links
-from compute.api.calls import SERVER, NovaListing, action, changes_ms, links, moment, page_of, route
+from compute.api.calls import (
+    SERVER,
+    NovaListing,
+    action,
+    changes_ms,
+    format_time,
+    links,
+    page_of,
+    route,
+)
 from compute.api.servers.views import host_id
 from compute.errors import NotFoundError
 from compute.facade import Compute
+from compute.model import ActionEvent, ActionRow, MigrationRow, ServerRow
 from compute.service import actions, migrations, servers
 from compute.service.migrations import MIGRATIONS
 from compute.service.sagas import live_migration
@@ -28,65 +38,67 @@ _FILTERS = {
 }
 
 
-def _actions(tx: Transaction, call: Call[None]) -> tuple[Json, list[Json]]:
+def _actions(tx: Transaction, call: Call[None]) -> tuple[ServerRow, list[ActionRow]]:
     server = servers.find(tx, call.path["server_id"], or_deleted=call.at_least(21))
     return server, actions.of_server(tx, server["id"])
 
 
 async def list_actions(compute: Compute, call: Call[None]) -> ResponseBody:
-    """List what was done to a server, newest first."""
+    """List a server's actions, newest first."""
     _, rows = await compute.read(caller_of(call), _actions, call)
     first_ms, last_ms = changes_ms(call)
-    wanted = [row for row in rows if first_ms <= (row["ended_ms"] or row["began_ms"]) <= last_ms]
-    page = page_of(call, wanted, "request_id")
+    matching = [row for row in rows if first_ms <= (row["ended_ms"] or row["began_ms"]) <= last_ms]
+    page = page_of(call, matching, "request_id")
     more = call.since(58, **next_links(call, "", page, "request_id"))
     return {"instanceActions": [_show_action(call, row) for row in page], **more}
 
 
 async def get_action(compute: Compute, call: Call[None]) -> ResponseBody:
-    """Show something that was done to a server, step by step."""
-    caller, wanted = caller_of(call), call.path["request_id"]
+    """Show a server action with its events."""
+    caller, request_id = caller_of(call), call.path["request_id"]
     server, rows = await compute.read(caller, _actions, call)
     for row in rows:
-        if row["request_id"] == wanted:
+        if row["request_id"] == request_id:
             named = {"host": row["host"]} if caller.is_admin else {}
             where = call.since(62, hostId=host_id(server["project_id"], row["host"]), **named)
             events = [_show_event(call, one) | where for one in (row, *reversed(row["events"]))]
             return {"instanceAction": {**_show_action(call, row), "events": events}}
-    raise NotFoundError(f"Action {wanted} on instance {server['id']} not found")
+    raise NotFoundError(f"Action {request_id} on instance {server['id']} not found")
 
 
-def _show_action(call: Call[None], row: Json) -> Json:
+def _show_action(call: Call[None], row: ActionRow) -> Json:
     return {
         "action": row["name"],
         "instance_uuid": row["server_id"],
-        **{name: row[name] for name in ("request_id", "user_id", "project_id")},
-        "start_time": moment(row["began_ms"]),
+        "request_id": row["request_id"],
+        "user_id": row["user_id"],
+        "project_id": row["project_id"],
+        "start_time": format_time(row["began_ms"]),
         "message": row["message"] or None,
-        **call.since(58, updated_at=moment(row["ended_ms"] or row["began_ms"])),
+        **call.since(58, updated_at=format_time(row["ended_ms"] or row["began_ms"])),
     }
 
 
-def _show_event(call: Call[None], event: Json) -> Json:
+def _show_event(call: Call[None], event: ActionRow | ActionEvent) -> Json:
     result = "Error" if event["message"] else "Success"
     return {
         "event": f"compute_{event['name']}",
-        "start_time": moment(event["began_ms"]),
-        "finish_time": moment(event["ended_ms"]),
+        "start_time": format_time(event["began_ms"]),
+        "finish_time": format_time(event["ended_ms"]),
         "result": result if event["ended_ms"] else None,
         "traceback": None,
         **(call.since(84, details=event["message"]) if event["message"] else {}),
     }
 
 
-def _show_migration(call: Call[None], row: Json) -> Json:
+def _show_migration(call: Call[None], row: MigrationRow) -> Json:
     return {
         "id": row["number"],
         "status": row["status"],
         **dict.fromkeys(("source_compute", "source_node"), row["source"]),
         **dict.fromkeys(("dest_compute", "dest_node", "dest_host"), row["destination"]),
-        "created_at": moment(row["created_ms"]),
-        "updated_at": moment(row["updated_ms"]),
+        "created_at": format_time(row["created_ms"]),
+        "updated_at": format_time(row["updated_ms"]),
         **call.since(59, uuid=row["id"]),
         **call.since(80, user_id=row["user_id"], project_id=row["project_id"]),
     }
@@ -96,22 +108,21 @@ async def list_migrations(compute: Compute, call: Call[None]) -> ResponseBody:
     """List migrations, resizes and evacuations, newest first."""
     query, table = call.query, MIGRATIONS.c
     equal = {column: query[name] for name, column in _FILTERS.items() if name in query}
-    wanted = (
+    requested = (
         select(MIGRATIONS).filter_by(**equal).where(table.updated_ms.between(*changes_ms(call)))
     )
     if "host" in query:
-        wanted = wanted.where(
+        requested = requested.where(
             or_(table.source == query["host"], table.destination == query["host"])
         )
 
-    def run(transaction: Transaction) -> list[Json]:
+    def run(tx: Transaction) -> list[MigrationRow]:
         page = replace(call.page, sort=(("number", True),))
-        return [
-            dict(row) for row in read_page(transaction.connection, wanted, MIGRATIONS, page).entries
-        ]
+        paged = narrowed(tx.connection, requested, MIGRATIONS, page).limit(page.limit)
+        return tx.rows(paged, MigrationRow)
 
     rows = [] if call.query.flag("hidden") else await compute.read(caller_of(call), run)
-    shown = []
+    view = []
     for row in rows:
         one = _show_migration(call, row) | call.since(23, migration_type=row["kind"])
         if row["status"] in migrations.LIVE_STATUSES:
@@ -120,11 +131,11 @@ async def list_migrations(compute: Compute, call: Call[None]) -> ResponseBody:
                 links=links(call, f"servers/{row['server_id']}/migrations/{row['number']}"),
             )
         flavors = dict.fromkeys(("old_instance_type_id", "new_instance_type_id"))
-        shown.append({**one, **flavors, "instance_uuid": row["server_id"]})
-    return {"migrations": shown, **call.since(59, **next_links(call, "migrations", rows))}
+        view.append({**one, **flavors, "instance_uuid": row["server_id"]})
+    return {"migrations": view, **call.since(59, **next_links(call, "migrations", rows))}
 
 
-def _under_way(tx: Transaction, call: Call[None]) -> list[Json]:
+def _in_progress(tx: Transaction, call: Call[None]) -> list[Json]:
     server = servers.find(tx, call.path["server_id"])
     progress = server["found"].get("progress", {})
     counters = {
@@ -134,39 +145,42 @@ def _under_way(tx: Transaction, call: Call[None]) -> list[Json]:
         "memory_remaining_bytes": progress.get("remaining_bytes"),
         **{f"disk_{name}_bytes": 0 for name in ("total", "processed", "remaining")},
     }
-    mine = select(MIGRATIONS).filter_by(server_id=server["id"])
-    rows = tx.rows(mine.where(MIGRATIONS.c.status.in_(migrations.LIVE_STATUSES)))
+    is_live = MIGRATIONS.c.status.in_(migrations.LIVE_STATUSES)
+    rows = tx.where(MIGRATIONS, is_live, server_id=server["id"])
     return [_show_migration(call, row) | counters for row in rows]
 
 
 async def list_live_migrations(compute: Compute, call: Call[None]) -> ResponseBody:
-    """List the live migrations of a server that are under way."""
-    return {"migrations": await compute.read(caller_of(call), _under_way, call)}
+    """List a server's live migrations that are in progress."""
+    return {"migrations": await compute.read(caller_of(call), _in_progress, call)}
 
 
 async def get_live_migration(compute: Compute, call: Call[None]) -> ResponseBody:
-    """Show how far a live migration is."""
-    for shown in await compute.read(caller_of(call), _under_way, call):
-        if str(shown["id"]) == call.path["migration_id"]:
-            return {"migration": shown}
+    """Show the progress of a live migration."""
+    for view in await compute.read(caller_of(call), _in_progress, call):
+        if str(view["id"]) == call.path["migration_id"]:
+            return {"migration": view}
     raise NotFoundError(f"In-progress live migration {call.path['migration_id']} is not found.")
 
 
-def _migration(tx: Transaction, call: Call[Any]) -> Json:
-    server_id, wanted = servers.find(tx, call.path["server_id"])["id"], call.path["migration_id"]
-    for row in tx.rows(select(MIGRATIONS).filter_by(server_id=server_id)):
-        if wanted in (str(row["number"]), row["id"]):
+def _migration(tx: Transaction, call: Call[Any]) -> MigrationRow:
+    server_id, migration_id = (
+        servers.find(tx, call.path["server_id"])["id"],
+        call.path["migration_id"],
+    )
+    for row in tx.where(MIGRATIONS, server_id=server_id):
+        if migration_id in (str(row["number"]), row["id"]):
             return row
-    raise NotFoundError(f"Migration {wanted} not found for instance {server_id}")
+    raise NotFoundError(f"Migration {migration_id} not found for instance {server_id}")
 
 
 async def abort_migration(compute: Compute, call: Call[None]) -> None:
-    """End a live migration, with the server where it was."""
+    """Abort a live migration. The server stays on its source host."""
     await compute.write(caller_of(call), lambda tx: live_migration.cancel(tx, _migration(tx, call)))
 
 
 async def force_migration(compute: Compute, call: Call[Any]) -> None:
-    """Pause a server until its live migration has ended."""
+    """Force a live migration to complete, by pausing the server."""
     await compute.write(caller_of(call), lambda tx: live_migration.force(tx, _migration(tx, call)))
 
 

@@ -1,4 +1,4 @@
-"""Which servers a query asks for, and in which order."""
+"""Translates the filters and sort keys of a server listing into SQL."""
 
 from __future__ import annotations
 
@@ -11,7 +11,6 @@ from typing import Any
 from sqlalchemy import ColumnElement, case, select
 
 from atoll.failures import ForbiddenError, InvalidError
-from atoll.json_types import Json
 from atoll.listing import TAG_FILTERS, TagFilter
 from atoll.patterns import Pattern
 from atoll.sql.paging import tag_condition
@@ -21,6 +20,7 @@ from atoll.web import Call, caller_of
 from compute.api.calls import NovaListing, changes_ms, parse_ms
 from compute.clients.networks import Port
 from compute.facade import Compute
+from compute.model import ServerRow
 from compute.service import servers, states
 from compute.service.servers import SERVERS
 from compute.service.tags import COUNT_MAX, TAGS
@@ -87,27 +87,27 @@ _PATTERN_LENGTH_MAX = 512
 _TEXT_SIZE_BYTES_MAX = 4 * 255  # of a name or a description
 
 
-async def find_servers(compute: Compute, call: Call[Any], *columns: str) -> list[Json]:
-    """Return the servers that a query asks for, with these columns or with all."""
+async def find_servers(compute: Compute, call: Call[Any], *columns: str) -> list[ServerRow]:
+    """Return the servers that match the query, with only the given columns, or else all."""
     caller, query = caller_of(call), call.query
-    wanted = select(*SERVERS.c[columns]) if columns else select(SERVERS)
-    wanted = wanted.where(*_seen(caller, call), *_conditions(call))
+    requested = select(*SERVERS.c[columns]) if columns else select(SERVERS)
+    requested = requested.where(*_scope(caller, call), *_conditions(call))
     if not caller.is_admin and any(column == "host" for column, _ in call.page.sort):
         raise ForbiddenError("Only administrators can sort servers by their host.")
     if not call.page.limit:
         return []
     patterns = [Pattern(_pattern(query[name])) for name in ("ip", "ip6") if name in query]
     if not patterns:
-        return await compute.read(caller, servers.list_servers, call.page, wanted)
-    found: list[Json] = []
+        return await compute.read(caller, servers.list_servers, call.page, requested)
+    matches: list[ServerRow] = []
     page = replace(call.page, limit=LISTING.limit_max)
-    while len(found) < call.page.limit and (
-        rows := await compute.read(caller, servers.list_servers, page, wanted)
+    while len(matches) < call.page.limit and (
+        rows := await compute.read(caller, servers.list_servers, page, requested)
     ):
         ports = await compute.ports([row["id"] for row in rows])
-        found += [row for row in rows if _has_address(ports.get(row["id"], ()), patterns)]
+        matches += [row for row in rows if _has_address(ports.get(row["id"], ()), patterns)]
         page = replace(page, marker=rows[-1]["id"])
-    return found[: call.page.limit]
+    return matches[: call.page.limit]
 
 
 def _has_address(ports: Sequence[Port], patterns: Sequence[Pattern]) -> bool:
@@ -115,8 +115,8 @@ def _has_address(ports: Sequence[Port], patterns: Sequence[Pattern]) -> bool:
     return any(pattern.search(ip) for pattern in patterns for ip in addresses)
 
 
-def _seen(caller: Caller, call: Call[Any]) -> Iterator[ColumnElement[bool]]:
-    """Yield whose servers are asked for; what only administrators may ask is left out."""
+def _scope(caller: Caller, call: Call[Any]) -> Iterator[ColumnElement[bool]]:
+    """Yield the conditions on project, host and deletion. Some apply only to administrators."""
     query = call.query
     if not query.flag("all_tenants"):
         yield SERVERS.c.project_id == caller.project_id
@@ -174,7 +174,7 @@ def _has_tags(tag_filter: TagFilter) -> ColumnElement[bool]:
 
 
 def _pattern(text: str) -> str:
-    """Return a regular expression. Text that is none, or one that could take long, means itself."""
+    """Return a filter as a regular expression. Invalid or costly patterns match literally."""
     if len(text) <= _PATTERN_LENGTH_MAX and not _COSTLY.search(_ESCAPED.sub("x", text)):
         with suppress(InvalidError):
             if Pattern(text).size_bytes_max >= _TEXT_SIZE_BYTES_MAX:

@@ -1,4 +1,4 @@
-"""The disks of a new server: from its image, its flavor and its block device mappings."""
+"""Plans a new server's disks from its image, its flavor and its block device mappings."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from atoll.json_types import Json
 from compute.api.servers.bodies import DiskMapping, NewServer
 from compute.clients.volumes import Image, for_guests
 from compute.facade import Compute
+from compute.model import ServerFlavor
 from compute.service import servers
 from compute.service.sagas.attach import disk_of_volume
 from compute.service.sagas.snapshots import MAPPING
@@ -28,9 +29,14 @@ class _MappingError(InvalidError):
 
 
 async def find_image(
-    compute: Compute, project_id: str, reference: str, flavor: Json, *, is_local: bool = False
+    compute: Compute,
+    project_id: str,
+    reference: str,
+    flavor: ServerFlavor,
+    *,
+    is_local: bool = False,
 ) -> Image:
-    """Return the image that a request names, if it fits a flavor; a local one fits its disk too."""
+    """Return an active image that fits a flavor's memory and, if `is_local`, its root disk."""
     image_id = reference.rpartition("/")[2]
     try:
         image = await compute.clients.images.get(project_id, image_id)
@@ -49,9 +55,9 @@ async def find_image(
 
 
 def with_bytes(image: Image) -> Image:
-    """Return an image that a disk can be made of."""
+    """Return the image, unless it only refers to volume snapshots and has no data of its own."""
     if _is_by_reference(image):
-        raise InvalidError(f"Image {image.id} only names snapshots of volumes: it has no disk.")
+        raise InvalidError(f"Image {image.id} has no data; it only refers to volume snapshots.")
     return image
 
 
@@ -66,20 +72,22 @@ def _of_image(image: Image) -> list[DiskMapping]:
     try:
         return TypeAdapter(list[DiskMapping]).validate_json(image.properties[MAPPING])
     except ValidationError as error:
-        raise _MappingError(f"image {image.id} has one that cannot be read.") from error
+        raise _MappingError(f"the mapping of image {image.id} cannot be parsed.") from error
 
 
 async def plan_disks(
-    compute: Compute, project_id: str, asked: NewServer, flavor: Json
+    compute: Compute, project_id: str, request: NewServer, flavor: ServerFlavor
 ) -> tuple[list[NewDisk], Json]:
-    """Return a new server's disks, its root disk first, and the properties of that."""
+    """Return a new server's disks, the root disk first, and the root disk's image properties."""
     image = (
-        await find_image(compute, project_id, asked.imageRef, flavor) if asked.imageRef else None
+        await find_image(compute, project_id, request.imageRef, flavor)
+        if request.imageRef
+        else None
     )
-    mappings = sorted(_merged(asked, image), key=_place)
+    mappings = sorted(_merged(request, image), key=_boot_position)
     if not mappings:
         raise InvalidError("Invalid imageRef provided.")
-    boots = [one.boot_index for one in mappings if _place(one) != _LAST]
+    boots = [one.boot_index for one in mappings if _boot_position(one) != _LAST]
     if not boots or boots != list(range(len(boots))):
         raise _MappingError(
             "Boot sequence for the instance and image/block device mapping combination is not "
@@ -101,19 +109,19 @@ async def plan_disks(
     return disks, image.for_guests() if image else {}
 
 
-def _merged(asked: NewServer, image: Image | None) -> list[DiskMapping]:
+def _merged(request: NewServer, image: Image | None) -> list[DiskMapping]:
     """Return the mappings of a request, and those of its image that it does not override."""
-    if asked.block_device_mapping and asked.block_device_mapping_v2:
+    if request.block_device_mapping and request.block_device_mapping_v2:
         raise InvalidError(
             "Using different block_device_mapping syntaxes is not allowed in the same request."
         )
-    own = list(asked.block_device_mapping_v2) or [
+    own = list(request.block_device_mapping_v2) or [
         DiskMapping(
             **old.model_dump(),
             source_type="snapshot" if old.snapshot_id else "volume",
             boot_index=0 if (old.device_name or "").rstrip("1").endswith("da") else None,
         )
-        for old in asked.block_device_mapping
+        for old in request.block_device_mapping
     ]
     if image is not None:
         # Clients repeat imageRef as a mapping, also where the image has a root of its own.
@@ -133,34 +141,36 @@ def _merged(asked: NewServer, image: Image | None) -> list[DiskMapping]:
 
 
 def _check_origin(image: Image, one: DiskMapping) -> None:
-    """Refuse a mapping by which an image's owner would attach data of the project that boots it."""
+    """Reject a mapping by which another project's image would attach the caller's own data."""
     if image.is_foreign and one.source_type in ("volume", "snapshot") and not one.no_device:
         raise _MappingError(f"image {image.id} of another project names a {one.source_type}.")
 
 
-def _place(one: DiskMapping) -> int:
-    """Return where a disk stands in the order of booting; last if nothing is to boot from it."""
+def _boot_position(one: DiskMapping) -> int:
+    """Return a mapping's position in the boot order. Non-bootable disks come last."""
     return _LAST if one.boot_index is None or one.boot_index < 0 else one.boot_index
 
 
-def _rest_of_flavor(disks: Sequence[NewDisk], flavor: Json) -> list[NewDisk]:
-    """Return the blank disks of a flavor that a request does not lay out itself."""
-    given = {disk.role: disk for disk in servers.disks_of_flavor(flavor)}
+def _rest_of_flavor(disks: Sequence[NewDisk], flavor: ServerFlavor) -> list[NewDisk]:
+    """Return the flavor's ephemeral and swap disks, unless the request defines its own."""
+    by_role = {disk.role: disk for disk in servers.disks_of_flavor(flavor)}
     for role in (servers.EPHEMERAL, servers.SWAP):
         sizes_gib = [disk.size_gib for disk in disks if disk.role == role]
-        if sizes_gib and not 0 < sum(sizes_gib) <= given.pop(role, NewDisk()).size_gib:
+        if sizes_gib and not 0 < sum(sizes_gib) <= by_role.pop(role, NewDisk()).size_gib:
             raise _MappingError(f"the {role} disks are larger than the flavor allows.")
-    return list(given.values())
+    return list(by_role.values())
 
 
-async def _disk(compute: Compute, project_id: str, one: DiskMapping, flavor: Json) -> NewDisk:
-    """Return a disk as a request describes it."""
+async def _disk(
+    compute: Compute, project_id: str, one: DiskMapping, flavor: ServerFlavor
+) -> NewDisk:
+    """Return the disk for one block device mapping."""
     kind = one.source_type
     named = "" if kind == "blank" else one.uuid or getattr(one, f"{kind}_id")
     if named is None:
         raise _MappingError(f"a {kind} needs an id.")
     if one.volume_type and (kind == "volume" or one.destination_type == "local"):
-        raise _MappingError("only a new volume has a volume_type.")
+        raise _MappingError("volume_type applies only to a new volume.")
     if one.destination_type == "local":
         return await _local(compute, project_id, one, named, flavor)
     if kind == "volume":
@@ -174,18 +184,18 @@ async def _disk(compute: Compute, project_id: str, one: DiskMapping, flavor: Jso
     size_gib = one.volume_size or least_gib
     if size_gib < max(1, least_gib):
         raise _MappingError(f"the {kind} needs a volume_size of at least {max(1, least_gib)} GB.")
-    source = {f"{kind}_id": named, "volume_type": one.volume_type}
-    source = {name: value for name, value in source.items() if value}
+    fields = {f"{kind}_id": named, "volume_type": one.volume_type}
+    source = {name: value for name, value in fields.items() if value}
     return NewDisk(source=source, size_gib=size_gib, dies_with_server=one.delete_on_termination)
 
 
 async def _local(
-    compute: Compute, project_id: str, one: DiskMapping, named: str, flavor: Json
+    compute: Compute, project_id: str, one: DiskMapping, named: str, flavor: ServerFlavor
 ) -> NewDisk:
-    """Return a disk that is a part of its server."""
+    """Return the disk for a mapping whose destination type is `local`."""
     own = NewDisk(is_hidden=True, dies_with_server=True)
     if one.source_type != ("image" if one.boot_index == 0 else "blank"):
-        raise _MappingError("a local disk is the image that the server boots from, or blank.")
+        raise _MappingError("a local disk must be the boot image, or blank.")
     if named:
         image = with_bytes(await find_image(compute, project_id, named, flavor, is_local=True))
         size_gib = max(1, flavor["disk_gib"], image.size_gib)

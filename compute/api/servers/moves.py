@@ -1,4 +1,4 @@
-"""What gives a server another size or another host."""
+"""Server actions that change the flavor or the host: resize, migration, evacuation, shelving."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Annotated, Any, Literal
 from atoll.failures import ForbiddenError, InvalidError
 from atoll.web import Call, Versions, caller_of
 from compute.api.bodies import Body, Name, Text
-from compute.api.calls import action, asked, with_owners_quotas
+from compute.api.calls import action, payload, with_owners_quotas
 from compute.api.servers.actions import plain
 from compute.api.servers.bodies import DiskConfig
 from compute.facade import Compute
@@ -19,20 +19,20 @@ from compute.service.sagas import shelve as shelving
 
 
 class Resize(Body):
-    """The flavor that a server is to have."""
+    """The new flavor of a server."""
 
     flavorRef: str | int
     disk_config: DiskConfig = "AUTO"
 
 
 class Migrate(Body):
-    """Where a server is to go; by default to the best host."""
+    """The destination of a cold migration; by default the scheduler chooses it."""
 
     host: Name | None = None
 
 
 class MigrateLive(Body):
-    """Where a server is to go. No disk is ever copied, and no host is ever overbooked."""
+    """The destination of a live migration. Disks are never copied, nor hosts overbooked."""
 
     host: Name | None = None
     block_migration: bool | Literal["auto"] = "auto"
@@ -41,7 +41,7 @@ class MigrateLive(Body):
 
 
 class Evacuate(Body):
-    """Where a server is to go. Its disks are always on shared storage."""
+    """The destination of an evacuation. Disks are always on shared storage."""
 
     host: Name | None = None
     adminPass: Text | None = None
@@ -50,66 +50,66 @@ class Evacuate(Body):
 
 
 class Unshelve(Body):
-    """Where a server is to come back."""
+    """The availability zone or host in which to unshelve a server."""
 
     availability_zone: Annotated[Name | None, Versions(77)] = None
     host: Annotated[Name, Versions(91)] = ""
 
 
 async def resize(compute: Compute, call: Call[Any]) -> None:
-    """Give a server another flavor: without a reboot, if it grows and its guest takes that."""
-    caller, told = await with_owners_quotas(compute, call), asked(call)
+    """Resize a server. It is not rebooted if it grows and its guest supports live resize."""
+    caller, body = await with_owners_quotas(compute, call), payload(call)
     more = (
-        {"is_auto_disk": told.disk_config == "AUTO"}
-        if "disk_config" in told.model_fields_set
+        {"is_auto_disk": body.disk_config == "AUTO"}
+        if "disk_config" in body.model_fields_set
         else {}
     )
     await compute.write(
-        caller, resizing.resize, call.path["server_id"], str(told.flavorRef), **more
+        caller, resizing.resize, call.path["server_id"], str(body.flavorRef), **more
     )
 
 
 async def revert_resize(compute: Compute, call: Call[Any]) -> None:
-    """Give a server its old size and host again; what it wrote meanwhile stays."""
+    """Revert a server to its old flavor and host. Data written since the resize is kept."""
     await compute.write(
         await with_owners_quotas(compute, call), resizing.revert, call.path["server_id"]
     )
 
 
 async def migrate(compute: Compute, call: Call[Any]) -> None:
-    """Stop a server, and start it on another host."""
-    host = (asked(call) or Migrate()).host or ""
+    """Cold-migrate a server: stop it, and start it on another host."""
+    host = (payload(call) or Migrate()).host or ""
     if host and not call.at_least(56):  # clients send null in every version
-        raise InvalidError("Invalid input for migrate: a host can be named from 2.56 on.")
+        raise InvalidError("Invalid input for migrate: 'host' requires microversion 2.56.")
     await compute.write(caller_of(call), resizing.migrate, call.path["server_id"], host)
 
 
 async def migrate_live(compute: Compute, call: Call[Any]) -> None:
-    """Move a server to another host while it runs."""
-    host = asked(call).host or ""
+    """Live-migrate a server to another host."""
+    host = payload(call).host or ""
     await compute.write(caller_of(call), live_migration.migrate, call.path["server_id"], host)
 
 
 async def evacuate(compute: Compute, call: Call[Any]) -> None:
-    """Move a server away from a host that is down. From 2.95 on it arrives stopped."""
-    if asked(call).adminPass:
+    """Evacuate a server from a host that is down. From microversion 2.95, it arrives stopped."""
+    if payload(call).adminPass:
         raise InvalidError("admin password can't be changed on existing disk")
-    where, stops = (call.path["server_id"], asked(call).host or ""), call.at_least(95)
+    where, stops = (call.path["server_id"], payload(call).host or ""), call.at_least(95)
     await compute.write(caller_of(call), evacuating.evacuate, *where, stops=stops)
 
 
 async def shelve(compute: Compute, call: Call[Any]) -> None:
-    """Have a server give up its host; its disks and addresses stay."""
+    """Shelve a server. It releases its host, and keeps its disks and addresses."""
     await shelving.shelve(compute, caller_of(call), call.path["server_id"])
 
 
 async def unshelve(compute: Compute, call: Call[Any]) -> None:
     """Start a shelved server."""
-    caller, told = caller_of(call), asked(call) or Unshelve()
-    if told.host and not caller.is_admin:
-        raise ForbiddenError("Only administrators choose the host of a server.")
-    zone = told.availability_zone or "" if "availability_zone" in told.model_fields_set else None
-    await compute.write(caller, shelving.unshelve, call.path["server_id"], zone, told.host)
+    caller, body = caller_of(call), payload(call) or Unshelve()
+    if body.host and not caller.is_admin:
+        raise ForbiddenError("Only administrators can choose the host of a server.")
+    zone = body.availability_zone or "" if "availability_zone" in body.model_fields_set else None
+    await compute.write(caller, shelving.unshelve, call.path["server_id"], zone, body.host)
 
 
 ROUTES = (

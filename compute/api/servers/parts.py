@@ -1,4 +1,4 @@
-"""What servers have: metadata, tags, addresses, security groups."""
+"""The API for a server's metadata, tags, addresses and security groups."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ from compute.api.calls import (
     SERVER,
     VERSION,
     action,
-    answer,
-    asked,
     item_of,
+    payload,
+    respond,
     route,
     server_of,
     with_owners_quotas,
@@ -33,13 +33,13 @@ from compute.service.transaction import Transaction
 
 
 class NetworkOfAddress(Body):
-    """The network in which a server is to have one more address."""
+    """The network in which to add a fixed IP to a server."""
 
     networkId: Id  # noqa: N815 - Nova's
 
 
 class HeldAddress(Body):
-    """An address that a server has."""
+    """The fixed IP to remove from a server."""
 
     address: Text
 
@@ -77,11 +77,11 @@ async def delete_item(compute: Compute, call: Call[None]) -> None:
 
 
 def _tags(tx: Transaction, server_id: str, tag: str = "") -> list[str]:
-    """Return the tags of a server, which has the one that is named."""
-    found = tags.of_servers(tx, servers.find(tx, server_id)["id"])[server_id]
-    if tag and tag not in found:
+    """Return a server's tags. If `tag` is given, raise `NotFoundError` unless it is among them."""
+    names = tags.of_servers(tx, servers.find(tx, server_id)["id"])[server_id]
+    if tag and tag not in names:
         raise NotFoundError(f"Server {server_id} has no tag '{tag}'")
-    return found
+    return names
 
 
 async def list_tags(compute: Compute, call: Call[None]) -> ResponseBody:
@@ -90,42 +90,42 @@ async def list_tags(compute: Compute, call: Call[None]) -> ResponseBody:
 
 
 async def check_tag(compute: Compute, call: Call[None]) -> None:
-    """See whether a server has a tag."""
+    """Check whether a server has a tag."""
     await compute.read(caller_of(call), _tags, **call.path)
 
 
 async def replace_tags(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Replace the tags of a server."""
     server = await server_of(compute, call)
-    await compute.write(caller_of(call), tags.replace, server["id"], asked(call))
-    return {"tags": sorted(set(asked(call)))}
+    await compute.write(caller_of(call), tags.replace, server["id"], payload(call))
+    return {"tags": sorted(set(payload(call)))}
 
 
 async def add_tag(compute: Compute, call: Call[None]) -> Response:
-    """Give a server a tag."""
+    """Add a tag to a server."""
     server_id, tag = call.path["server_id"], call.path["tag"]
     try:
         TypeAdapter(Tag).validate_python(tag)
     except ValidationError as error:
         raise InvalidError("A tag has up to 60 printable characters, and no ',' or '/'.") from error
 
-    def run(transaction: Transaction) -> bool:
-        before = _tags(transaction, server_id)
-        tags.replace(transaction, server_id, [*before, tag])
+    def run(tx: Transaction) -> bool:
+        before = _tags(tx, server_id)
+        tags.replace(tx, server_id, [*before, tag])
         return tag in before
 
     status = 204 if await compute.write(caller_of(call), run) else 201
-    return answer(
+    return respond(
         None, status, location=call.url(f"{VERSION}/servers/{server_id}/tags/{quote(tag)}")
     )
 
 
 async def delete_tags(compute: Compute, call: Call[None]) -> None:
-    """Take a tag from a server, or all."""
+    """Delete one tag of a server, or all of them."""
 
-    def run(transaction: Transaction) -> None:
-        kept = [one for one in _tags(transaction, **call.path) if one != call.path.get("tag", one)]
-        tags.replace(transaction, call.path["server_id"], kept)
+    def run(tx: Transaction) -> None:
+        kept = [one for one in _tags(tx, **call.path) if one != call.path.get("tag", one)]
+        tags.replace(tx, call.path["server_id"], kept)
 
     await compute.write(caller_of(call), run)
 
@@ -133,12 +133,12 @@ async def delete_tags(compute: Compute, call: Call[None]) -> None:
 async def list_addresses(compute: Compute, call: Call[None]) -> ResponseBody:
     """Show the addresses of a server, in all networks or in one."""
     server_id, label = (await server_of(compute, call))["id"], call.path.get("network_label")
-    found = addresses((await compute.ports([server_id])).get(server_id, ()), is_plain=True)
+    by_network = addresses((await compute.ports([server_id])).get(server_id, ()), is_plain=True)
     if label is None:
-        return {"addresses": found}
-    if label not in found:
+        return {"addresses": by_network}
+    if label not in by_network:
         raise NotFoundError("Instance is not a member of specified network")
-    return {label: found[label]}
+    return {label: by_network[label]}
 
 
 async def _interfaces(compute: Compute, call: Call[Any]) -> Interfaces:
@@ -148,27 +148,27 @@ async def _interfaces(compute: Compute, call: Call[Any]) -> Interfaces:
 
 
 async def add_address(compute: Compute, call: Call[Any]) -> None:
-    """Give a server one more address in a network that it is in."""
+    """Add a fixed IP to a server's port in a network."""
     interfaces = await _interfaces(compute, call)
-    await compute.clients.networks.add_address(interfaces, asked(call).networkId)
+    await compute.clients.networks.add_address(interfaces, payload(call).networkId)
 
 
 async def remove_address(compute: Compute, call: Call[Any]) -> None:
-    """Take an address from a server."""
+    """Remove a fixed IP from a server."""
     interfaces = await _interfaces(compute, call)
-    await compute.clients.networks.remove_address(interfaces, asked(call).address)
+    await compute.clients.networks.remove_address(interfaces, payload(call).address)
 
 
 async def add_group(compute: Compute, call: Call[Any]) -> None:
-    """Put a server in a security group."""
+    """Add a security group to a server."""
     interfaces = await _interfaces(compute, call)
-    await compute.clients.networks.join(interfaces, asked(call).name)
+    await compute.clients.networks.join(interfaces, payload(call).name)
 
 
 async def remove_group(compute: Compute, call: Call[Any]) -> None:
-    """Take a server out of a security group."""
+    """Remove a security group from a server."""
     interfaces = await _interfaces(compute, call)
-    await compute.clients.networks.leave(interfaces, asked(call).name)
+    await compute.clients.networks.leave(interfaces, payload(call).name)
 
 
 _METADATA, _TAGS = f"{SERVER}/metadata", f"{SERVER}/tags"

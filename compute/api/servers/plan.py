@@ -1,4 +1,4 @@
-"""From a request for new servers to what is to be made, with all that can be checked before."""
+"""Validates a request to create servers, and turns it into a `servers.NewServer`."""
 
 from __future__ import annotations
 
@@ -20,62 +20,59 @@ from compute.service.transaction import Transaction
 async def plan(
     compute: Compute, caller: Caller, body: NewServerBody, require: Callable[..., None]
 ) -> servers.NewServer:
-    """Return the servers that a request asks for.
+    """Validate a request to create servers, and resolve the resources that it names.
 
     Args:
-        compute: the servers.
-        caller: who sent the request.
-        body: the request.
         require: checks the caller's permissions in the other services; see `Call.require`.
 
     Raises:
-        InvalidError: it contradicts itself, or names what is not there.
-        Failure: a neighbour refuses a part of it.
+        InvalidError: the request is inconsistent, or names a resource that does not exist.
+        Failure: another service rejects a part of it.
     """
     try:
         return await _plan(compute, caller, body, require)
-    except NotFoundError as error:  # it is the request that is wrong, and not its address
+    except NotFoundError as error:  # a 400: the body is wrong, not the URL
         raise InvalidError(str(error)) from error
 
 
 async def _plan(
     compute: Compute, caller: Caller, body: NewServerBody, require: Callable[..., None]
 ) -> servers.NewServer:
-    asked, project_id = body.server, caller.project_id
-    count = min(asked.max_count or asked.min_count, SERVERS_MAX)
-    if asked.min_count > count:
+    request, project_id = body.server, caller.project_id
+    count = min(request.max_count or request.min_count, SERVERS_MAX)
+    if request.min_count > count:
         raise InvalidError("min_count must be <= max_count")
-    if asked.availability_zone:
+    if request.availability_zone:
         await compute.wait_for_hosts()
-    found = await compute.read(caller, _look_up, body)
-    disks, properties = await plan_disks(compute, project_id, asked, found["flavor"])
+    columns = await compute.read(caller, _look_up, body)
+    disks, properties = await plan_disks(compute, project_id, request, columns["flavor"])
     require(*(name for disk in disks for name in _permissions(disk)))
     if count > 1 and any(disk.volume_id for disk in disks):
         raise InvalidError("Cannot attach one or more volumes to multiple instances")
-    if count > 1 and asked.hostname:
+    if count > 1 and request.hostname:
         raise InvalidError("Unable to launch multiple instances with a single hostname.")
-    names = [group.name for group in asked.security_groups]
-    interfaces = await _interfaces(compute, caller, asked, names, require)
+    names = [group.name for group in request.security_groups]
+    interfaces = await _interfaces(compute, caller, request, names, require)
     require(*map(port_permission, interfaces))
     if count > 1 and any(interface.port_id or interface.address for interface in interfaces):
         raise InvalidError("Several servers cannot share a port or a fixed address.")
     if len(disks) + len(interfaces) > DEVICES_MAX:
         raise InvalidError(f"An instance has at most {DEVICES_MAX} disks and interfaces.")
     await compute.wait_for_hosts()
-    has_drive = asked.config_drive or properties.get("img_config_drive") == "mandatory"
+    has_drive = request.config_drive or properties.get("img_config_drive") == "mandatory"
     attributes = {
-        **asked.columns(),
-        **found,
-        "image_id": (asked.imageRef or "").rpartition("/")[2] or _image_of(disks[0]),
+        **request.columns(),
+        **columns,
+        "image_id": (request.imageRef or "").rpartition("/")[2] or _image_of(disks[0]),
         "image_properties": properties,
         "has_config_drive": has_drive,
-        "admin_password": (has_drive and asked.adminPass) or "",
+        "admin_password": (has_drive and request.adminPass) or "",
     }
     return servers.NewServer(
         attributes=attributes,
         count=count,
-        count_min=asked.min_count,
-        tags=asked.tags,
+        count_min=request.min_count,
+        tags=request.tags,
         disks=disks,
         interfaces=interfaces,
         groups=names,
@@ -101,33 +98,33 @@ def _permissions(disk: servers.NewDisk) -> Iterator[str]:
 
 
 def _image_of(root: servers.NewDisk) -> str:
-    return str(root.source["image_id"]) if root.is_hidden else ""
+    return root.source["image_id"] if root.is_hidden else ""
 
 
 def _look_up(tx: Transaction, body: NewServerBody) -> Json:
-    """Return what a request names of the tables."""
-    asked, hints = body.server, body.hints
-    zone, *named = (asked.availability_zone or "").split(":")
-    host, *others = {*named, asked.host, asked.hypervisor_hostname} - {""} or {""}
+    """Resolve a request's flavor, key pair, group, zone and host into column values."""
+    request, hints = body.server, body.hints
+    zone, *named = (request.availability_zone or "").split(":")
+    host, *others = {*named, request.host, request.hypervisor_hostname} - {""} or {""}
     if host and not tx.caller.is_admin:
-        raise ForbiddenError("Only administrators choose the host of a server.")
+        raise ForbiddenError("Only administrators can choose the host of a server.")
     if others:
         raise InvalidError("The request names more than one host.")
     allocations.check_target(tx, zone, host)
-    for server_id in hints.same_host:  # one may avoid a stranger's server, but not seek it
+    for server_id in hints.same_host:  # only different_host may name others' servers
         servers.find(tx, server_id, or_deleted=True)
-    company = {"same_host": hints.same_host, "different_host": hints.different_host}
+    affinity = {"same_host": hints.same_host, "different_host": hints.different_host}
     return {
-        "flavor": flavors.copy_of(tx, str(asked.flavorRef)),
-        **key_columns(tx, asked.key_name),
+        "flavor": flavors.copy_of(tx, str(request.flavorRef)),
+        **key_columns(tx, request.key_name),
         "group_id": groups.get(tx, hints.group)["id"] if hints.group else "",
-        "hints": {**company, "zone": zone, "host": host},
+        "hints": {**affinity, "zone": zone, "host": host},
         "zone": zone,
     }
 
 
 def key_columns(tx: Transaction, name: str | None) -> Json:
-    """Return what a server keeps of a key pair of the caller's."""
+    """Return the column values that copy one of the caller's key pairs into a server."""
     try:
         public_key = key_pairs.get(tx, tx.caller.user_id, name)["public_key"] if name else ""
     except NotFoundError as error:
@@ -138,33 +135,34 @@ def key_columns(tx: Transaction, name: str | None) -> Json:
 async def _interfaces(
     compute: Compute,
     caller: Caller,
-    asked: NewServer,
+    request: NewServer,
     names: Sequence[str],
     require: Callable[..., None],
 ) -> Sequence[PortRequest]:
     networks, project_id = compute.clients.networks, caller.project_id
-    if asked.networks == "none":
+    if request.networks == "none":
         return await networks.check(project_id, [], names)
-    if asked.networks == "auto" or not asked.networks:
+    if request.networks == "auto" or not request.networks:
         own = await networks.check(project_id, None, names)
-        if own or not asked.networks:
+        if own or not request.networks:
             return own
         require("network:auto_allocate", "network:create_port")
         return [PortRequest(network_id=await networks.auto_allocate(project_id))]
-    wanted = []
-    for one in asked.networks:
-        if not (one.uuid or one.port):
+    requests = []
+    for interface in request.networks:
+        if not (interface.uuid or interface.port):
             raise InvalidError("Bad networks format: network uuid is not in proper format (None)")
-        if one.port and one.fixed_ip:
+        if interface.port and interface.fixed_ip:
             raise InvalidError(
-                f"Specified Fixed IP '{one.fixed_ip}' cannot be used with port '{one.port}'."
+                f"Specified Fixed IP '{interface.fixed_ip}' cannot be used with port "
+                f"'{interface.port}'."
             )
-        wanted.append(
+        requests.append(
             PortRequest(
-                network_id=one.uuid or "",
-                port_id=one.port or "",
-                address=one.fixed_ip or "",
-                tag=one.tag,
+                network_id=interface.uuid or "",
+                port_id=interface.port or "",
+                address=interface.fixed_ip or "",
+                tag=interface.tag,
             )
         )
-    return await networks.check(project_id, wanted, names, is_admin=caller.is_admin)
+    return await networks.check(project_id, requests, names, is_admin=caller.is_admin)

@@ -1,4 +1,4 @@
-"""Servers as Nova shows them, in each microversion."""
+"""Renders servers in Nova's format, for each microversion."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from atoll.web.links import resource_links
 from compute.api.calls import VERSION
 from compute.clients.networks import Port
 from compute.facade import Compute
+from compute.model import DiskRow, ServerFlavor, ServerRow
 from compute.service import servers, states, tags
 from compute.service.hosts import hosts
 from compute.service.transaction import Transaction
@@ -22,8 +23,16 @@ _PROGRESS = frozenset(("ACTIVE", "BUILD", "REBUILD", "RESIZE", "VERIFY_RESIZE", 
 ATTRIBUTE = "OS-EXT-SRV-ATTR:"
 
 
-def summary(root: str, row: Json) -> Json:
-    """Return a server in short, given the URL of the service."""
+class _Details(ServerRow):
+    """A server with its tags, its visible volumes and, for administrators, its host's status."""
+
+    tags: list[str]
+    volumes: list[DiskRow]
+    host_status: str
+
+
+def summary(root: str, row: ServerRow) -> Json:
+    """Return a server's id, name and links, given the service's URL."""
     return {
         "id": row["id"],
         "name": row["name"],
@@ -31,48 +40,50 @@ def summary(root: str, row: Json) -> Json:
     }
 
 
-async def show_one(compute: Compute, call: Call[Any], row: Json) -> Json:
-    """Return a server in full, as it is shown, changed or rebuilt."""
-    (shown,) = await show(compute, call, [row])
-    return shown | call.since(71, server_groups=[row["group_id"]] if row["group_id"] else [])
+async def show_one(compute: Compute, call: Call[Any], row: ServerRow) -> Json:
+    """Return the detailed view of one server, for show, update and rebuild."""
+    (view,) = await show(compute, call, [row])
+    return view | call.since(71, server_groups=[row["group_id"]] if row["group_id"] else [])
 
 
-async def show(compute: Compute, call: Call[Any], rows: Sequence[Json]) -> list[Json]:
-    """Return servers in full, with what networks know of them."""
+async def show(compute: Compute, call: Call[Any], rows: Sequence[ServerRow]) -> list[Json]:
+    """Return the detailed views of servers, including their addresses."""
     caller, ids = caller_of(call), [row["id"] for row in rows]
     is_extended = call.is_read or call.at_least(75)
     with_first_boot = call.query.flag("with_first_boot")
     ports = await compute.ports(ids)
-    found, root = [], call.url("")
+    views, root = [], call.url("")
     for row in await compute.read(caller, _with_parts, rows):
-        shown = _basics(call, root, row, ports.get(row["id"], ()))
+        view = _basics(call, root, row, ports.get(row["id"], ()))
         if is_extended:
-            shown |= _extensions(call, row, ports.get(row["id"], ()))
+            view |= _extensions(call, row, ports.get(row["id"], ()))
         if is_extended and caller.is_admin:
-            shown |= _for_admins(call, row)
+            view |= _for_admins(call, row)
         if with_first_boot:
-            shown["atoll:first_boot"] = row["first_boot"] or None
-        found.append(shown)
-    return found
+            view["atoll:first_boot"] = row["first_boot"] or None
+        views.append(view)
+    return views
 
 
-def _with_parts(tx: Transaction, rows: Sequence[Json]) -> list[Json]:
-    """Return servers with their tags, their volumes, and how their hosts are."""
+def _with_parts(tx: Transaction, rows: Sequence[ServerRow]) -> list[_Details]:
     labels = tags.of_servers(tx, *(row["id"] for row in rows))
-    whole = {row["id"]: {**row, "tags": labels[row["id"]], "volumes": []} for row in rows}
+    by_id: dict[str, _Details] = {
+        row["id"]: {**row, "tags": labels[row["id"]], "volumes": [], "host_status": ""}
+        for row in rows
+    }
     disks = servers.DISKS
-    visible = select(disks).where(disks.c.server_id.in_(whole), ~disks.c.is_hidden)
-    for disk in tx.rows(visible.order_by(disks.c.number)):
-        whole[disk["server_id"]]["volumes"].append(disk)
+    visible = select(disks).where(disks.c.server_id.in_(by_id), ~disks.c.is_hidden)
+    for disk in tx.rows(visible.order_by(disks.c.number), DiskRow):
+        by_id[disk["server_id"]]["volumes"].append(disk)
     if tx.caller.is_admin:
         used = hosts.list_hosts(tx, hosts.HOSTS.c.name.in_({row["host"] for row in rows}))
         statuses = {host["name"]: _host_status(host) for host in used}
-        for row in whole.values():
-            row["host_status"] = statuses.get(row["host"], "")
-    return list(whole.values())
+        for details in by_id.values():
+            details["host_status"] = statuses.get(details["host"], "")
+    return list(by_id.values())
 
 
-def _host_status(host: Json) -> str:
+def _host_status(host: hosts.HostStatus) -> str:
     if not host["is_enabled"]:
         return "MAINTENANCE"
     if host["is_forced_down"]:
@@ -80,10 +91,10 @@ def _host_status(host: Json) -> str:
     return "UP" if host["is_up"] else "UNKNOWN"
 
 
-def _basics(call: Call[Any], root: str, row: Json, ports: Sequence[Port]) -> Json:
+def _basics(call: Call[Any], root: str, row: _Details, ports: Sequence[Port]) -> Json:
     status = states.status_of(row["vm_state"], row["task_state"])
     is_plain = call.request.method in ("PUT", "POST") and not call.at_least(75)
-    shown = {
+    view = {
         **summary(root, row),
         "status": status,
         "tenant_id": row["project_id"],
@@ -106,13 +117,13 @@ def _basics(call: Call[Any], root: str, row: Json, ports: Sequence[Port]) -> Jso
         **call.since(96, pinned_availability_zone=row["hints"].get("zone") or None),
     }
     if status in _PROGRESS:
-        shown["progress"] = 100 if row["launched_at"] else 0
+        view["progress"] = 100 if row["launched_at"] else 0
     if fault := row["fault"] or _first_boot_fault(row):
-        shown["fault"] = fault
-    return shown
+        view["fault"] = fault
+    return view
 
 
-def _first_boot_fault(row: Json) -> Json | None:
+def _first_boot_fault(row: ServerRow) -> Json | None:
     boot = row["first_boot"]
     if boot.get("state") != "failed":
         return None
@@ -122,8 +133,8 @@ def _first_boot_fault(row: Json) -> Json | None:
     return {"code": 400, "message": message, "created": row["launched_at"] or row["created_at"]}
 
 
-def _extensions(call: Call[Any], row: Json, ports: Sequence[Port]) -> Json:
-    shown = {
+def _extensions(call: Call[Any], row: _Details, ports: Sequence[Port]) -> Json:
+    view = {
         "OS-EXT-AZ:availability_zone": row["zone"],
         "config_drive": "True" if row["has_config_drive"] else "",
         "key_name": row["key_name"] or None,
@@ -131,7 +142,7 @@ def _extensions(call: Call[Any], row: Json, ports: Sequence[Port]) -> Json:
         "OS-SRV-USG:terminated_at": row["deleted_at"].replace("Z", ".000000") or None,
         "OS-EXT-STS:task_state": row["task_state"] or None,
         "OS-EXT-STS:vm_state": row["vm_state"],
-        "OS-EXT-STS:power_state": states.POWER_STATES.get(row["found"].get("phase"), 0),
+        "OS-EXT-STS:power_state": states.POWER_STATES.get(row["found"].get("phase", ""), 0),
         "os-extended-volumes:volumes_attached": [
             {
                 "id": disk["volume_id"],
@@ -141,15 +152,15 @@ def _extensions(call: Call[Any], row: Json, ports: Sequence[Port]) -> Json:
         ],
     }
     if groups := [{"name": name} for port in ports for name in port.groups.values()]:
-        shown["security_groups"] = groups
+        view["security_groups"] = groups
     if call.at_least(90):
-        shown[f"{ATTRIBUTE}hostname"] = servers.hostname_of(row)
-    return shown
+        view[f"{ATTRIBUTE}hostname"] = servers.hostname_of(row)
+    return view
 
 
-def _for_admins(call: Call[Any], row: Json) -> Json:
+def _for_admins(call: Call[Any], row: _Details) -> Json:
     host = row["host"] or None
-    told = {"host": host, "hypervisor_hostname": host, "instance_name": row["id"]} | call.since(
+    fields = {"host": host, "hypervisor_hostname": host, "instance_name": row["id"]} | call.since(
         3,
         hostname=servers.hostname_of(row),
         reservation_id=row["reservation_id"],
@@ -159,7 +170,7 @@ def _for_admins(call: Call[Any], row: Json) -> Json:
         root_device_name=servers.device_name(0),
         user_data=row["user_data"] or None,
     )
-    named = {f"{ATTRIBUTE}{name}": value for name, value in told.items()}
+    named = {f"{ATTRIBUTE}{name}": value for name, value in fields.items()}
     return named | call.since(16, host_status=row["host_status"])
 
 
@@ -167,7 +178,7 @@ def _bookmark(root: str, kind: str, id_: str) -> Json:
     return {"id": id_, "links": resource_links(root, VERSION, f"{kind}/{id_}")[1:]}
 
 
-def _flavor(call: Call[Any], root: str, flavor: Json) -> Json:
+def _flavor(call: Call[Any], root: str, flavor: ServerFlavor) -> Json:
     if not call.at_least(47):
         return _bookmark(root, "flavors", flavor["id"])
     return {
@@ -182,18 +193,18 @@ def _flavor(call: Call[Any], root: str, flavor: Json) -> Json:
 
 
 def addresses(ports: Sequence[Port], *, is_plain: bool) -> Mapping[str, list[Json]]:
-    """Return the addresses of a server, by the name of the network."""
-    found: dict[str, list[Json]] = {}
+    """Return a server's addresses, by network name."""
+    by_network: dict[str, list[Json]] = {}
     for port in ports:
         for address in port.addresses:
-            shown: Json = {"version": 6 if ":" in address.ip else 4, "addr": address.ip}
+            view: Json = {"version": 6 if ":" in address.ip else 4, "addr": address.ip}
             if not is_plain:
-                shown["OS-EXT-IPS:type"] = "floating" if address.is_floating else "fixed"
-                shown["OS-EXT-IPS-MAC:mac_addr"] = port.mac
-            found.setdefault(port.network, []).append(shown)
-    return found
+                view["OS-EXT-IPS:type"] = "floating" if address.is_floating else "fixed"
+                view["OS-EXT-IPS-MAC:mac_addr"] = port.mac
+            by_network.setdefault(port.network, []).append(view)
+    return by_network
 
 
 def host_id(project_id: str, host: str) -> str:
-    """Return what tells a project's servers on one host, and not which host that is."""
+    """Return Nova's `hostId`: a hash that tells a project which servers share a host."""
     return host and hashlib.sha224(f"{project_id}{host}".encode()).hexdigest()
