@@ -6,7 +6,6 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from atoll.json_types import Json
 from atoll.times import format_time
 from atoll.world import wall_s
 from compute.clients.networks import Port
@@ -26,6 +25,7 @@ from compute.ec2.listing import ListSpec, View
 from compute.ec2.records import Fact
 from compute.ec2.topology import Topology, read_topology
 from compute.metadata.documents import ec2_id
+from compute.model import DiskRow, ServerRow
 from compute.service import servers, states
 from compute.service.servers import LEAVING, OPEN
 
@@ -98,22 +98,22 @@ class Related:
     """
 
     ports: Mapping[str, Sequence[Port]] = field(default_factory=dict)
-    disks: Mapping[str, Sequence[Json]] = field(default_factory=dict)
+    disks: Mapping[str, Sequence[DiskRow]] = field(default_factory=dict)
     devices: Mapping[str, str] = field(default_factory=dict)
     tokens: Mapping[str, str] = field(default_factory=dict)
     topology: Topology = field(default_factory=Topology)
 
 
-async def find_instances(account: Account) -> list[Json]:
+async def find_instances(account: Account) -> list[ServerRow]:
     """Return the project's servers, including those deleted in the last `TERMINATED_S`."""
     since = format_time(wall_s(account.ec2.world.clock) - TERMINATED_S)
     return await account.read_compute(servers.of_project, gone_since=since)
 
 
-async def show_instances(account: Account, rows: Sequence[Json]) -> list[View]:
+async def show_instances(account: Account, rows: Sequence[ServerRow]) -> list[View]:
     """Return servers in EC2's form."""
     ids = [row["id"] for row in rows]
-    disks: dict[str, list[Json]] = {id_: [] for id_ in ids}
+    disks: dict[str, list[DiskRow]] = {id_: [] for id_ in ids}
     all_disks = await account.read_compute(servers.disks_of, *ids)
     for disk in all_disks:
         disks[disk["server_id"]].append(disk)
@@ -127,7 +127,7 @@ async def show_instances(account: Account, rows: Sequence[Json]) -> list[View]:
     return [_show(account, row, related) for row in rows]
 
 
-def state_of(row: Json) -> tuple[int, str]:
+def state_of(row: ServerRow) -> tuple[int, str]:
     """Return the code and name of a server's EC2 state.
 
     A server whose build failed counts as terminated, so that clients stop waiting for it.
@@ -142,7 +142,7 @@ def show_state(state: tuple[int, str]) -> Mapping[str, object]:
     return {"code": state[0], "name": state[1]}
 
 
-def _show(account: Account, row: Json, related: Related) -> View:
+def _show(account: Account, row: ServerRow, related: Related) -> View:
     ports = related.ports.get(row["id"], ())
     interfaces = [
         _interface(account, row, port, index, related) for index, port in enumerate(ports)
@@ -186,7 +186,7 @@ def _show(account: Account, row: Json, related: Related) -> View:
     return view
 
 
-def _name(row: Json) -> Mapping[str, str]:
+def _name(row: ServerRow) -> Mapping[str, str]:
     """Return a server's name as the tag Name, unless the name is just its EC2 id."""
     return named(row["name"]) if row["name"] != ec2_id(INSTANCE.prefix, row["id"]) else {}
 
@@ -196,7 +196,7 @@ def _groups(ports: Iterable[Port]) -> list[Mapping[str, Any]]:
     return [{"groupId": Id(GROUP, id_), "groupName": name} for id_, name in names.items()]
 
 
-def _disks(disks: Iterable[Json], devices: Mapping[str, str]) -> list[Mapping[str, Any]]:
+def _disks(disks: Iterable[DiskRow], devices: Mapping[str, str]) -> list[Mapping[str, Any]]:
     """Return an instance's block device mapping. An ephemeral root disk is not part of it."""
     status = {OPEN: "attached", LEAVING: "detaching"}
     return [
@@ -214,7 +214,7 @@ def _disks(disks: Iterable[Json], devices: Mapping[str, str]) -> list[Mapping[st
 
 
 def _interface(
-    account: Account, row: Json, port: Port, index: int, related: Related
+    account: Account, row: ServerRow, port: Port, index: int, related: Related
 ) -> dict[str, Any]:
     fixed = [one for one in port.addresses if not one.is_floating]
     floating = [one.ip for one in port.addresses if one.is_floating]

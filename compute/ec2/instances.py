@@ -8,7 +8,6 @@ from functools import partial
 from typing import Any
 
 from atoll.failures import ConflictError
-from atoll.json_types import Json
 from atoll.times import format_time_ms
 from compute.api.servers.consoles import read_console
 from compute.ec2.account import Account
@@ -28,6 +27,7 @@ from compute.ec2.instance_view import (
 )
 from compute.ec2.listing import View
 from compute.ec2.operation import Result, changes, reads
+from compute.model import ServerRow
 from compute.service import power, servers
 from compute.service.sagas import delete
 from compute.service.transaction import Transaction
@@ -144,7 +144,7 @@ async def _change(
     """Apply a change to all named servers in one tx: if it fails for one, none changes."""
     ids = await account.find_all(INSTANCE, params.instance_id)
 
-    def run(tx: Transaction) -> list[tuple[Json, Json]]:
+    def run(tx: Transaction) -> list[tuple[ServerRow, ServerRow]]:
         transitions = []
         for id_ in ids:
             before = servers.find(tx, id_)
@@ -155,7 +155,7 @@ async def _change(
     return _changed(await account.write_compute(run))
 
 
-def _changed(transitions: Sequence[tuple[Json, Json]]) -> Result:
+def _changed(transitions: Sequence[tuple[ServerRow, ServerRow]]) -> Result:
     """Return each instance's previous and current state."""
     return {
         "instancesSet": [
@@ -174,7 +174,7 @@ async def terminate_instances(account: Account, params: TerminateInstances) -> R
     ids = await account.find_all(INSTANCE, params.instance_id)
     deleted = {row["id"]: row for row in await find_instances(account) if row["deleted_at"]}
 
-    def run(tx: Transaction) -> list[tuple[Json, Json]]:
+    def run(tx: Transaction) -> list[tuple[ServerRow, ServerRow]]:
         transitions = []
         for id_ in ids:
             before = deleted.get(id_) or servers.find(tx, id_)

@@ -36,6 +36,7 @@ from compute.ec2.operation import Result, changes
 from compute.ec2.records import Fact
 from compute.ec2.topology import read_topology
 from compute.metadata.documents import ec2_id
+from compute.model import ServerRow
 from compute.service import flavors, servers
 from compute.service.sagas import create
 from compute.service.servers import NewServer
@@ -163,7 +164,7 @@ def _digest(params: RunInstances) -> str:
 
 def _create(
     tx: Transaction, new: NewServer, reservation_id: str, count_min: int
-) -> tuple[list[Json], bool]:
+) -> tuple[list[ServerRow], bool]:
     """Create as many servers as the quota allows, unless the reservation already has some.
 
     Returns the servers, and whether they are new.
@@ -184,7 +185,7 @@ def _create(
 async def _record(
     account: Account,
     params: RunInstances,
-    rows: Sequence[Json],
+    rows: Sequence[ServerRow],
     tags: Mapping[ResourceType, Mapping[str, str]],
 ) -> None:
     """Store the client token, device names and tags of new servers in EC2's tables."""

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from atoll.json_types import Json
 from atoll.listing import ALL
 from compute.ec2.account import Account
 from compute.ec2.errors import invalid_value
@@ -13,6 +12,7 @@ from compute.ec2.ids import VPC, Id
 from compute.ec2.listing import ListSpec, View
 from compute.ec2.operation import Result, reads
 from compute.ec2.topology import read_topology
+from compute.model import FlavorRow
 from compute.service import flavors
 from compute.service.hosts import hosts
 from compute.service.hosts.hosts import zones_of
@@ -45,7 +45,7 @@ REGIONS = ListSpec(
 _NO_OPT_IN: Final = "opt-in-not-required"
 
 
-def _show_type(flavor: Json) -> View:
+def _show_type(flavor: FlavorRow) -> View:
     return {
         "instanceType": flavor["name"],
         "currentGeneration": True,
