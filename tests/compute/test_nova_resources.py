@@ -1,5 +1,6 @@
 """Flavors, key pairs, groups, limits and hosts, as Nova's clients know them."""
 
+import re
 import subprocess
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -7,6 +8,7 @@ from pathlib import Path
 import pytest
 from pydantic import ValidationError
 
+from compute.api.servers import listing
 from compute.api.servers.bodies import ServerChanges
 from compute.service.key_pairs import generate
 from tests.chassis.asgi_client import ask
@@ -102,8 +104,8 @@ async def test_public_keys_are_kept_as_guests_read_them(cloud: Nova, tmp_path: P
     assert (await kept(of_putty)).split() == line.split()[:2]
     certificate = (await cloud.alice.get("os-certificates/root"))["data"]
     for kind, text, reason in (
-        ("ssh", line[:52], "no whole public key"),
-        ("ssh", f"{line[:52]}\n{line[52:]}", "no whole public key"),
+        ("ssh", line[:52], "not a complete OpenSSH"),
+        ("ssh", f"{line[:52]}\n{line[52:]}", "not a complete OpenSSH"),
         ("ssh", f"{line}\n{private}", "private key"),
         ("x509", certificate + private, "private key"),
         ("x509", line, "X.509"),
@@ -133,7 +135,7 @@ async def test_servers_of_a_group_stay_apart(cloud: Nova) -> None:
         ids.append((await cloud.alice.do("POST", "servers", body))["server"]["id"])
         await cloud.alice.becomes(ids[-1], "ACTIVE" if len(ids) < 3 else "ERROR")
     third = await cloud.alice.get(f"servers/{ids[2]}")
-    assert "2 have others of the group" in third["fault"]["message"]
+    assert "2 violate anti-affinity" in third["fault"]["message"]
     group = await cloud.alice.get(f"os-server-groups/{group_id}")
     assert sorted(group["members"]) == sorted(ids)
     await cloud.bob.refused(404, "GET", f"os-server-groups/{group_id}")
@@ -173,3 +175,9 @@ def test_addresses_are_kept_in_their_shortest_form() -> None:
     assert (told.accessIPv4, told.accessIPv6) == ("", "::babe:dc0c:1602")
     with pytest.raises(ValidationError, match="nowhere"):
         ServerChanges(accessIPv4="nowhere")
+
+
+@pytest.mark.parametrize("text", ["^*web", "web$+", r"[\d-z]"])
+def test_a_name_filter_that_only_re2_accepts_matches_literally(text: str) -> None:
+    """PostgreSQL and MariaDB evaluate the filter themselves, and fail on such patterns."""
+    assert listing._pattern(text) == re.escape(text)

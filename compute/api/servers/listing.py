@@ -176,7 +176,8 @@ def _has_tags(tag_filter: TagFilter) -> ColumnElement[bool]:
 def _pattern(text: str) -> str:
     """Return a filter as a regular expression. Invalid or costly patterns match literally."""
     if len(text) <= _PATTERN_LENGTH_MAX and not _COSTLY.search(_ESCAPED.sub("x", text)):
-        with suppress(InvalidError):
+        with suppress(InvalidError, re.error):
+            re.compile(text)  # like PostgreSQL and MariaDB, it rejects some patterns that RE2 takes
             if Pattern(text).size_bytes_max >= _TEXT_SIZE_BYTES_MAX:
                 return text
     return re.escape(text[:_PATTERN_LENGTH_MAX])
