@@ -1,4 +1,4 @@
-"""What a new cloud has ready for its first server, as the start screen names it."""
+"""Names and paths of the defaults that the start screen mentions."""
 
 from __future__ import annotations
 
@@ -10,15 +10,15 @@ FIRST_KEY_PAIR = "atoll"
 
 
 def first_image() -> Path:
-    """Return where the first image lies once `make` has built it."""
+    """Return the path at which `make` builds the default image."""
     return Path(__file__).parents[2] / "build" / "tiny.qcow2"
 
 
 def ssh_config(data: Path) -> Path:
-    """Return the file by which ssh finds the first server, given the data folder."""
+    """Return the path of the SSH configuration for the first server, given the data folder."""
     return data / "ssh_config"
 
 
 def ssh_key(data: Path) -> Path:
-    """Return the private key of the first key pair, given the data folder."""
+    """Return the path of the default key pair's private key, given the data folder."""
     return data / "id_ed25519"

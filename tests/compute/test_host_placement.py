@@ -32,14 +32,14 @@ SMALL = Request(vcpus=1, memory_mib=1024)
             "3 hosts: 2 lack 1.5 GB of memory, 1 is disabled",
         ),
         ([{"vcpus_used": 8}], SMALL, "1 host: 1 lacks 1 vCPU"),
-        ([{"is_up": False}, {"is_up": False}], SMALL, "2 hosts: 2 do not answer"),
+        ([{"is_up": False}, {"is_up": False}], SMALL, "2 hosts: 2 are down"),
         ([{}], replace(SMALL, zone="moon"), "1 host: 1 is in another zone"),
-        ([{}], replace(SMALL, host="b"), "1 host: 1 is not the one asked for"),
-        ([{}], replace(SMALL, near=frozenset("x")), "1 host: 1 is not where the others are"),
+        ([{}], replace(SMALL, host="b"), "1 host: 1 is not the requested host"),
+        ([{}], replace(SMALL, near=frozenset("x")), "1 host: 1 violates affinity"),
         (
             [{"servers": frozenset("x")}],
             replace(SMALL, apart_from=frozenset("x")),
-            "1 host: 1 has another one of the group",
+            "1 host: 1 violates anti-affinity",
         ),
     ],
 )

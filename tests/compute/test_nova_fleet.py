@@ -86,7 +86,7 @@ async def test_aggregates_make_zones_and_keep_hosts_for_some(cloud: Nova) -> Non
     specs = {"extra_specs": {"aggregate_instance_extra_specs:ssd": "yes"}}
     await admin.do("POST", "flavors/1/os-extra_specs", specs, 200)
     fault = (await cloud.bob.becomes(await cloud.bob.create(imageRef=image), "ERROR"))["fault"]
-    assert "1 lacks what the flavor asks for, 1 is kept for other projects" in fault["message"]
+    assert "1 does not match the extra specs, 1 is reserved for other projects" in fault["message"]
     server_id = await cloud.alice.create(imageRef=image, availability_zone="east")
     assert (await admin.becomes(server_id, "ACTIVE"))["OS-EXT-SRV-ATTR:host"] == "b"
     assert "pinned" in await admin.refused(409, "POST", east, {"remove_host": host})

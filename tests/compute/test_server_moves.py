@@ -18,7 +18,7 @@ from compute.driver.interface import DriverError, Found, Phase
 from compute.service import duties
 from compute.service.hosts import hosts, reports
 from compute.service.sagas import base, live_migration, rescue, resize, shelve
-from compute.service.sagas import evacuate as evacuating
+from compute.service.sagas import evacuate as evacuate_saga
 from tests.compute.nova import PATIENCE_S, Nova, no_tap, nova
 from tests.compute.simulated_driver import SimulatedDriver
 
@@ -28,7 +28,7 @@ LIVE = ("os-migrateLive", {})
 
 @pytest.fixture(autouse=True)
 def _no_wait_for_watchdogs(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(evacuating, "FENCE_S", 0)
+    monkeypatch.setattr(evacuate_saga, "FENCE_S", 0)
 
 
 async def eventually(is_so: Callable[[], Awaitable[object]]) -> Any:
@@ -182,7 +182,7 @@ async def test_the_servers_of_a_silent_host_start_elsewhere(
     assert "1 lacks 1 vCPU" in (await cloud.alice.becomes(server.id, "ERROR"))["fault"]["message"]
     mended = await cloud.admin.do("POST", "os-drift/action", {"mend": {}}, 200)
     assert [(one["kind"], one["host"]) for one in mended["drift"]] == [("count", "b")]
-    monkeypatch.setattr(evacuating, "REST_MS", -2000)
+    monkeypatch.setattr(evacuate_saga, "RETRY_MS", -2000)
     await duties.watch(cloud.compute)
     await cloud.alice.becomes(server.id, "ACTIVE")
     await cloud.join("a", cloud.hosts["a"], no_tap)
@@ -200,7 +200,7 @@ async def test_a_rescued_server_leaves_a_dead_host_too(
     await duties.watch(cloud.compute)
     assert "1 lacks 1 vCPU" in (await cloud.alice.becomes(server.id, "RESCUE"))["fault"]["message"]
     await cloud.compute.write(SYSTEM, hosts.change, "b", vcpus_used=0)
-    monkeypatch.setattr(evacuating, "REST_MS", -2000)
+    monkeypatch.setattr(evacuate_saga, "RETRY_MS", -2000)
     await duties.watch(cloud.compute)
     await cloud.alice.becomes(server.id, "RESCUE")
     await server.do("unrescue")
@@ -228,7 +228,7 @@ async def test_a_host_that_shuts_down_keeps_its_servers_and_gets_no_more(tmp_pat
 def test_control_that_heard_nobody_for_a_while_blames_no_host() -> None:
     contact, steady = hosts.Contact(0), []
     for now_s in (*range(0, 60, 10), *range(100, 170, 10)):
-        contact.note(now_s * 1000)
+        contact.record(now_s * 1000)
         steady += [now_s] * contact.is_steady(now_s * 1000)
     assert steady == [40, 50, 140, 150, 160]
     assert not contact.is_steady(200_000)
@@ -335,7 +335,8 @@ async def test_a_guest_that_cannot_run_says_why_until_it_can(
     monkeypatch.setattr(reports, "TROUBLE_MS_MAX", 0)
     monkeypatch.setattr(server.cloud.hosts["a"], "start", refuse)
     shown = await server.do("reboot", {"type": "HARD"}, "ERROR")
-    assert shown["fault"]["message"] == "Its host cannot run it: Cannot allocate memory."
+    message = f"The host cannot run server {shown['id']}: Cannot allocate memory."
+    assert shown["fault"]["message"] == message
     monkeypatch.undo()
     assert "fault" not in await server.cloud.alice.becomes(server.id, "ACTIVE")
 
@@ -369,7 +370,7 @@ async def test_an_evacuation_that_gave_up_is_tried_again(
     assert "no majority" in (await server.do("evacuate", {}, "ERROR"))["fault"]["message"]
     assert "b" not in await server.guests(), "nothing starts before the fence stands"
     monkeypatch.undo()
-    monkeypatch.setattr(evacuating, "REST_MS", -2000)
+    monkeypatch.setattr(evacuate_saga, "RETRY_MS", -2000)
     await duties.watch(cloud.compute)
     await cloud.alice.becomes(server.id, "ACTIVE")
     await cloud.join("a", cloud.hosts["a"], no_tap)

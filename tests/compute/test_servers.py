@@ -65,14 +65,18 @@ def huge(ram: str) -> dict[str, object]:
     return {"flavor": {"name": "huge", "id": "huge", "ram": ram, "vcpus": 1, "disk": 1}}
 
 
-async def test_a_mistake_of_ours_is_told_too(cloud: Nova, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_an_internal_error_names_its_step(
+    cloud: Nova, monkeypatch: pytest.MonkeyPatch
+) -> None:
     async def fail(_attachment: object) -> str:
         raise KeyError("x")
 
     monkeypatch.setattr(cloud.shelf, "attach", fail)
     server_id = await cloud.alice.create(imageRef=cloud.shelf.new_image().id)
     server = await cloud.alice.becomes(server_id, "ERROR")
-    assert "or made a mistake; its log has more" in server["fault"]["message"]
+    message = server["fault"]["message"]
+    assert 'error or timeout in step "block_device_mapping"' in message
+    assert f"See the log for server {server_id}, request req-" in message
 
 
 async def test_disks_and_interfaces_come_and_go(cloud: Nova) -> None:
@@ -149,7 +153,7 @@ async def test_nobody_sees_or_touches_what_is_anothers(cloud: Nova) -> None:
         ({"user_data": "not base64!"}, "content must be base64 encoded."),
         ({"user_data": "A" * 65_536}, "at most 65535 characters"),
         ({"name": ""}, "at least 1 character"),
-        ({"name": " web"}, "neither begin nor end with a space"),
+        ({"name": " web"}, "must not begin or end with a space"),
         ({"name": "a\nb"}, "must be printable"),
         ({"min_count": 3, "max_count": 2}, "min_count must be <= max_count"),
         ({"availability_zone": "moon"}, "The requested availability zone is not available"),
@@ -161,7 +165,7 @@ async def test_nobody_sees_or_touches_what_is_anothers(cloud: Nova) -> None:
             "Boot sequence",
         ),
         ({"tags": ["a"]}, "it is known from 2.52 on"),
-        ({"networks": "auto"}, "is known from 2.37 on"),
+        ({"networks": "auto"}, "needs microversion 2.37"),
         ({"networks": [{}]}, "Bad networks format"),
         ({"personality": [{"path": "/a", "contents": "?"}]}, "must be base64 encoded"),
     ],

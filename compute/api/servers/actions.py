@@ -17,7 +17,7 @@ from compute.api.servers.resource import origin_of, password_of
 from compute.facade import Compute
 from compute.service import locks, power, quotas, servers
 from compute.service.sagas import delete, snapshots
-from compute.service.sagas import rescue as rescuing
+from compute.service.sagas import rescue as rescue_saga
 from compute.service.transaction import Transaction
 
 
@@ -100,7 +100,9 @@ def inject_network_info(tx: Transaction, server_id: str) -> None:
 async def rescue(compute: Compute, call: Call[Any]) -> ResponseBody:
     """Boot a server from a rescue image, with its own disks still attached."""
     caller, server_id, body = caller_of(call), call.path["server_id"], payload(call) or Rescue()
-    server = await compute.read(caller, servers.find_ready, server_id, "rescue", *rescuing.STATES)
+    server = await compute.read(
+        caller, servers.find_ready, server_id, "rescue", *rescue_saga.STATES
+    )
     root, *_ = await compute.read(caller, servers.disks_of, server_id)
     if not (reference := body.rescue_image_ref or await origin_of(compute, server, root)):
         raise InvalidError(f"Instance {server_id} cannot be rescued: specify a rescue_image_ref.")
@@ -108,7 +110,7 @@ async def rescue(compute: Compute, call: Call[Any]) -> ResponseBody:
     password = password_of(call, body.adminPass)
 
     def run(tx: Transaction) -> None:
-        rescuing.rescue(tx, server_id, image)
+        rescue_saga.rescue(tx, server_id, image)
         if server["has_config_drive"]:
             servers.change(tx, server_id, admin_password=password)
 
@@ -148,7 +150,7 @@ ROUTES = (
     action("lock", lock, "lock_server", Lock | None),
     action("unlock", plain(locks.unlock), "lock_server"),
     action("rescue", rescue, "rescue_server", Rescue | None, 200, requires=("image:get_image",)),
-    action("unrescue", plain(rescuing.unrescue), "rescue_server"),
+    action("unrescue", plain(rescue_saga.unrescue), "rescue_server"),
     action("restore", plain(power.restore), "restore_server"),
     action("forceDelete", plain(delete.delete), "delete_server"),
     action("createImage", create_image, "create_server_image", NewImage, requires=_NEW_IMAGE),

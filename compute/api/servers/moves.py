@@ -12,10 +12,10 @@ from compute.api.calls import action, payload, with_owners_quotas
 from compute.api.servers.actions import plain
 from compute.api.servers.bodies import DiskConfig
 from compute.facade import Compute
-from compute.service.sagas import evacuate as evacuating
+from compute.service.sagas import evacuate as evacuate_saga
 from compute.service.sagas import live_migration
-from compute.service.sagas import resize as resizing
-from compute.service.sagas import shelve as shelving
+from compute.service.sagas import resize as resize_saga
+from compute.service.sagas import shelve as shelve_saga
 
 
 class Resize(Body):
@@ -65,14 +65,14 @@ async def resize(compute: Compute, call: Call[Any]) -> None:
         else {}
     )
     await compute.write(
-        caller, resizing.resize, call.path["server_id"], str(body.flavorRef), **more
+        caller, resize_saga.resize, call.path["server_id"], str(body.flavorRef), **more
     )
 
 
 async def revert_resize(compute: Compute, call: Call[Any]) -> None:
     """Revert a server to its old flavor and host. Data written since the resize is kept."""
     await compute.write(
-        await with_owners_quotas(compute, call), resizing.revert, call.path["server_id"]
+        await with_owners_quotas(compute, call), resize_saga.revert, call.path["server_id"]
     )
 
 
@@ -81,7 +81,7 @@ async def migrate(compute: Compute, call: Call[Any]) -> None:
     host = (payload(call) or Migrate()).host or ""
     if host and not call.at_least(56):  # clients send null in every version
         raise InvalidError("Invalid input for migrate: 'host' requires microversion 2.56.")
-    await compute.write(caller_of(call), resizing.migrate, call.path["server_id"], host)
+    await compute.write(caller_of(call), resize_saga.migrate, call.path["server_id"], host)
 
 
 async def migrate_live(compute: Compute, call: Call[Any]) -> None:
@@ -95,12 +95,12 @@ async def evacuate(compute: Compute, call: Call[Any]) -> None:
     if payload(call).adminPass:
         raise InvalidError("admin password can't be changed on existing disk")
     where, stops = (call.path["server_id"], payload(call).host or ""), call.at_least(95)
-    await compute.write(caller_of(call), evacuating.evacuate, *where, stops=stops)
+    await compute.write(caller_of(call), evacuate_saga.evacuate, *where, stops=stops)
 
 
 async def shelve(compute: Compute, call: Call[Any]) -> None:
     """Shelve a server. It releases its host, and keeps its disks and addresses."""
-    await shelving.shelve(compute, caller_of(call), call.path["server_id"])
+    await shelve_saga.shelve(compute, caller_of(call), call.path["server_id"])
 
 
 async def unshelve(compute: Compute, call: Call[Any]) -> None:
@@ -109,17 +109,17 @@ async def unshelve(compute: Compute, call: Call[Any]) -> None:
     if body.host and not caller.is_admin:
         raise ForbiddenError("Only administrators can choose the host of a server.")
     zone = body.availability_zone or "" if "availability_zone" in body.model_fields_set else None
-    await compute.write(caller, shelving.unshelve, call.path["server_id"], zone, body.host)
+    await compute.write(caller, shelve_saga.unshelve, call.path["server_id"], zone, body.host)
 
 
 ROUTES = (
     action("resize", resize, "resize_server", Resize),
-    action("confirmResize", plain(resizing.confirm), "resize_server", status=204),
+    action("confirmResize", plain(resize_saga.confirm), "resize_server", status=204),
     action("revertResize", revert_resize, "resize_server"),
     action("migrate", migrate, "migrate_server", Migrate | None),
     action("os-migrateLive", migrate_live, "migrate_server", MigrateLive),
     action("evacuate", evacuate, "evacuate_server", Evacuate, 200),
     action("shelve", shelve, "shelve_server"),
-    action("shelveOffload", plain(shelving.offload), "shelve_server"),
+    action("shelveOffload", plain(shelve_saga.offload), "shelve_server"),
     action("unshelve", unshelve, "shelve_server", Unshelve | None),
 )

@@ -28,8 +28,8 @@ from compute.facade import Compute
 from compute.model import DiskRow, ServerRow
 from compute.service import servers
 from compute.service.sagas import create
-from compute.service.sagas import delete as removing
-from compute.service.sagas import rebuild as rebuilding
+from compute.service.sagas import delete as delete_saga
+from compute.service.sagas import rebuild as rebuild_saga
 from compute.service.transaction import Transaction
 
 _LARGE = Limits(body_size_bytes_max=256 * 1024)
@@ -111,7 +111,7 @@ async def rebuild(compute: Compute, call: Call[Any]) -> ResponseBody:
     body: Rebuild = payload(call)
     caller, server_id = await with_owners_quotas(compute, call), call.path["server_id"]
     server = await compute.read(
-        caller, servers.find_ready, server_id, "rebuild", *rebuilding.STATES
+        caller, servers.find_ready, server_id, "rebuild", *rebuild_saga.STATES
     )
     _check_hostname(call, body)
     root, *_ = await compute.read(caller, servers.disks_of, server_id)
@@ -129,7 +129,7 @@ async def rebuild(compute: Compute, call: Call[Any]) -> ResponseBody:
         if "key_name" in body.model_fields_set:
             columns |= key_columns(tx, body.key_name)
         keeps = {"keeps_root": keeps_root, "keeps_ephemeral": body.preserve_ephemeral}
-        rebuilding.rebuild(tx, server_id, image, columns, **keeps)
+        rebuild_saga.rebuild(tx, server_id, image, columns, **keeps)
         return servers.find(tx, server_id)
 
     row = await compute.write(caller, run)
@@ -150,7 +150,7 @@ async def origin_of(compute: Compute, server: ServerRow, root: DiskRow) -> str:
 
 async def delete_server(compute: Compute, call: Call[None]) -> None:
     """Delete a server, with the ports and volumes that are marked for deletion with it."""
-    delete = removing.delete_softly if compute.settings.reclaim_after_s else removing.delete
+    delete = delete_saga.delete_softly if compute.settings.reclaim_after_s else delete_saga.delete
     await compute.write(caller_of(call), delete, call.path["server_id"])
 
 

@@ -64,8 +64,7 @@ def stranded(tx: Transaction, *conditions: ColumnElement[bool]) -> list[str]:
     """Return the ids of the servers to evacuate automatically, because their hosts are down.
 
     If more than half of the hosts are down, none are returned: the control process is probably the
-    one
-    that is cut off. Hosts that are disabled or forced down are left to the operator.
+    one that is cut off. Hosts that are disabled or forced down are left to the operator.
     """
     watched = select(HOSTS.c.name).where(HOSTS.c.is_enabled, ~HOSTS.c.is_forced_down)
     silent = watched.where(~hosts.is_up(tx))
