@@ -42,8 +42,7 @@ def generate(kind: str = "rsa") -> tuple[str, str]:
 def _read(text: str, kind: str) -> dict[str, str]:
     """Return the text and the fingerprint to store for a public key or certificate.
 
-    Text in OpenSSH's format is stored unchanged, because Terraform replaces a key pair if it
-    differs.
+    OpenSSH's format is stored unchanged, because Terraform replaces a key pair that differs.
     """
     text = text.removeprefix("\N{BYTE ORDER MARK}")
     try:

@@ -96,8 +96,7 @@ def _of_hosts(tx: Transaction) -> Iterator[Drift]:
 def repair(tx: Transaction, *, ends_unknown: bool) -> list[Drift]:
     """Repair drift, and return what was repaired.
 
-    Unknown guests are destroyed only on request, because they may be newer than a restored
-    database.
+    Unknown guests are destroyed only on request: they may be newer than a restored database.
     """
     repaired = []
     for drift in find(tx):

@@ -23,8 +23,8 @@ def delete(tx: Transaction, server_id: str) -> None:
 def delete_softly(tx: Transaction, server_id: str) -> None:
     """Soft-delete a server: stop and hide it until it is restored or reclaimed.
 
-    A server that is running a saga, or is not active, stopped, paused or suspended, is deleted at
-    once.
+    A server that is running a saga, or whose state is not active, stopped, paused or suspended,
+    is deleted immediately.
     """
     server = servers.find_unlocked(tx, server_id)
     is_plain = server["vm_state"] in states.OF_POWER.values()
