@@ -54,8 +54,8 @@ def clouds_file(data: Path) -> Path:
 
 def prepare(config: Config, data: Path, world: World) -> Bootstrap:
     """Write `clouds.yaml`; return the lines of the start screen about OpenStack's clients."""
-    found = variables(config, data, world)
-    if not found:
+    environment = variables(config, data, world)
+    if not environment:
         return Bootstrap()
     is_elsewhere = bool(config[IdentitySettings].home)
     if is_elsewhere and NAME in enabled_services(config, SERVICES):
@@ -64,11 +64,11 @@ def prepare(config: Config, data: Path, world: World) -> Bootstrap:
         )
     secrets = first_passwords(secret_of(data, world))
     clouds = {
-        "atoll": _cloud(found, ADMIN, secrets.admin),
-        "atoll-demo": _cloud({**found, "OS_AUTH_URL": auth_url(config)}, DEMO, secrets.demo),
+        "atoll": _cloud(environment, ADMIN, secrets.admin),
+        "atoll-demo": _cloud({**environment, "OS_AUTH_URL": auth_url(config)}, DEMO, secrets.demo),
     }
-    if "OS_INTERFACE" in found:
-        clouds["atoll"]["interface"] = found["OS_INTERFACE"]
+    if "OS_INTERFACE" in environment:
+        clouds["atoll"]["interface"] = environment["OS_INTERFACE"]
     text = json.dumps({"clouds": clouds}, indent=2) + "\n"  # JSON is also valid YAML
     write_if_changed(world, clouds_file(data), text.encode())
     credentials = shlex.quote(str(StorageFolder(data).credentials))
@@ -102,11 +102,11 @@ def variables(config: Config, data: Path, world: World) -> dict[str, str]:
     }
 
 
-def _cloud(found: Mapping[str, str], name: str, password: str) -> dict[str, object]:
+def _cloud(environment: Mapping[str, str], name: str, password: str) -> dict[str, object]:
     """Return one entry of `clouds.yaml`."""
     return {
         "auth": {
-            "auth_url": found["OS_AUTH_URL"],
+            "auth_url": environment["OS_AUTH_URL"],
             "username": name,
             "password": password,
             "user_domain_id": DEFAULT_DOMAIN_ID,
@@ -114,5 +114,5 @@ def _cloud(found: Mapping[str, str], name: str, password: str) -> dict[str, obje
             "project_domain_id": DEFAULT_DOMAIN_ID,
         },
         "identity_api_version": "3",
-        "region_name": found["OS_REGION_NAME"],
+        "region_name": environment["OS_REGION_NAME"],
     }

@@ -24,14 +24,14 @@ class Names:
         self.user = cache(lambda user_id: self._person(user(user_id), user_id))
         self.group = cache(lambda group_id: self._person(group(group_id), group_id))
 
-    def _name(self, found: Project | Role | None, resource_id: str) -> Json:
-        if found is None:
+    def _name(self, record: Project | Role | None, resource_id: str) -> Json:
+        if record is None:
             return {"id": resource_id, "name": ""}
-        named: Json = {"id": resource_id, "name": found["name"]}
-        return self._in_domain(named, found["domain_id"]) if found["domain_id"] else named
+        named: Json = {"id": resource_id, "name": record["name"]}
+        return self._in_domain(named, record["domain_id"]) if record["domain_id"] else named
 
-    def _person(self, found: object, person_id: str) -> Json:
-        name, domain_id = getattr(found, "name", ""), getattr(found, "domain_id", "")
+    def _person(self, actor: object, person_id: str) -> Json:
+        name, domain_id = getattr(actor, "name", ""), getattr(actor, "domain_id", "")
         return self._in_domain({"id": person_id, "name": name}, domain_id)
 
     def _in_domain(self, named: Json, domain_id: str) -> Json:

@@ -28,8 +28,8 @@ async def replace_config(identity: Identity, call: Call[Any]) -> Response:
     """Set a domain's configuration."""
     call.allow()
     config = call.body.config
-    shown, is_new = await identity.write(domain_config.replace, call.path["domain_id"], config)
-    return Response(to_json({"config": shown}), 201 if is_new else 200, None, "application/json")
+    view, is_new = await identity.write(domain_config.replace, call.path["domain_id"], config)
+    return Response(to_json({"config": view}), 201 if is_new else 200, None, "application/json")
 
 
 async def change_config(identity: Identity, call: Call[Any]) -> ResponseBody:

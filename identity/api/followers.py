@@ -16,8 +16,8 @@ _SHORT = Limits(body_size_bytes_max=1024)
 async def tell_changes(identity: Identity, call: Call[None]) -> Response:
     """Return the roster's changes to a machine of the cluster, which encrypts its request."""
     question = await read_body(call.request, _SHORT.body_size_bytes_max)
-    found = await identity.read(answer, question)
-    return Response(found, media_type="application/octet-stream")
+    changes = await identity.read(answer, question)
+    return Response(changes, media_type="application/octet-stream")
 
 
 ROUTES = (

@@ -49,14 +49,14 @@ class DirectoriesByDomain:
 
     def user(self, user_id: str) -> User | None:
         """Return a user."""
-        found = self._usual.user(user_id)
-        other = self._elsewhere(user_id, is_group=False) if found is None else None
-        return found if other is None else other.user(user_id)
+        user = self._usual.user(user_id)
+        other = self._elsewhere(user_id, is_group=False) if user is None else None
+        return user if other is None else other.user(user_id)
 
     def user_named(self, domain_id: str, name: str) -> User | None:
         """Return the user with this name in a domain."""
-        found = self._usual.user_named(domain_id, name)
-        return found or self._of_domain(domain_id).user_named(domain_id, name)
+        user = self._usual.user_named(domain_id, name)
+        return user or self._of_domain(domain_id).user_named(domain_id, name)
 
     def users(self, page: Page) -> list[User]:
         """Return users by name: of one domain, or of all domains that have no own directory."""
@@ -74,9 +74,9 @@ class DirectoriesByDomain:
 
     def group(self, group_id: str) -> Group | None:
         """Return a group."""
-        found = self._usual.group(group_id)
-        other = self._elsewhere(group_id, is_group=True) if found is None else None
-        return found if other is None else other.group(group_id)
+        group = self._usual.group(group_id)
+        other = self._elsewhere(group_id, is_group=True) if group is None else None
+        return group if other is None else other.group(group_id)
 
     def groups(self, page: Page) -> list[Group]:
         """Return groups by name; see `users`."""
@@ -204,10 +204,10 @@ class DirectoriesByDomain:
         """Return the directory of a domain, or the usual one if no domain is given."""
         return (self._own(domain_id) if domain_id else None) or self._usual
 
-    def _cut(self, domain_id: str, found: list[T]) -> list[T]:
+    def _cut(self, domain_id: str, actors: list[T]) -> list[T]:
         """Return a listing, cut to the number of entries that the domain allows."""
         limit = self._limit_of(domain_id) if domain_id else None
-        return Cut(found[:limit]) if limit is not None and len(found) > limit else found
+        return Cut(actors[:limit]) if limit is not None and len(actors) > limit else actors
 
     def _of_user(self, user_id: str) -> Directory:
         is_usual = self._usual.user(user_id) is not None

@@ -55,8 +55,8 @@ class KvsDirectory:
     def user_named(self, domain_id: str, name: str) -> User | None:
         """Return the user with this name in a domain."""
         with self._environment.begin() as view:
-            found = view.get(_name_key(_USER_NAME, domain_id, name))
-        return None if found is None else self.user(bytes(found).decode())
+            user_id = view.get(_name_key(_USER_NAME, domain_id, name))
+        return None if user_id is None else self.user(bytes(user_id).decode())
 
     def users(self, page: Page) -> list[User]:
         """Return users by name."""
@@ -94,13 +94,13 @@ class KvsDirectory:
 
     def groups_of(self, user_id: str) -> list[Group]:
         """Return the groups that a user is in, by name."""
-        found = map(self.group, self._related(_MEMBERSHIP, user_id))
-        return _sorted(group for group in found if group is not None)
+        groups = map(self.group, self._related(_MEMBERSHIP, user_id))
+        return _sorted(group for group in groups if group is not None)
 
     def members(self, group_id: str) -> list[User]:
         """Return the users in a group, by name."""
-        found = map(self.user, self._related(_MEMBER, group_id))
-        return _sorted(user for user in found if user is not None)
+        users = map(self.user, self._related(_MEMBER, group_id))
+        return _sorted(user for user in users if user is not None)
 
     def add_member(self, group_id: str, user_id: str) -> None:
         """Add a user to a group. The user may already be in it."""
@@ -111,13 +111,13 @@ class KvsDirectory:
     def remove_member(self, group_id: str, user_id: str) -> bool:
         """Remove a user from a group; return whether the user was in it."""
         with self._environment.begin(write=True) as transaction:
-            found = [transaction.delete(key) for key in _membership_keys(group_id, user_id)]
-        return all(found)
+            deleted = [transaction.delete(key) for key in _membership_keys(group_id, user_id)]
+        return all(deleted)
 
     def _find(self, key: bytes, read: Callable[[bytes], T]) -> T | None:
         with self._environment.begin() as view:
-            found = view.get(key)
-        return None if found is None else read(bytes(found))
+            data = view.get(key)
+        return None if data is None else read(bytes(data))
 
     def _all(self, kind: bytes, read: Callable[[bytes], T]) -> list[T]:
         with self._environment.begin() as view:

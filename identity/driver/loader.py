@@ -31,12 +31,12 @@ log = get_logger(part="identity")
 
 def read_config(connection: Connection, sealer: Sealer, domain_id: str) -> dict[str, Json]:
     """Return a domain's configuration as group → options, including secrets."""
-    found: dict[str, Json] = {}
+    config: dict[str, Json] = {}
     rows = connection.execute(select(domain_options).where(domain_options.c.domain_id == domain_id))
     for row in rows:
         value = json.loads(sealer.open(row.sealed_value, about_option(domain_id, row.option)))
-        found.setdefault(row.group, {})[row.option] = value
-    return found
+        config.setdefault(row.group, {})[row.option] = value
+    return config
 
 
 def about_option(domain_id: str, option: str) -> bytes:
@@ -46,9 +46,9 @@ def about_option(domain_id: str, option: str) -> bytes:
 
 def options_of(connection: Connection, sealer: Sealer, domain_id: str) -> IdentityOptions:
     """Return which directory a domain uses."""
-    given = read_config(connection, sealer, domain_id).get("identity", {})
+    options = read_config(connection, sealer, domain_id).get("identity", {})
     try:
-        return read_options(IdentityOptions, given)
+        return read_options(IdentityOptions, options)
     except OptionError:  # stored before options were checked, when they had no effect
         return IdentityOptions()
 
@@ -97,11 +97,11 @@ class Directories:
         for domain_id in self._servers.keys() - set(but):
             self._servers.pop(domain_id)[1].close()
 
-    def server(self, domain_id: str, given: Json) -> ThreadedDirectory:
+    def server(self, domain_id: str, config: Json) -> ThreadedDirectory:
         """Return the server of a domain. It keeps its connections until its options change.
 
         Args:
-            given: its options.
+            config: its options.
 
         Raises:
             DirectoryError: the options are invalid, because they were stored before options were
@@ -111,19 +111,19 @@ class Directories:
         from identity.driver.ldap.directory import LdapDirectory
 
         known = self._servers.get(domain_id)
-        if known is not None and known[0] == given:
+        if known is not None and known[0] == config:
             return known[1]
         if known is not None:
             known[1].close()
         try:
-            options = read_options(LdapOptions, given)
+            options = read_options(LdapOptions, config)
         except OptionError as error:
             log.warning("a domain is configured wrongly", domain_id=domain_id, reason=str(error))
             raise DirectoryError(f"The directory of domain {domain_id} cannot be used.") from error
         servers = LdapServers(options, self._clock.monotonic_s)
         directory = LdapDirectory(domain_id, options, servers)
         server = ThreadedDirectory(domain_id, directory, options.pool_size)
-        self._servers[domain_id] = (given, server)
+        self._servers[domain_id] = (config, server)
         return server
 
     def _open_kvs(self) -> Directory:

@@ -62,8 +62,8 @@ def check(config: Mapping[str, Json]) -> None:
 def without_secrets(config: Mapping[str, Json]) -> dict[str, Json]:
     """Return a configuration without its secret options, for showing it."""
     known = defaults()
-    shown = {
+    public = {
         group: {name: value for name, value in held.items() if name in known[group]}
         for group, held in config.items()
     }
-    return {group: held for group, held in shown.items() if held}
+    return {group: held for group, held in public.items() if held}

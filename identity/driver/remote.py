@@ -65,20 +65,20 @@ class RemoteDirectory:
 
     def user(self, user_id: str) -> User | None:
         """Return a user."""
-        found: User | None = self._about("user", user_id, is_group=False)
-        return found
+        user: User | None = self._about("user", user_id, is_group=False)
+        return user
 
     def user_named(self, domain_id: str, name: str) -> User | None:
         """Return the user with this name in the domain."""
         if domain_id != self._domain_id:
             return None
-        found: User | None = self._ask("user_named", name)
-        return found
+        user: User | None = self._ask("user_named", name)
+        return user
 
     def users(self, page: Page) -> list[User]:
         """Return users by name."""
-        found: list[User] = self._ask("users", self._with_own_marker(page, is_group=False))
-        return found
+        users: list[User] = self._ask("users", self._with_own_marker(page, is_group=False))
+        return users
 
     def put_user(self, user: User) -> None:
         """Raise ReadOnlyError."""
@@ -90,13 +90,13 @@ class RemoteDirectory:
 
     def group(self, group_id: str) -> Group | None:
         """Return a group."""
-        found: Group | None = self._about("group", group_id, is_group=True)
-        return found
+        group: Group | None = self._about("group", group_id, is_group=True)
+        return group
 
     def groups(self, page: Page) -> list[Group]:
         """Return groups by name."""
-        found: list[Group] = self._ask("groups", self._with_own_marker(page, is_group=True))
-        return found
+        groups: list[Group] = self._ask("groups", self._with_own_marker(page, is_group=True))
+        return groups
 
     def put_group(self, group: Group) -> None:
         """Raise ReadOnlyError."""

@@ -96,18 +96,18 @@ class ShadowActors:
 
     def who_logged_in(self, domain_id: str = "") -> Iterator[str]:
         """Yield the ids of users who have logged in at least once, of all domains or of one."""
-        found = select(table.c.id).where(table.c.group_ids.is_not(None))
+        query = select(table.c.id).where(table.c.group_ids.is_not(None))
         if domain_id:
-            found = found.where(table.c.domain_id == domain_id)
-        yield from self._connection.scalars(found)
+            query = query.where(table.c.domain_id == domain_id)
+        yield from self._connection.scalars(query)
 
     def changed(self, actors: Iterable[ShadowActor]) -> list[ShadowActor]:
         """Return those that are new or changed, completed with the data that only we have."""
-        found = {one.id: one for one in actors}
-        known = {one.id: one for one in self.some(list(found))}
+        by_id = {one.id: one for one in actors}
+        known = {one.id: one for one in self.some(list(by_id))}
         merged = (
             one._replace(group_ids=old.group_ids, valid_from_s=old.valid_from_s) if old else one
-            for one, old in ((one, known.get(one.id)) for one in found.values())
+            for one, old in ((one, known.get(one.id)) for one in by_id.values())
         )
         return [one for one in merged if one != known.get(one.id)]
 
@@ -120,8 +120,8 @@ class ShadowActors:
     def some(self, ids: Sequence[str]) -> Iterator[ShadowActor]:
         """Yield those of the given ids that are known."""
         for some in portions(ids):
-            found = select(table).where(table.c.id.in_(some))
-            yield from map(ShadowActor._make, self._connection.execute(found))
+            query = select(table).where(table.c.id.in_(some))
+            yield from map(ShadowActor._make, self._connection.execute(query))
 
 
 def portions(all_of_them: Sequence[T]) -> Iterator[Sequence[T]]:

@@ -38,7 +38,7 @@ def option(read: Read, default: object = None, *, is_secret: bool = False) -> An
     )
 
 
-def read_options(kind: type[T], given: Mapping[str, object]) -> T:
+def read_options(kind: type[T], config: Mapping[str, object]) -> T:
     """Read a dataclass of options. Null stands for the default.
 
     Raises:
@@ -46,9 +46,9 @@ def read_options(kind: type[T], given: Mapping[str, object]) -> T:
     """
     values = {}
     for one in fields(kind):  # type: ignore[arg-type]
-        if given.get(one.name) is not None:
+        if config.get(one.name) is not None:
             try:
-                values[one.name] = one.metadata["read"](given[one.name])
+                values[one.name] = one.metadata["read"](config[one.name])
             except OptionError as error:
                 raise OptionError(f"{one.name} {error}") from error
     return kind(**values)
@@ -63,18 +63,18 @@ def text(value: object) -> str:
 
 def name(value: object) -> str:
     """Return the value, which must be text that is not empty."""
-    found = text(value)
-    if not found:
+    parsed = text(value)
+    if not parsed:
         raise OptionError("must not be empty")
-    return found
+    return parsed
 
 
 def flag(value: object) -> bool:
     """Return a boolean, which may be given as a word."""
-    found = parse_boolean(str(value).strip(), WORDS)
-    if found is None or not isinstance(value, str | bool | int):
+    parsed = parse_boolean(str(value).strip(), WORDS)
+    if parsed is None or not isinstance(value, str | bool | int):
         raise OptionError(f"must be true or false, not {value!r:.50}")
-    return found
+    return parsed
 
 
 def whole(low: int) -> Read:
@@ -82,12 +82,12 @@ def whole(low: int) -> Read:
 
     def read(value: object) -> int:
         try:
-            found = int(value) if isinstance(value, str | int) else None
+            parsed = int(value) if isinstance(value, str | int) else None
         except ValueError:
-            found = None
-        if found is None or isinstance(value, bool) or found < low:
+            parsed = None
+        if parsed is None or isinstance(value, bool) or parsed < low:
             raise OptionError(f"must be a whole number from {low} on, not {value!r:.50}")
-        return found
+        return parsed
 
     return read
 
@@ -95,22 +95,22 @@ def whole(low: int) -> Read:
 def seconds(value: object) -> float:
     """Return a duration."""
     try:
-        found = float(value) if isinstance(value, str | int | float) else -1.0
+        parsed = float(value) if isinstance(value, str | int | float) else -1.0
     except ValueError:
-        found = -1.0
-    if isinstance(value, bool) or not 0 <= found < float("inf"):
+        parsed = -1.0
+    if isinstance(value, bool) or not 0 <= parsed < float("inf"):
         raise OptionError(f"must be a number of seconds, not {value!r:.50}")
-    return found
+    return parsed
 
 
 def choice(*words: str) -> Read:
     """Return a reader that accepts one of some words, in upper or lower case."""
 
     def read(value: object) -> str:
-        found = text(value).lower()
-        if found not in words:
-            raise OptionError(f"must be one of {', '.join(words)}, not {found!r:.50}")
-        return found
+        parsed = text(value).lower()
+        if parsed not in words:
+            raise OptionError(f"must be one of {', '.join(words)}, not {parsed!r:.50}")
+        return parsed
 
     return read
 
@@ -118,20 +118,20 @@ def choice(*words: str) -> Read:
 def listed(value: object) -> tuple[str, ...]:
     """Return a list of texts, which may be given as one text with commas."""
     parts = value if isinstance(value, list | tuple) else text(value).split(",")
-    return tuple(found for part in parts if (found := text(part)))
+    return tuple(parsed for part in parts if (parsed := text(part)))
 
 
 def pairs(value: object) -> dict[str, str]:
     """Return a mapping of texts, given as `key:value`."""
-    found = [part.partition(":") for part in listed(value)]
-    if not all(one.strip() and other.strip() for one, _, other in found):
+    parsed = [part.partition(":") for part in listed(value)]
+    if not all(one.strip() and other.strip() for one, _, other in parsed):
         raise OptionError("must be a list of <name there>:<name here>")
-    return {one.strip(): other.strip() for one, _, other in found}
+    return {one.strip(): other.strip() for one, _, other in parsed}
 
 
 def path(value: object) -> str:
     """Return the path of an existing file or folder."""
-    found = name(value)
-    if not Path(found).is_absolute() or not Path(found).exists():
-        raise OptionError(f"must be the absolute path of something that is there, not {found!r}")
-    return found
+    parsed = name(value)
+    if not Path(parsed).is_absolute() or not Path(parsed).exists():
+        raise OptionError(f"must be the absolute path of something that is there, not {parsed!r}")
+    return parsed

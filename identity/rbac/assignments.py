@@ -48,13 +48,13 @@ class Lookups(NamedTuple):
     implied_by: Callable[[str], Iterable[str]]
 
 
-def expand(given: Iterable[Assignment], facts: Lookups) -> list[Assignment]:
+def expand(granted: Iterable[Assignment], lookups: Lookups) -> list[Assignment]:
     """Return the effective assignments: users and the targets on which their roles hold."""
     found: dict[Assignment, None] = {}  # used as an ordered set
-    for one in given:
-        for by_user in _by_user(one, facts):
-            for in_place in _in_place(by_user, facts):
-                for effective in _with_implied(in_place, facts):
+    for one in granted:
+        for by_user in _by_user(one, lookups):
+            for in_place in _in_place(by_user, lookups):
+                for effective in _with_implied(in_place, lookups):
                     found.setdefault(effective)
     return list(found)
 

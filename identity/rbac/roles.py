@@ -56,11 +56,11 @@ def with_implied(
         roles: ids.
         implied_by: returns the roles that a role directly implies.
     """
-    found = set(roles)
-    waiting = list(found)
+    closure = set(roles)
+    waiting = list(closure)
     while waiting:
         for role in implied_by(waiting.pop()):
-            if role not in found:
-                found.add(role)
+            if role not in closure:
+                closure.add(role)
                 waiting.append(role)
-    return frozenset(found)
+    return frozenset(closure)

@@ -15,8 +15,8 @@ def auth_url(config: Config) -> str:
     """Return the URL that clients use to log in; empty if identity does not run anywhere."""
     if config[IdentitySettings].home:
         return f"{config[IdentitySettings].home.rstrip('/')}/v3"
-    wanted = config[ControlSettings].services  # `control` checks whether these services exist
-    if wanted is not None and NAME not in wanted:
+    enabled = config[ControlSettings].services  # `control` checks whether these services exist
+    if enabled is not None and NAME not in enabled:
         return ""
     scheme = "http" if config[ServerSettings].tls_certificate is None else "https"
     return f"{scheme}://{reachable(listening(config, SERVICES, (NAME,))[0])}/{NAME}/v3"

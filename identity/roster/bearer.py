@@ -134,8 +134,8 @@ def _bearer(
     owner = _usable_user(view, delegation.owner_id)
     if project is None or delegation.project_id != target[1:]:
         raise RefusedBearerError("the scope is not that of the trust or application credential")
-    held = _role_ids(view, delegation.owner_id, owner, target, project)
-    if not held.issuperset(delegation.role_ids):
+    owner_roles = _role_ids(view, delegation.owner_id, owner, target, project)
+    if not owner_roles.issuperset(delegation.role_ids):
         raise RefusedBearerError("what was handed on is no longer the owner's")
     if delegation.is_impersonating:
         user_id, user = delegation.owner_id, owner
@@ -186,10 +186,10 @@ def _role_ids(
     grants: list[Grant] = []
     for actor_id in (user_id, *user.group_ids):
         grants += view.find(EntryKind.GRANTS + actor_id, unpack_grants) or ()
-    found = granted_on(grants, target, () if project is None else project.ancestors)
-    if not found:
+    granted = granted_on(grants, target, () if project is None else project.ancestors)
+    if not granted:
         raise RefusedBearerError(f"the user {user_id} has no role on {target}")
-    return _with_implied(view, found)
+    return _with_implied(view, granted)
 
 
 def _with_implied(view: RosterView, role_ids: Iterable[str]) -> frozenset[str]:
@@ -206,5 +206,5 @@ _NO_ROLE = RoleEntry("")
 def _roles(view: RosterView, role_ids: Iterable[str]) -> tuple[Role, ...]:
     """Return roles sorted by name, without roles of domains: those only imply others."""
     entries = [(role_id, _role(view, role_id)) for role_id in role_ids]
-    shown = [Role(role_id, one.name) for role_id, one in entries if one.name and not one.domain_id]
-    return tuple(sorted(shown, key=lambda role: role.name))
+    roles = [Role(role_id, one.name) for role_id, one in entries if one.name and not one.domain_id]
+    return tuple(sorted(roles, key=lambda role: role.name))

@@ -67,12 +67,12 @@ class RosterView:
             key: the letter of its kind and its id.
             make: decodes its bytes.
         """
-        found: T | None = self.read.get(key)
-        if found is None:
+        entry: T | None = self.read.get(key)
+        if entry is None:
             data = self.get(key.encode())
             if data is not None:
-                found = self.read[key] = make(data)
-        return found
+                entry = self.read[key] = make(data)
+        return entry
 
     def once(self, key: tuple[str, ...], make: Callable[[], T]) -> T:
         """Return a result derived from entries. It is cached until the roster changes.
@@ -81,10 +81,10 @@ class RosterView:
             key: the result's key, which must differ from the keys of entries.
             make: computes the result with this view.
         """
-        found: T | None = self.read.get(key)
-        if found is None:
-            found = self.read[key] = make()
-        return found
+        result: T | None = self.read.get(key)
+        if result is None:
+            result = self.read[key] = make()
+        return result
 
 
 class RosterFile:
@@ -130,9 +130,9 @@ class RosterFile:
         It is empty before the first one.
         """
         transaction = self._environment.begin()
-        found: bytes | None = transaction.get(_STATE)
+        state: bytes | None = transaction.get(_STATE)
         transaction.abort()
-        return found or b""
+        return state or b""
 
     def revision(self) -> int:
         """Return the last revision of the tables in the roster; -1 if all must be written again."""

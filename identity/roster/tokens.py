@@ -52,10 +52,10 @@ def _open(view: RosterView, token: str) -> Claim:
 
 
 def _sealer(view: RosterView) -> TokenSealer:
-    found = view.find(EntryKind.TOKEN_KEYS, _read_keys)
-    if found is None:
+    sealer = view.find(EntryKind.TOKEN_KEYS, _read_keys)
+    if sealer is None:
         raise RefusedBearerError("there are no keys for tokens yet")
-    return found
+    return sealer
 
 
 def _read_keys(data: bytes) -> TokenSealer:

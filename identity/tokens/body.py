@@ -83,13 +83,13 @@ def catalog_body(view: RosterView, user_id: str, target: str) -> list[Json]:
             project.
     """
     words = {"user_id": user_id}
-    shown: ShownEntry | None = None
+    visible: ShownEntry | None = None
     if target.startswith(PROJECT):
         words |= {"project_id": target[1:], "tenant_id": target[1:]}
-        shown = view.find(EntryKind.SHOWN + target[1:], _read_shown)
+        visible = view.find(EntryKind.SHOWN + target[1:], _read_shown)
     return [
         {
-            "endpoints": list(_endpoints(service, shown, words)),
+            "endpoints": list(_endpoints(service, visible, words)),
             "id": service.id,
             "type": service.type,
             "name": service.name,
@@ -103,10 +103,10 @@ def _read_shown(data: bytes) -> ShownEntry:
 
 
 def _endpoints(
-    service: ServiceEntry, shown: ShownEntry | None, words: Mapping[str, str]
+    service: ServiceEntry, visible: ShownEntry | None, words: Mapping[str, str]
 ) -> Iterable[Json]:
     for one in service.endpoints:
-        if shown is not None and not _is_shown(service, one, shown):
+        if visible is not None and not _is_shown(service, one, visible):
             continue
         if words.keys() >= set(_PLACEHOLDER.findall(one.url)):
             yield {
@@ -118,10 +118,10 @@ def _endpoints(
             }
 
 
-def _is_shown(service: ServiceEntry, endpoint: EndpointEntry, shown: ShownEntry) -> bool:
+def _is_shown(service: ServiceEntry, endpoint: EndpointEntry, visible: ShownEntry) -> bool:
     facts: dict[str, Any] = {**endpoint._asdict(), "service_id": service.id, "enabled": "True"}
-    return endpoint.id in shown.endpoint_ids or any(
-        all(facts.get(name) == value for name, value in wanted) for wanted in shown.filters
+    return endpoint.id in visible.endpoint_ids or any(
+        all(facts.get(name) == value for name, value in wanted) for wanted in visible.filters
     )
 
 
@@ -146,13 +146,13 @@ def _domain(view: RosterView, domain_id: str) -> Json:
 
 
 def _application_credential(view: RosterView, claim: Claim) -> Json:
-    found = find_delegation(view, claim.application_credential_id)
+    delegation = find_delegation(view, claim.application_credential_id)
     body: Json = {"id": claim.application_credential_id}
-    if found is not None:
-        body |= {"name": found.name, "restricted": found.is_restricted}
-        if found.access_rules:
+    if delegation is not None:
+        body |= {"name": delegation.name, "restricted": delegation.is_restricted}
+        if delegation.access_rules:
             names = ("id", "service", "method", "path")
             body["access_rules"] = [
-                dict(zip(names, rule, strict=True)) for rule in found.access_rules
+                dict(zip(names, rule, strict=True)) for rule in delegation.access_rules
             ]
     return body

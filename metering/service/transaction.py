@@ -71,10 +71,10 @@ class Transaction(transaction.Transaction):
         """Return the SQL condition for rows that the caller's project owns or created."""
         if self.caller.is_admin:
             return true()
-        mine = self.caller.project_id
-        ways = [table.c.created_by_project_id == mine]
+        project_id = self.caller.project_id
+        ways = [table.c.created_by_project_id == project_id]
         if "project_id" in table.c:
-            ways.append(table.c.project_id == mine)
+            ways.append(table.c.project_id == project_id)
         return or_(*ways)
 
     def may_change(self, row: OwnedRow) -> bool:

@@ -233,6 +233,6 @@ async def test_the_store_of_a_project_is_counted(cloud: IdentityCloud) -> None:
         ("PATCH", f"resource/swift_account/{name}", {"project_id": "other"}),
     ):
         answer = await admin.ask(method, f"/v1/{path}", told)
-        assert (answer.status, "counted by the cloud" in str(answer.json)) == (403, True), answer
+        assert (answer.status, "metered by the cloud" in str(answer.json)) == (403, True), answer
     (month,) = {cost.month for cost in await metering.costs(found[-1][0][:7], project["id"])}
     assert month == found[-1][0][:7]

@@ -72,7 +72,7 @@ async def test_all_databases_count_alike(database_url: str, tmp_path: Path) -> N
 
         def search(transaction: Transaction) -> int:
             wanted = searching.condition(transaction, 'size > 1 and title like "a%" or big = true')
-            return len(resources.find(transaction, "box", Page(), wanted).entries)
+            return len(resources.find(transaction, "box", Page(), wanted)[0])
 
         await do(policies.prepare)
         await do(lambda tx: types.prepare(tx, "generic", ()))

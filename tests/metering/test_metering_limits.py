@@ -231,11 +231,11 @@ async def test_tokens_are_issued_during_expensive_requests(cloud, admin, small_h
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(log_in)
-        for path, body, status in encoded:
-            assert (await admin.ask("POST", path, body)).status == status
         async with trio.open_nursery() as together:
             for _ in range(6):
                 together.start_soon(admin.do, "POST", *requests[0])
+        for path, body, status in encoded:
+            assert (await admin.ask("POST", path, body)).status == status
         await cloud.person("admin", cloud.passwords.admin, scope)  # the last one has ended too
         nursery.cancel_scope.cancel()
     assert max(waits_s) <= 0.2

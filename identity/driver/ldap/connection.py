@@ -133,7 +133,7 @@ class LdapServers:
         Raises:
             DirectoryError: no server answers, or the server refuses.
         """
-        options, found = self._options, list[Entry]()
+        options, entries = self._options, list[Entry]()
         cookie: bytes | None = None
         with self._reading() as connection:
             while True:
@@ -146,17 +146,17 @@ class LdapServers:
                     paged_size=options.page_size or PAGE_ENTRIES,
                     paged_cookie=cookie,
                 )
-                found += map(_entry, filter(_is_entry, connection.response or ()))
+                entries += map(_entry, filter(_is_entry, connection.response or ()))
                 code, reason = connection.result["result"], _reason(connection)
                 cookie = _next_page(connection)
-                if code != RESULT_SUCCESS or not cookie or len(found) >= entries_max:
+                if code != RESULT_SUCCESS or not cookie or len(entries) >= entries_max:
                     break
         if code == RESULT_NO_SUCH_OBJECT:
             raise MissingTreeError(f"{self._last_good}: there is no {base!r}")
         if code not in (RESULT_SUCCESS, *_CUT):
             raise DirectoryError(f"{self._last_good}: {reason}")
-        is_all = code == RESULT_SUCCESS and not cookie and len(found) <= entries_max
-        return Entries(found[:entries_max], is_all)
+        is_all = code == RESULT_SUCCESS and not cookie and len(entries) <= entries_max
+        return Entries(entries[:entries_max], is_all)
 
     def is_password(self, dn: str, password: str) -> bool:
         """Return whether a password is that of the entry with this distinguished name.

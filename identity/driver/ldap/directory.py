@@ -110,13 +110,13 @@ class LdapDirectory:
 
     def user_named(self, name: str) -> User | None:
         """Return the user with this name."""
-        found = self._all(self._of_users, _equals(self._of_users.name, name))
-        return next(iter(self._users(found)), None)
+        entries = self._all(self._of_users, _equals(self._of_users.name, name))
+        return next(iter(self._users(entries)), None)
 
     def users(self, page: Page) -> list[User]:
         """Return users by name. The server evaluates filters on the name."""
-        found = self._search(self._of_users, _wanted(self._of_users.name, page.filters))
-        return _page(self._users(found.found), user_attributes, page, is_all=found.is_all)
+        result = self._search(self._of_users, _wanted(self._of_users.name, page.filters))
+        return _page(self._users(result.found), user_attributes, page, is_all=result.is_all)
 
     def is_password(self, user: User, password: str) -> bool:
         """Return whether a password is the user's."""
@@ -128,14 +128,14 @@ class LdapDirectory:
 
     def groups(self, page: Page) -> list[Group]:
         """Return groups by name. The server evaluates filters on the name."""
-        found = self._search(self._of_groups, _wanted(self._of_groups.name, page.filters))
-        groups = [self._group(entry) for entry in found.found]
-        return _page(groups, group_attributes, page, is_all=found.is_all)
+        result = self._search(self._of_groups, _wanted(self._of_groups.name, page.filters))
+        groups = [self._group(entry) for entry in result.found]
+        return _page(groups, group_attributes, page, is_all=result.is_all)
 
     def groups_of(self, user_id: str) -> list[Group]:
         """Return the groups that a user is in, by name."""
-        found = self._with_id(self._of_users, user_id)
-        return self._groups_of(found[0]) if found else []
+        entry = self._with_id(self._of_users, user_id)
+        return self._groups_of(entry[0]) if entry else []
 
     def standing(self, own_ids: Sequence[str]) -> dict[str, list[str]]:
         """Return which of these users may log in, each with the ids of the user's groups."""
@@ -150,16 +150,16 @@ class LdapDirectory:
     def members(self, group_id: str) -> list[User]:
         """Return the users in a group, by name."""
         options, member = self._options, self._options.group_member_attribute
-        found = self._with_id(self._of_groups, group_id, member)
-        if not found:
+        entry = self._with_id(self._of_groups, group_id, member)
+        if not entry:
             return []
         if options.group_ad_nesting:
-            entries = self._all(self._of_users, _equals("memberOf" + _NESTED, found[0].dn))
+            entries = self._all(self._of_users, _equals("memberOf" + _NESTED, entry[0].dn))
         elif options.group_members_are_ids:
-            ids = _values(found[0], member)
+            ids = _values(entry[0], member)
             entries = self._any(_equals(self._of_users.id, one) for one in ids)
         else:
-            entries = self._called(_texts(found[0], member))
+            entries = self._called(_texts(entry[0], member))
         return sorted(self._users(entries), key=_by_name)
 
     def _groups_of(self, entry: Entry) -> list[Group]:
@@ -169,8 +169,8 @@ class LdapDirectory:
             value = _values(entry, self._of_users.id)[0]
         elif options.group_ad_nesting:
             member += _NESTED
-        found = self._all(self._of_groups, _equals(member, value))
-        return sorted(map(self._group, found), key=_by_name)
+        entries = self._all(self._of_groups, _equals(member, value))
+        return sorted(map(self._group, entries), key=_by_name)
 
     def _with_id(self, kind: _Kind, own_id: str, *more: str) -> list[Entry]:
         return self._all(kind, _equals(kind.id, bytes.fromhex(own_id)), *more)
@@ -181,15 +181,15 @@ class LdapDirectory:
         Raises:
             DirectoryError: the server returns only some of them.
         """
-        found = self._search(kind, condition, *more)
-        if not found.is_all:
+        result = self._search(kind, condition, *more)
+        if not result.is_all:
             raise DirectoryError(f"not all entries are told that match {condition:.200}")
-        return found.found
+        return result.found
 
     def _search(self, kind: _Kind, condition: str, *more: str) -> Entries:
         """Return entries of a kind that have a name and match a condition."""
         try:
-            found = self._servers.search(
+            result = self._servers.search(
                 kind.tree,
                 f"(&{kind.condition}({kind.id}=*)({kind.name}=*){condition})",
                 sorted({kind.id, kind.name, *kind.attributes, *more} - {""}),
@@ -200,22 +200,22 @@ class LdapDirectory:
             if kind is self._of_users:
                 raise
             return Entries([], is_all=True)  # no tree of groups: there are none
-        return found._replace(found=[one for one in found.found if _text(one, kind.name)])
+        return result._replace(found=[one for one in result.found if _text(one, kind.name)])
 
     def _any(self, conditions: Iterable[str]) -> list[Entry]:
         """Return the users who match at least one of many conditions."""
-        wanted = sorted(set(conditions))
-        found: dict[str, Entry] = {}
-        for start in range(0, len(wanted), _NAMES_AT_ONCE):
-            some = "".join(wanted[start : start + _NAMES_AT_ONCE])
-            found |= {one.dn: one for one in self._all(self._of_users, f"(|{some})")}
-        return list(found.values())
+        unique = sorted(set(conditions))
+        by_dn: dict[str, Entry] = {}
+        for start in range(0, len(unique), _NAMES_AT_ONCE):
+            some = "".join(unique[start : start + _NAMES_AT_ONCE])
+            by_dn |= {one.dn: one for one in self._all(self._of_users, f"(|{some})")}
+        return list(by_dn.values())
 
     def _called(self, dns: Iterable[str]) -> list[Entry]:
         """Return the users with these distinguished names, in any spelling."""
-        wanted = {read_name(dn): dn for dn in dns if dn and is_name(dn)}
-        found = self._any(_equals(*own_attribute(dn)) for dn in wanted.values())
-        return [one for one in found if read_name(one.dn) in wanted]
+        by_name = {read_name(dn): dn for dn in dns if dn and is_name(dn)}
+        entries = self._any(_equals(*own_attribute(dn)) for dn in by_name.values())
+        return [one for one in entries if read_name(one.dn) in by_name]
 
     def _users(self, entries: Sequence[Entry]) -> list[User]:
         is_by_group = self._options.user_enabled_emulation and bool(entries)
@@ -247,25 +247,25 @@ class LdapDirectory:
         options = self._options
         if "enabled" in options.user_attribute_ignore:
             return True
-        found = _text(entry, options.user_enabled_attribute) or options.user_enabled_default
+        value = _text(entry, options.user_enabled_attribute) or options.user_enabled_default
         mask = options.user_enabled_mask
-        if mask and found.lstrip("-").isdecimal():
-            return int(found) & mask != mask
-        return (found.lower() not in _FALSE) != (options.user_enabled_invert and not mask)
+        if mask and value.lstrip("-").isdecimal():
+            return int(value) & mask != mask
+        return (value.lower() not in _FALSE) != (options.user_enabled_invert and not mask)
 
     def _user(self, entry: Entry, *, is_enabled: bool) -> User:
         options = self._options
-        shown = {
+        visible = {
             "email": options.user_mail_attribute,
             "description": options.user_description_attribute,
             "default_project_id": options.user_default_project_id_attribute or "",
         }
-        found = {
+        values = {
             name: _text(entry, attribute)
-            for name, attribute in shown.items()
+            for name, attribute in visible.items()
             if name not in options.user_attribute_ignore
         }
-        default_project_id = found.pop("default_project_id", "")
+        default_project_id = values.pop("default_project_id", "")
         more = _mapped(entry, options.user_additional_attribute_mapping)
         return User(
             id=_values(entry, self._of_users.id)[0].hex(),
@@ -273,7 +273,7 @@ class LdapDirectory:
             domain_id=self._domain_id,
             enabled=is_enabled,
             default_project_id=default_project_id or None,
-            extra={"dn": entry.dn, **{name: one for name, one in found.items() if one}, **more},
+            extra={"dn": entry.dn, **{name: one for name, one in values.items() if one}, **more},
         )
 
     def _group(self, entry: Entry) -> Group:
@@ -310,9 +310,9 @@ def _page(
     """Apply the remaining filters, the order and the page to entries that the server found."""
     by_id = {one.id: one for one in people}
     rest = (one for one in page.filters if (one.name, one.operator) not in _SERVER_SIDE)
-    wanted = replace(page, filters=tuple(rest))
-    found = [by_id[ref["id"]] for ref in select(map(attributes, by_id.values()), wanted)]
-    return found if is_all or len(found) >= page.limit else Cut(found)
+    remaining = replace(page, filters=tuple(rest))
+    selected = [by_id[ref["id"]] for ref in select(map(attributes, by_id.values()), remaining)]
+    return selected if is_all or len(selected) >= page.limit else Cut(selected)
 
 
 def _values(entry: Entry, attribute: str) -> Sequence[bytes]:
@@ -329,8 +329,8 @@ def _text(entry: Entry, attribute: str) -> str:
 
 
 def _mapped(entry: Entry, names: Mapping[str, str]) -> Json:
-    found = {name: _text(entry, attribute) for attribute, name in names.items()}
-    return {name: value for name, value in found.items() if value}
+    values = {name: _text(entry, attribute) for attribute, name in names.items()}
+    return {name: value for name, value in values.items() if value}
 
 
 def _by_name(one: User | Group) -> tuple[str, str]:

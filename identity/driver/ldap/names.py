@@ -50,15 +50,15 @@ def _pairs(dn: str) -> Iterator[tuple[str, str, str]]:
 
     Invalid text has an empty attribute.
     """
-    place = 0
-    while place < len(dn):
-        found = _PAIR.match(dn, place)
-        if found is None:
-            yield "", dn[place:], ""
+    position = 0
+    while position < len(dn):
+        match = _PAIR.match(dn, position)
+        if match is None:
+            yield "", dn[position:], ""
             return
-        kind, value, separator = found.groups()
+        kind, value, separator = match.groups()
         yield _SHORT.get(kind.lower(), kind.lower()), _ESCAPED.sub(_plain, value).strip(), separator
-        place = found.end()
+        position = match.end()
 
 
 def _plain(escaped: re.Match[str]) -> str:

@@ -34,34 +34,34 @@ OWN_ATTRIBUTES = frozenset(
 
 def urls(value: object) -> tuple[str, ...]:
     """Return the URLs of servers, given separated by commas or spaces."""
-    found = tuple(_url(one) for one in re.split(r"[\s,]+", name(value)) if one)
-    if not found:
+    parsed = tuple(_url(one) for one in re.split(r"[\s,]+", name(value)) if one)
+    if not parsed:
         raise OptionError("must name a server")
-    return found
+    return parsed
 
 
-def _url(given: str) -> str:
-    parts = urlsplit(given)
+def _url(url: str) -> str:
+    parts = urlsplit(url)
     if parts.path.strip("/") or parts.query or parts.fragment:
-        raise OptionError(f"{given!r} says more than where a server is")
+        raise OptionError(f"{url!r} says more than where a server is")
     if parts.scheme == "ldapi" and parts.netloc:
         return f"ldapi://{parts.netloc}"
     if parts.scheme not in PORTS:
-        raise OptionError(f"{given!r} is none of ldap://host, ldaps://host and ldapi://socket")
+        raise OptionError(f"{url!r} is none of ldap://host, ldaps://host and ldapi://socket")
     try:
         port = parts.port or PORTS[parts.scheme]
     except ValueError as error:
-        raise OptionError(f"{given!r} has no port that can be") from error
+        raise OptionError(f"{url!r} has no port that can be") from error
     host = parts.hostname or "localhost"
     return f"{parts.scheme}://{f'[{host}]' if ':' in host else host}:{port}"
 
 
 def dn(value: object) -> str:
     """Return a distinguished name."""
-    found = text(value)
-    if not is_name(found):
-        raise OptionError(f"must be a distinguished name, not {found!r:.100}")
-    return found
+    parsed = text(value)
+    if not is_name(parsed):
+        raise OptionError(f"must be a distinguished name, not {parsed!r:.100}")
+    return parsed
 
 
 def condition(value: object) -> str:
@@ -69,15 +69,15 @@ def condition(value: object) -> str:
     from ldap3.core.exceptions import LDAPInvalidFilterError  # slow to import
     from ldap3.operation.search import parse_filter
 
-    found = text(value)
-    if found and not found.startswith("("):
-        found = f"({found})"
+    parsed = text(value)
+    if parsed and not parsed.startswith("("):
+        parsed = f"({parsed})"
     try:
-        if found:
-            parse_filter(found, None, False, False, None, False)
+        if parsed:
+            parse_filter(parsed, None, False, False, None, False)
     except LDAPInvalidFilterError as error:
-        raise OptionError(f"{found!r} is no search filter: {error}") from error
-    return found
+        raise OptionError(f"{parsed!r} is no search filter: {error}") from error
+    return parsed
 
 
 def no(value: object) -> bool:
@@ -89,10 +89,10 @@ def no(value: object) -> bool:
 
 def mapping(value: object) -> dict[str, str]:
     """Return the additional attributes to show, and their names in the API."""
-    found = pairs(value)
-    if taken := OWN_ATTRIBUTES.intersection(found.values()):
+    parsed = pairs(value)
+    if taken := OWN_ATTRIBUTES.intersection(parsed.values()):
         raise OptionError(f"cannot set {', '.join(sorted(taken))}")
-    return found
+    return parsed
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
