@@ -42,7 +42,7 @@ def remote_people(tables: Connection, given: Mapping[str, object]) -> Iterator[D
 
     def tell(question: DirectoryQuery) -> Any:
         answer, told = translated(getattr(server, question.method)(*question.arguments))
-        known.keep(known.news(told))
+        known.keep(known.changed(told))
         return answer
 
     try:
