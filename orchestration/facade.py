@@ -112,7 +112,7 @@ class Orchestration:
         self, function: Callable[Concatenate[Transaction, P], T], *args: P.args, **kwargs: P.kwargs
     ) -> T:
         """Run a function as `SYSTEM`, because the API authorizes access to stacks itself."""
-        with yielding():  # some transactions plan steps, and so evaluate a template
+        with yielding():  # decrypting a large stack, or checking its exports, takes a while
             return await self._runner.read(SYSTEM, function, *args, **kwargs)
 
     async def write(

@@ -6,6 +6,8 @@ cluster's secret.
 
 from __future__ import annotations
 
+from typing import TypedDict
+
 from sqlalchemy import (
     JSON,
     BigInteger,
@@ -27,6 +29,7 @@ from atoll.sql.columns import (
     number,
     text,
 )
+from atoll.sql.typed_table import TypedTable
 
 METADATA = new_metadata()
 SEALED = LargeBinary(2**24 - 1)
@@ -132,5 +135,29 @@ change_sets = Table(
     Column("sealed_asked", SEALED, nullable=False),
 )
 """Changes of stacks that wait for somebody to want them (CloudFormation)."""
+
+
+class RequestTokenRow(TypedDict):
+    """A CloudFormation request that a stack accepted with a `ClientRequestToken`.
+
+    Attributes:
+        id: a hash of the stack's id, the action and the token.
+        sealed_digest: a hash of the request's parameters, which may contain secrets.
+    """
+
+    id: str
+    stack_id: str
+    created_at: str
+    sealed_digest: bytes
+
+
+request_tokens = TypedTable[RequestTokenRow](
+    "request_token",
+    METADATA,
+    key(),
+    _of_stack(),
+    text("created_at", 20),
+    Column("sealed_digest", LargeBinary, nullable=False),
+)
 
 SCHEMA = Schema("orchestration", METADATA, "orchestration.migrations")

@@ -29,6 +29,7 @@ from orchestration.api.calls import (
 from orchestration.engine import completion
 from orchestration.engine.blueprint import build, check, check_references, design_or_none
 from orchestration.engine.client import Asker
+from orchestration.engine.constraints import check_custom_constraints
 from orchestration.engine.nesting import check_nesting
 from orchestration.engine.planner import Action, Status
 from orchestration.engine.preflight import Forecast, Preflight
@@ -106,6 +107,7 @@ async def _checked(
     )
     token = call.request.headers["x-auth-token"]
     asker = Asker(neighbours.identity, neighbours.operations, rights, token)
+    await check_custom_constraints(design, asker.find_id)
     await check_references(design, properties, asker.find_id)
     stack = await state.read(stacks.get, stack_id)
     return design, await Preflight(state, asker).forecast(design, stack)

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any, Final
 
 from atoll.json_types import Json
+from orchestration.cloudformation.capabilities import check_capabilities
 from orchestration.cloudformation.context import (
     Account,
     Answer,
@@ -21,7 +23,9 @@ from orchestration.cloudformation.forms import (
     UpdateStack,
     Wanted,
 )
+from orchestration.cloudformation.request_tokens import once
 from orchestration.template.design import Given
+from orchestration.template.template import parse
 
 NOTHING_TO_DO: Final = "No updates are to be performed."
 
@@ -41,6 +45,9 @@ async def heat_request(account: Account, asked: Wanted, former: Given | None = N
         ),
         "disable_rollback": asked.disable_rollback,
     }
+    if asked.capabilities:  # unlike AWS, earlier releases let callers omit them
+        template = await account.state.compute(account.project_id, parse, body["template"])
+        check_capabilities(template, asked.capabilities)
     if former:  # a stack that was created through Heat keeps its environment
         environment = {"parameter_defaults": former.defaults, "resource_registry": former.types}
         body |= {"files": dict(former.files), "environment": environment}
@@ -51,13 +58,17 @@ async def heat_request(account: Account, asked: Wanted, former: Given | None = N
 
 async def create_stack(account: Account, asked: CreateStack) -> Answer:
     """Create a stack."""
+    await once(account, asked.stack_name, asked, partial(_create, account, asked))
+    return {"StackId": stack_arn(await account.find(asked.stack_name))}
+
+
+async def _create(account: Account, asked: CreateStack) -> None:
     body = await heat_request(account, asked) | {"stack_name": asked.stack_name}
     if asked.timeout_in_minutes:
         body["timeout_mins"] = asked.timeout_in_minutes
     if asked.on_failure:
         body["disable_rollback"] = asked.on_failure == "DO_NOTHING"
     await account.heat("POST", "stacks", body)
-    return {"StackId": stack_arn(await account.find(asked.stack_name))}
 
 
 def path_of(stack: Json) -> str:
@@ -103,12 +114,16 @@ def is_unchanged(body: Json, stack: Json, former: Given) -> bool:
 async def update_stack(account: Account, asked: UpdateStack) -> Answer:
     """Change a stack."""
     stack = await account.find(asked.stack_name)
+    await once(account, stack["id"], asked, partial(_update, account, stack, asked))
+    return {"StackId": stack_arn(stack)}
+
+
+async def _update(account: Account, stack: Json, asked: UpdateStack) -> None:
     former = await account.given(stack)
     body = await heat_request(account, asked, former)
     if is_unchanged(body, stack, former) and not await planned_changes(account, stack, body):
         raise CloudFormationError("ValidationError", NOTHING_TO_DO)
     await account.heat("PUT", path_of(stack), body)
-    return {"StackId": stack_arn(stack)}
 
 
 async def delete_stack(account: Account, asked: DeleteStack) -> Answer:
@@ -117,14 +132,15 @@ async def delete_stack(account: Account, asked: DeleteStack) -> Answer:
         stack = await account.find(asked.stack_name)
     except CloudFormationError:
         return {}
-    await account.heat("DELETE", path_of(stack))
+    await once(account, stack["id"], asked, partial(account.heat, "DELETE", path_of(stack)))
     return {}
 
 
 async def cancel_update_stack(account: Account, asked: OfStack) -> Answer:
     """Undo the update of a stack that is under way."""
     stack = await account.find(asked.stack_name)
-    await account.heat("POST", f"{path_of(stack)}/actions", {"cancel_update": None})
+    cancel = partial(account.heat, "POST", f"{path_of(stack)}/actions", {"cancel_update": None})
+    await once(account, stack["id"], asked, cancel)
     return {}
 
 

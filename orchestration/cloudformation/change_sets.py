@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any, Final
 
 from sqlalchemy import delete, insert, select, update
@@ -29,6 +30,7 @@ from orchestration.cloudformation.forms import (
     OfChangeSet,
     OfStack,
 )
+from orchestration.cloudformation.request_tokens import once
 from orchestration.model import change_sets as table
 from orchestration.service import stacks
 from orchestration.service.transaction import Transaction
@@ -170,6 +172,11 @@ async def list_change_sets(account: Account, asked: OfStack) -> Answer:
 async def execute_change_set(account: Account, asked: ExecuteChangeSet) -> Answer:
     """Have what a change set describes."""
     row = await _find(account, asked)
+    await once(account, row["stack_name"], asked, partial(_execute, account, row, asked))
+    return {}
+
+
+async def _execute(account: Account, row: Json, asked: ExecuteChangeSet) -> None:
     if row["execution"] != "AVAILABLE":
         told = f"ChangeSet [{row['name']}] cannot be executed: it is {row['execution']}"
         raise CloudFormationError("InvalidChangeSetStatus", told)
@@ -191,7 +198,6 @@ async def execute_change_set(account: Account, asked: ExecuteChangeSet) -> Answe
         transaction.connection.execute(done)
 
     await account.state.write(run)
-    return {}
 
 
 async def delete_change_set(account: Account, asked: OfChangeSet) -> Answer:

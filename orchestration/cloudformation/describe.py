@@ -10,6 +10,7 @@ from sqlalchemy import select
 
 from atoll.json_types import Json
 from atoll.quotas import limit_of
+from orchestration.cloudformation.capabilities import required_capabilities
 from orchestration.cloudformation.context import Account, Answer, reads, stack_arn
 from orchestration.cloudformation.errors import CloudFormationError
 from orchestration.cloudformation.forms import (
@@ -233,7 +234,11 @@ async def validate_template(account: Account, asked: Summarized) -> Answer:
     await account.heat("POST", "validate", {"template": written})
     template = await account.state.compute(account.project_id, parse, written)
     parameters = [_parameter(one) for one in template.parameters.values()]
-    return {"Parameters": parameters, "Description": template.about, "Capabilities": []}
+    return {
+        "Parameters": parameters,
+        "Description": template.about,
+        "Capabilities": required_capabilities(template),
+    }
 
 
 async def get_template_summary(account: Account, asked: Summarized) -> Answer:
@@ -251,7 +256,7 @@ async def get_template_summary(account: Account, asked: Summarized) -> Answer:
     return {
         "Parameters": parameters,
         "Description": masked(template.about),
-        "Capabilities": [],
+        "Capabilities": required_capabilities(template),
         "ResourceTypes": types,
         "Version": "2010-09-09",
     }

@@ -2,27 +2,55 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, NamedTuple
 
 from atoll.json_types import Json
 from orchestration.engine.planner import Action, Board, Present, Status
-from orchestration.errors import StackValidationFailed
-from orchestration.service import resources, stacks
+from orchestration.errors import ExportInUse, StackValidationFailed
+from orchestration.service import exports, resources, stacks
 from orchestration.service.transaction import Transaction
 from orchestration.template.design import NOTHING
 from orchestration.template.values import has_unknown
 
 
-def succeed(tx: Transaction, stack: Json, board: Board) -> None:
-    """Note that a stack is as it is to be."""
+class Outputs(NamedTuple):
+    """A stack's evaluated outputs.
+
+    Attributes:
+        values: output name → value.
+        errors: output name → why it could not be evaluated.
+        exported: export name → output name.
+    """
+
+    values: dict[str, Any]
+    errors: dict[str, str]
+    exported: dict[str, str]
+
+
+def complete(tx: Transaction, stack: Json, board: Board, outputs: Outputs) -> None:
+    """End an action whose steps all succeeded. It still fails if it would change an export in use.
+
+    The preflight cannot foresee an export that follows an attribute of an updated resource.
+    """
+    if stack["action"] in (Action.CREATE, Action.UPDATE) and not board.design.given.is_lenient:
+        desired = {name: outputs.values[output] for name, output in outputs.exported.items()}
+        try:
+            exports.check_update(tx, board.design.facts.region, stack["project_id"], stack, desired)
+        except (ExportInUse, StackValidationFailed) as failure:
+            fail(tx, stack, str(failure))
+            return
+    _succeed(tx, stack, board, outputs)
+
+
+def _succeed(tx: Transaction, stack: Json, board: Board, outputs: Outputs) -> None:
     action = stack["action"]
     for row in board.rows:
         resources.update_silently(tx, row.id, {}, attributes=row.state.attributes)
-    values, errors, exports = _outputs(board)
+    values, errors, exported = outputs
     told: dict[str, Any] = {
         "status": Status.COMPLETE,
         "reason": f"Stack {action} completed successfully",
-        "exports": exports,
+        "exports": exported,
         "sealed_outputs": tx.seal({"values": values, "errors": errors}, stack["id"]),
     }
     if action == Action.DELETE:
@@ -36,21 +64,21 @@ def succeed(tx: Transaction, stack: Json, board: Board) -> None:
     stacks.change(tx, stack["id"], told)
 
 
-def _outputs(board: Board) -> tuple[dict[str, Any], dict[str, str], dict[str, str]]:
-    """Return the values of outputs, what is wrong with others, and the names of exported ones."""
+def evaluate_outputs(board: Board) -> Outputs:
+    """Evaluate the outputs of a stack whose resources are complete."""
     values: dict[str, Any] = {}
     errors: dict[str, str] = {}
-    exports: dict[str, str] = {}
+    exported: dict[str, str] = {}
     present = Present(board)
     for name in board.design.outputs():
         try:
             value = board.design.output(name, present)
             values[name] = None if has_unknown(value) else value
-            if exported := board.design.export(name):
-                exports[exported] = name
+            if export := board.design.export(name):
+                exported[export] = name
         except StackValidationFailed as failure:
             values[name], errors[name] = None, str(failure)
-    return values, errors, exports
+    return Outputs(values, errors, exported)
 
 
 def reason_of(stack: Json, board: Board, stop: str) -> str:

@@ -63,7 +63,7 @@ def policies_of(design: Design, name: str, kind: Kind) -> Policies:
         replacement = read("UpdateReplacePolicy", resource.replacement, _replacement)
         update = read(words[1], resource.update_policy, partial(_update_policy, kind))
         if resource.creation_policy:
-            reason = "It is not supported; use a WaitCondition."
+            reason = "It is not supported. Remove it, and wait for signals with a WaitCondition."
             raise StackValidationFailed(reason, "resources", name, "CreationPolicy")
     except StackValidationFailed:
         if not design.given.is_lenient:
@@ -89,7 +89,7 @@ def _update_policy(kind: Kind, written: Any) -> dict[str, Any]:
     if not written:
         return {}
     if not kind.update_policy:
-        raise StackValidationFailed(f"{kind.type} supports no update policy.")
+        raise StackValidationFailed(f"{kind.type} supports no update policy. Remove it.")
     if not isinstance(written, dict) or has_unknown(written):
         raise StackValidationFailed("It must be a mapping that refers to no resource.")
     return read_properties(kind.update_policy, written)

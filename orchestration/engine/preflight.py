@@ -15,8 +15,9 @@ from typing import Any
 from atoll.json_types import Json
 from orchestration.engine.blueprint import build
 from orchestration.engine.client import Asker
-from orchestration.engine.job import job_for
-from orchestration.engine.planner import Board, Do, Present, Row, Step, assess
+from orchestration.engine.health import survivors
+from orchestration.engine.job import ResourceJob, job_for
+from orchestration.engine.planner import Action, Board, Do, Present, Row, Step, assess
 from orchestration.engine.store import StoreClient
 from orchestration.errors import StackValidationFailed, at
 from orchestration.facade import Orchestration
@@ -101,7 +102,7 @@ class Preflight:
             StackValidationFailed: a part of that is not supported; the error names the place.
             ExportInUse: it would change or remove an export that another stack imports.
         """
-        rows = await self._state.read(resources.of_stack, stack["id"]) if stack else []
+        rows = await self._rows(design, stack) if stack else []
         board = Board(
             design=design, revision=-1, rows=rows, kind_of=lambda one: kind_of(one, design.given)
         )
@@ -129,6 +130,17 @@ class Preflight:
             if worst[name].do is Do.RETIRE and steps[name].do is not Do.RETIRE
         ]
         return Forecast(steps=steps, removed=removed, conditional=conditional)
+
+    async def _rows(self, design: Design, stack: Json) -> list[Row]:
+        """Return a stack's resources as the engine will see them when the update starts."""
+        rows = await self._state.read(resources.of_stack, stack["id"])
+        kept = await survivors(rows, partial(self._job, design, stack))
+        return [replace(row, action=Action.UPDATE) if row.id in kept else row for row in rows]
+
+    def _job(self, design: Design, stack: Json, row: Row) -> ResourceJob:
+        state, store_url = self._state, self._state.neighbours.store_url
+        store = StoreClient(state.world, state.config, store_url, self._region, self._asker)
+        return job_for(state, stack, design.given, row, self._asker, store)
 
     async def _examine(self, board: Board, stack: Json, step: Step) -> Step:
         """Return a step, after the checks that need the services or a nested stack."""
@@ -167,9 +179,7 @@ class Preflight:
         child = await self._state.read(stacks.get, row.thing_id)
         if not isinstance(kind, StackWithin) or not child or child["parent_id"] != stack["id"]:
             raise _Unreadable
-        state, store_url = self._state, self._state.neighbours.store_url
-        store = StoreClient(state.world, state.config, store_url, self._region, self._asker)
-        job = job_for(state, stack, design.given, row, self._asker, store)
+        state, job = self._state, self._job(design, stack, row)
         facts = Facts(
             name=child["name"], id=child["id"], project_id=child["project_id"], region=self._region
         )

@@ -10,6 +10,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import replace
 from typing import Any, Final, TypeVar
 
 import trio
@@ -139,6 +140,8 @@ class Maker:
         await self._complete(kind, job, row)
 
     async def _check(self, kind: Kind, row: Row, _is_new: bool) -> None:
+        if self._stack["action"] == Action.CHECK:  # a rollback also checks what it restores
+            await self._persist(lambda: kind.check_health(self.job(row)), _LATER)
         attributes = await self._persist(lambda: kind.show(self.job(row)), _LATER)
         await self._end(row, attributes=dict(attributes))
 
@@ -156,6 +159,8 @@ class Maker:
 
     async def _find_leftover(self, kind: Kind, job: ResourceJob) -> str:
         """Return the id of what a failed creation left; invalid properties created nothing."""
+        # Never guess here that a resource without a record is ours; see `Unmarked.find`.
+        job = replace(job, given=replace(job.given, is_lenient=False))
         try:
             return await self._persist(lambda: kind.find(job), _LATER)
         except InvalidError:

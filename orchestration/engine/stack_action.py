@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Final
 
 import trio
@@ -14,7 +16,8 @@ from atoll.log import get_logger
 from atoll.saga import Leases
 from atoll.sql.clock import now_ms
 from orchestration.engine import completion, planner
-from orchestration.engine.planner import Action, Board, Do, Row, Status
+from orchestration.engine.health import survivors
+from orchestration.engine.planner import Action, Board, Do, Row, Status, Step
 from orchestration.engine.resource_action import LostError, Maker
 from orchestration.errors import StackValidationFailed
 from orchestration.facade import Orchestration
@@ -29,7 +32,6 @@ HOLD_S: Final = 60.0
 RENEW_S: Final = 10.0
 GRACE_S: Final = 60.0
 """How long other resources may still take when one has failed."""
-_WORKED: Final = frozenset((Do.CREATE, Do.UPDATE, Do.DELETE, Do.CHECK))
 
 log = get_logger()
 
@@ -75,6 +77,7 @@ class Act:
         self._design = design
         self._maker = Maker(orchestration, holder, stack, design.given)
         self._working: dict[str, trio.CancelScope] = {}
+        self._compute = partial(orchestration.compute, stack["project_id"])
         self.news = news
 
     async def run(self) -> None:
@@ -83,24 +86,31 @@ class Act:
         Raises:
             LostError: something else is to be done to the stack, or another process does it.
         """
-        stop, failing_s = "", 0.0
+        if self._stack["action"] == Action.UPDATE:
+            await self._keep_survivors()
+        stop, failing_s, steps = "", 0.0, list[Step]()
         async with trio.open_nursery() as nursery:
             while True:
                 self.news = trio.Event()
                 working = frozenset(self._working)
                 try:
-                    look = await self._orchestration.write(self._look, working, stop)
+                    look = await self._orchestration.write(self._look, steps, working, stop)
                 except InvalidError as failure:  # its steps were rolled back
                     stop = str(failure)
-                    look = await self._orchestration.write(self._look, working, stop)
+                    look = await self._orchestration.write(self._look, [], working, stop)
                 if look is None:
                     nursery.cancel_scope.cancel()
                     break
                 board, now_s = look.board, trio.current_time()
                 for row in board.rows:
-                    if _is_open(board, row) and row.id not in self._working:
+                    if _is_open(board, row) and row.id not in working:
                         self._working[row.id] = trio.CancelScope()
                         nursery.start_soon(self._make, row, row.id in look.fresh)
+                # Planning evaluates the template, so it must not hold the database's write lock.
+                # Its steps stay valid: meanwhile only resources that are in progress can change.
+                steps = [] if stop else await self._compute(planner.decide, board)
+                if steps:
+                    continue
                 if not self._working and not board.is_working:
                     await self._end(board, stop)
                     return
@@ -131,13 +141,28 @@ class Act:
             del self._working[row.id]
             self.news.set()
 
-    def _look(self, tx: Transaction, working: frozenset[str], stop: str) -> _Look | None:
-        """Take all steps that can be taken; None if the stack is not ours any more.
+    async def _keep_survivors(self) -> None:
+        """Record failed creations of healthy resources as failed updates, which are retried."""
+
+        def record(tx: Transaction) -> None:
+            stack = stacks.get(tx, self._stack["id"])
+            if stack is not None and is_ours(stack, self._stack, self._holder):
+                for id_ in kept:
+                    resources.update_silently(tx, id_, {"action": Action.UPDATE})
+
+        rows = await self._orchestration.read(resources.of_stack, self._stack["id"])
+        earlier = [row for row in rows if row.revision != self._stack["revision"]]
+        if kept := await survivors(earlier, self._maker.job):
+            await self._orchestration.write(record)
+
+    def _look(
+        self, tx: Transaction, steps: Sequence[Step], working: frozenset[str], stop: str
+    ) -> _Look | None:
+        """Renew the lease and record planned steps; return None if the stack was taken over.
 
         Args:
-            tx: the transaction.
-            working: the resources that are being worked on.
-            stop: why nothing more is to be begun; empty if that is not so.
+            working: ids of the resources that have a running task.
+            stop: the reason to start nothing more, if there is one.
         """
         stack = stacks.get(tx, self._stack["id"])
         if stack is None or not is_ours(stack, self._stack, self._holder):
@@ -149,14 +174,12 @@ class Act:
             for id_ in before - working:
                 resources.change(tx, id_, {"status": Status.FAILED, "reason": stop})
             board = self._board(tx, stack)
-        while not stop and (steps := planner.decide(board)):
+        elif steps:
             for step in steps:
                 resources.apply(tx, stack, self._design, step)
             if any(step.do in (Do.CREATE, Do.UPDATE) for step in steps):
                 tree.check(tx, stack["id"])
             board = self._board(tx, stack)
-            if all(step.do in _WORKED for step in steps):
-                break
         opened = frozenset(row.id for row in board.rows if _is_open(board, row))
         is_late = now_ms(tx.connection) > stack["deadline_ms"]
         return _Look(board=board, fresh=opened - before, is_late=is_late)
@@ -174,16 +197,20 @@ class Act:
 
     async def _end(self, board: Board, stop: str) -> None:
         """Note how the action ended."""
+        outputs = None
         if planner.is_over(board) and not board.failures:
             board = await self._refreshed(board)
-        await self._orchestration.write(self._settle, board, stop)
+            outputs = await self._compute(completion.evaluate_outputs, board)
+        await self._orchestration.write(self._settle, board, outputs, stop)
 
-    def _settle(self, tx: Transaction, board: Board, stop: str) -> None:
+    def _settle(
+        self, tx: Transaction, board: Board, outputs: completion.Outputs | None, stop: str
+    ) -> None:
         stack = stacks.get(tx, self._stack["id"])
         if stack is None or not is_ours(stack, self._stack, self._holder):
             return
-        if planner.is_over(board) and not board.failures:
-            completion.succeed(tx, stack, board)
+        if outputs is not None:
+            completion.complete(tx, stack, board, outputs)
         else:
             completion.fail(tx, stack, completion.reason_of(stack, board, stop))
 
@@ -192,8 +219,7 @@ class Act:
 
         What came later may have changed them, as a floating IP does a server's addresses.
         """
-        project_id = self._stack["project_id"]
-        asked = await self._orchestration.compute(project_id, _asked_by_outputs, board.design)
+        asked = await self._compute(_asked_by_outputs, board.design)
         rows = []
         for row in board.rows:
             if row.name in asked and not row.is_former:

@@ -100,6 +100,10 @@ class Translated(Kind):
         found = await self.inner.show(self.job(job))
         return {here: found.get(there, "") for here, there in self.shown.items()}
 
+    async def check_health(self, job: Job) -> None:
+        """Delegate to the inner type."""
+        await self.inner.check_health(self._unchecked(job))
+
     async def delete(self, job: Job) -> bool:
         """Have the other type delete the thing."""
         return await self.inner.delete(self._unchecked(job))
@@ -111,6 +115,7 @@ class Instance(Translated):
     type = "AWS::EC2::Instance"
     about = "A server."
     inner = Server()
+    survives_failed_creation = True
     follows = Server.follows
     told: Mapping[str, str] = {
         "ImageId": "image",
@@ -183,6 +188,7 @@ class AwsVolume(Translated):
     type = "AWS::EC2::Volume"
     about = "A volume."
     inner = Volume()
+    survives_failed_creation = True
     told: Mapping[str, str] = {
         "Size": "size",
         "SnapshotId": "snapshot_id",

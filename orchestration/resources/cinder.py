@@ -38,6 +38,7 @@ class Volume(Kind):
 
     type = "OS::Cinder::Volume"
     about = "A volume."
+    survives_failed_creation = True
     properties: Mapping[str, Property] = {
         "name": Property(about="Its name.", is_updatable=True),
         "description": Property(default="", about="What it is for.", is_updatable=True),
@@ -141,6 +142,12 @@ class Volume(Kind):
         if current != next((one["name"] for one in listed if one["id"] == wanted), wanted):
             body = {"os-retype": {"new_type": wanted, "migration_policy": "never"}}
             await job.ask(_SERVICE, "POST", f"{volumes_of(job)}/{job.id}/action", body)
+
+    async def check_health(self, job: Job) -> None:
+        """Fail if the volume is broken or being deleted. A failed extension leaves the data intact."""
+        status = (await self._look(job))["status"]
+        if status in ("error", "deleting", "error_deleting"):
+            raise ConflictError(f"Volume {job.id} has status {status}.")
 
     async def show(self, job: Job) -> Mapping[str, Any]:
         """Return what Cinder shows."""

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final, TypeAlias
 
 from atoll.failures import ConflictError, InvalidError
 from orchestration.resources.managed import dropped_entries, release_entries
+from orchestration.resources.neutron import gone
 from orchestration.resources.resource_type import Job
 
 DETACH_DEADLINE_S: Final = 300
@@ -23,17 +24,43 @@ async def interfaces_of(job: Job, server_id: str) -> list[Interface]:
     return list(listed["interfaceAttachments"])
 
 
-async def requested_interface(job: Job, entry: Entry) -> dict[str, Any]:
-    """Return an interface as a request for a new server has it; a subnet stands for its network."""
+async def requested_interfaces(job: Job, entries: Sequence[Entry]) -> list[dict[str, Any]]:
+    """Return entries in the form of Nova's `networks` parameter."""
+    return [await _requested_interface(job, entry) for entry in entries]
+
+
+async def _requested_interface(job: Job, entry: Entry) -> dict[str, Any]:
     if entry.get("port"):
         return {"port": entry["port"]}
     network = entry.get("network") or entry.get("uuid")
-    if not network and entry.get("subnet"):
-        shown = await job.ask("network", "GET", f"/v2.0/subnets/{entry['subnet']}")
-        network = shown["subnet"]["network_id"]
+    if entry.get("subnet"):
+        subnet = (await job.ask("network", "GET", f"/v2.0/subnets/{entry['subnet']}"))["subnet"]
+        network = network or subnet["network_id"]
+        query = f"network_id={network}&ip_version={subnet['ip_version']}"
+        candidates = (await job.ask("network", "GET", f"/v2.0/subnets?{query}"))["subnets"]
+        if len(candidates) > 1 and not entry.get("fixed_ip"):
+            return {"port": await _create_own_port(job, network, subnet["id"])}
     if not network:
         raise InvalidError("An interface needs a network, a subnet or a port.")
     return {"uuid": network, **({"fixed_ip": entry["fixed_ip"]} if entry.get("fixed_ip") else {})}
+
+
+async def _create_own_port(job: Job, network_id: str, subnet_id: str) -> str:
+    """Create a port in a subnet, as Heat does: Nova's API cannot name a subnet."""
+    await job.note(has_ports=True)
+    port = {"network_id": network_id, "fixed_ips": [{"subnet_id": subnet_id}], "tags": [job.mark]}
+    if job["security_groups"]:
+        port["security_groups"] = job["security_groups"]
+    return str((await job.ask("network", "POST", "/v2.0/ports", {"port": port}))["port"]["id"])
+
+
+async def delete_own_ports(job: Job, attached: Collection[str] = ()) -> None:
+    """Delete the ports that were created for the server, except those still attached to it."""
+    if job.memory.get("has_ports"):
+        path = f"/v2.0/ports?tags={job.mark}&project_id={job.project_id}"
+        for port in (await job.ask("network", "GET", path))["ports"]:
+            if port["id"] not in attached and port["device_id"] in ("", job.id):
+                await gone(job, "network", f"/v2.0/ports/{port['id']}")
 
 
 async def check_subnets(job: Job) -> None:
@@ -65,7 +92,7 @@ async def reconcile_interfaces(job: Job) -> bool:
         elif job.now_s() - job.memory["requested_s"] > DETACH_DEADLINE_S:
             raise ConflictError(f"Port {port_id} was not detached within {DETACH_DEADLINE_S} s.")
     elif missing:
-        wanted = await requested_interface(job, missing[0])
+        wanted = await _requested_interface(job, missing[0])
         body = {"port_id": wanted["port"]} if "port" in wanted else {"net_id": wanted["uuid"]}
         if "fixed_ip" in wanted:
             body["fixed_ips"] = [{"ip_address": wanted["fixed_ip"]}]
@@ -74,6 +101,7 @@ async def reconcile_interfaces(job: Job) -> bool:
             await job.ask("compute", "DELETE", f"{path}/{added['interfaceAttachment']['port_id']}")
             raise _wrong_subnet(missing[0])
     else:
+        await delete_own_ports(job, [one["port_id"] for one in there])
         await release_entries(job, "networks")
     return not leaving and not missing
 
@@ -124,6 +152,6 @@ def _fits(entry: Entry, interface: Interface) -> bool:
 
 def _wrong_subnet(entry: Entry) -> ConflictError:
     return ConflictError(
-        f"The server got no address in subnet {entry.get('subnet')}. In a network with several "
-        "subnets, give a fixed_ip or a port."
+        f"The server got no address in subnet {entry.get('subnet')}. Check that the subnet belongs "
+        "to the network and contains the fixed_ip."
     )

@@ -187,6 +187,10 @@ class TemplateKind(StackWithin):
         """Return that any may be asked for; one that is no output has no value."""
         return True
 
+    def reference(self, thing_id: str, attributes: Mapping[str, Any]) -> Any:
+        """Return the output `OS::stack_id` if the template has it, or else the stack's id."""
+        return attributes.get("OS::stack_id") or thing_id
+
     def can_change(self, _names: Any) -> bool:
         """Return that the inner stack decides what of it is replaced."""
         return True

@@ -306,8 +306,8 @@ class RouterInterface(Unmarked):
         ((name, value),) = way.items()
         query = f"id={value}" if name == "port_id" else f"fixed_ips=subnet_id%3D{value}"
         ports = (await job.ask(_SERVICE, "GET", f"/v2.0/ports?device_id={router}&{query}"))["ports"]
-        # Any tenant can set device_id, but only Neutron sets owners that begin with "network:".
-        is_there = any(one["device_owner"].startswith("network:router_interface") for one in ports)
+        # Any tenant can set device_id, and any owner but the exact names that Neutron reserves.
+        is_there = any(one["device_owner"] == "network:router_interface" for one in ports)
         return f"{router}:{name}={value}" if is_there else ""
 
     async def delete(self, job: Job) -> bool:
@@ -443,7 +443,8 @@ class SecurityGroup(NeutronThing):
         wanted = {_key(one): one for one in rules}
         async with managing(job, "rules") as dropped:
             ours = {_key(self._rule(job, one)) for one in (*dropped, *_EGRESS)}
-            for key in there.keys() & ours if job.former else list(there):
+            is_new = not job.former and job.name not in job.given.things  # not adopted
+            for key in list(there) if is_new else there.keys() & ours:
                 text = there[key].get("description") or ""  # a rule cannot be edited
                 if key not in wanted or wanted[key].get("description", "") != text:
                     await gone(job, _SERVICE, f"{path}/{there.pop(key)['id']}")
@@ -475,6 +476,7 @@ def _key(rule: Mapping[str, Any]) -> tuple[Any, ...]:
         rule.get("port_range_max"),
         prefix or None,
         rule.get("remote_group_id"),
+        rule.get("remote_address_group_id") or None,
     )
 
 

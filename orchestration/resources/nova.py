@@ -60,6 +60,7 @@ class Server(Kind):
     type = "OS::Nova::Server"
     about = "A server."
     follows = ("OS::Neutron::Subnet",)
+    survives_failed_creation = True
     properties: Mapping[str, Property] = {
         "name": Property(about="Its name.", is_updatable=True),
         "image": Property(
@@ -140,9 +141,7 @@ class Server(Kind):
         if job["security_groups"]:
             server["security_groups"] = [{"name": one} for one in job["security_groups"]]
         if job["networks"]:
-            server["networks"] = [
-                await interfaces.requested_interface(job, one) for one in job["networks"]
-            ]
+            server["networks"] = await interfaces.requested_interfaces(job, job["networks"])
         if job["block_device_mapping_v2"]:
             disks = [_disk(one) for one in job["block_device_mapping_v2"]]
             server["block_device_mapping_v2"] = disks
@@ -152,7 +151,18 @@ class Server(Kind):
 
     async def find(self, job: Job) -> str:
         """Look for the metadata."""
-        return await find_marked(job, _SERVICE, f"{_SERVERS}/detail", "servers")
+        server_id = await find_marked(job, _SERVICE, f"{_SERVERS}/detail", "servers")
+        if not server_id:
+            await interfaces.delete_own_ports(job)
+        return server_id
+
+    async def check_health(self, job: Job) -> None:
+        """Fail if the server has status ERROR or is being deleted."""
+        server = await self._look(job)
+        if server["status"] == "ERROR":
+            raise ConflictError(f"Server {job.id} has status ERROR: {_fault(server)}")
+        if server["OS-EXT-STS:task_state"] == "deleting":
+            raise ConflictError(f"Server {job.id} is being deleted.")
 
     async def settle(self, job: Job) -> bool:
         """Take the next step of an update; return whether the server is as the template says.
@@ -245,8 +255,14 @@ class Server(Kind):
 
     async def delete(self, job: Job) -> bool:
         """Delete the server, and return whether it is gone."""
-        if (await self._look(job))["OS-EXT-STS:task_state"] != "deleting":
-            await job.ask(_SERVICE, "DELETE", f"{_SERVERS}/{job.id}")
+        try:
+            if (await self._look(job))["OS-EXT-STS:task_state"] != "deleting":
+                await job.ask(_SERVICE, "DELETE", f"{_SERVERS}/{job.id}")
+        except RefusedError as error:
+            if error.status != 404:
+                raise
+            await interfaces.delete_own_ports(job)
+            return True
         return False
 
     async def _look(self, job: Job) -> dict[str, Any]:

@@ -228,6 +228,7 @@ class Kind:
     attributes: Mapping[str, str] = {}
     follows: tuple[str, ...] = ()
     replaces_first: bool = False
+    survives_failed_creation: bool = False
     update_policy: Mapping[str, Property] = {}
     aliases: Mapping[str, str] = {}
 
@@ -260,6 +261,14 @@ class Kind:
             Failure: it is not there, or cannot be looked at.
         """
         return {}
+
+    async def check_health(self, job: Job) -> None:
+        """Check that the physical resource is usable, for a stack check or after a failed creation.
+
+        Raises:
+            ConflictError: it is in an error state.
+            RefusedError: with status 404, it does not exist.
+        """
 
     async def delete(self, job: Job) -> bool:
         """Delete the thing; return whether it is gone. It is called until it is.

@@ -11,7 +11,7 @@ from sqlalchemy import ColumnElement, delete, insert, select, update
 from atoll.json_types import Json
 from orchestration.engine.planner import Action, Status
 from orchestration.errors import ActionInProgress, EntityNotFound, StackExists
-from orchestration.model import SUMMARY, change_sets, events, resources, stacks
+from orchestration.model import SUMMARY, change_sets, events, request_tokens, resources, stacks
 from orchestration.service import events as happened
 from orchestration.service import tree
 from orchestration.service.transaction import Transaction
@@ -203,7 +203,7 @@ def children(tx: Transaction, stack_id: str) -> list[Json]:
 def forget(tx: Transaction, condition: ColumnElement[bool]) -> int:
     """Forget stacks for good, with all that was noted about them; return how many."""
     ids = [row["id"] for row in tx.rows(select(stacks.c.id).where(condition))]
-    for table in (events, resources):
+    for table in (events, request_tokens, resources):
         tx.connection.execute(delete(table).where(table.c.stack_id.in_(ids)))
     tx.connection.execute(delete(stacks).where(stacks.c.id.in_(ids)))
     return len(ids)

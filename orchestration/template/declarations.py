@@ -128,8 +128,8 @@ def _hot_constraint(written: Any) -> Constraint:
         case "modulo" if isinstance(value, dict):
             step, offset = _limits(value, "step", "offset")
             return Constraint(step=int(step or 0), offset=int(offset or 0), about=about)
-        case "custom_constraint":  # properties that name things are checked themselves
-            return Constraint(about=about)
+        case "custom_constraint":  # see `orchestration.engine.constraints`
+            return Constraint(custom=as_text(value), about=about)
         case _:
             raise StackValidationFailed("Invalid parameter constraint", kind)
 

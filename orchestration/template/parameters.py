@@ -61,6 +61,7 @@ class Constraint:
     range: tuple[float | None, float | None] = (None, None)
     step: int = 0
     offset: int = 0
+    custom: str = ""
     about: str = ""
 
     def complaint(self, value: Any) -> str:

@@ -131,3 +131,38 @@ async def test_an_export_in_use_stays(alone):
     await exporter.update(exporting("1"))
     await importer.delete()
     await exporter.delete()
+
+
+async def test_an_export_in_use_does_not_change_through_an_attribute(heat):
+    def exporting(name):
+        output = {"Value": {"Fn::GetAtt": ["N", "name"]}, "Export": {"Name": "x"}}
+        network = {"Type": "OS::Neutron::Net", "Properties": {"name": name}}
+        return aws({"N": network}, Outputs={"O": output})
+
+    exporter = await Stack.create(heat.tenant, exporting("old"))
+    await Stack.create(
+        heat.tenant, aws({}, Outputs={"O": {"Value": {"Fn::ImportValue": "x"}}}), "u"
+    )
+    await exporter.update(exporting("new"), "ROLLBACK_COMPLETE", disable_rollback=False)
+    assert "u imports it" in (await heat.tenant.show(exporter.path))["stack_status_reason"]
+    assert await heat.tenant.outputs(exporter.path) == {"O": "old"}
+
+
+async def test_a_request_with_the_same_token_is_performed_once(alone):
+    account = account_of(alone)
+    fields = {"stack_name": "s", "client_request_token": "t"}
+    request = forms.CreateStack(**fields, template_body=json.dumps(aws({"H": HANDLE})))
+    first = await actions.create_stack(account, request)
+    assert await actions.create_stack(account, request) == first
+    with pytest.raises(CloudFormationError, match="other parameters"):
+        await actions.create_stack(account, request.model_copy(update={"disable_rollback": True}))
+    await actions.delete_stack(account, forms.DeleteStack(**fields))
+    await alone.tenant.becomes(f"stacks/s/{first['StackId'].rpartition('/')[2]}", "DELETE_COMPLETE")
+    assert await actions.create_stack(account, request) != first
+
+
+async def test_capabilities_that_are_sent_must_suffice(alone):
+    body = json.dumps(aws({"U": {"Type": "AWS::IAM::User", "Properties": {"UserName": "u"}}}))
+    request = forms.CreateStack(stack_name="s", template_body=body, capabilities=["CAPABILITY_IAM"])
+    with pytest.raises(CloudFormationError, match="CAPABILITY_NAMED_IAM"):
+        await actions.create_stack(account_of(alone), request)

@@ -3,8 +3,10 @@
 import copy
 import json
 import random
+import statistics
 
 import pytest
+import trio
 
 from atoll.failures import Failure
 from orchestration.api.bodies import StackBody
@@ -251,3 +253,28 @@ def test_fuzzed_structures():
                 raise
 
     capped(work)
+
+
+@pytest.mark.slow
+async def test_tokens_are_issued_quickly_beside_expensive_templates(alone):
+    tenant, cloud = alone.tenant, alone.cloud
+
+    async def issue_s():
+        start_s = trio.current_time()
+        answer = await cloud.log_in(token={"id": tenant.token})
+        assert answer.status == 201, answer
+        return trio.current_time() - start_s
+
+    async def load():
+        await tenant.refused(400, "POST", "stacks", {"stack_name": "s", "template": expensive})
+
+    expensive = output(wrapped(5, repeat, "x"))
+    idle_s, busy_s = statistics.median([await issue_s() for _ in range(3)]), []
+    async with trio.open_nursery() as nursery:
+        for _ in range(2):
+            nursery.start_soon(load)
+        while nursery.child_tasks:
+            busy_s.append(await issue_s())
+    assert len(busy_s) > 4, "an evaluation blocked the event loop"
+    # On an overloaded machine, the idle time is the reference.
+    assert statistics.median(busy_s) < max(0.2, 10 * idle_s)

@@ -212,3 +212,49 @@ async def test_a_stack_of_an_earlier_release_rolls_back_to_ignored_policies(alon
 
     await alone.state.write(store)
     await stack.update(hot({"broken": BROKEN}), "ROLLBACK_COMPLETE", disable_rollback=False)
+
+
+async def test_a_stack_of_an_earlier_release_with_ignored_policies_stays_usable(alone):
+    tenant, handle = alone.tenant, {"Type": "AWS::CloudFormation::WaitConditionHandle"}
+    stack = await Stack.create(tenant, {"Resources": {"a": handle}})
+    id_ = stack.path.rpartition("/")[2]
+    policies = {"CreationPolicy": {"ResourceSignal": {}}, "UpdatePolicy": {"Other": {}}}
+    old = {"template": {"Resources": {"a": {**handle, **policies}}}}
+
+    def store(tx):
+        sealed = tx.seal(old, id_)
+        stacks.update_silently(tx, id_, {"sealed_wanted": sealed, "sealed_settled": sealed})
+
+    await alone.state.write(store)
+    assert await tenant.do("GET", f"{stack.path}/template") == old["template"]
+    assert (await tenant.show(stack.path))["parameters"]["AWS::StackName"] == "s"
+    for name, policy in policies.items():
+        await stack.refuses({"Resources": {"a": {**handle, name: policy}}}, "Remove it")
+    await stack.delete()
+
+
+async def test_custom_constraints_are_checked_or_refused(heat):
+    def constrained(name, value):
+        declared = {
+            "type": "string",
+            "default": value,
+            "constraints": [{"custom_constraint": name}],
+        }
+        return {**hot({}), "parameters": {"x": declared}}
+
+    stack = await Stack.create(heat.tenant, constrained("nova.flavor", "m1.nano"))
+    await stack.update(constrained("net_cidr", "10.0.0.0/8"))
+    await stack.refuses(constrained("nova.flavor", "none"), "(none) could not be found")
+    await stack.refuses(constrained("ip_addr", "999.1"), "ip_addr")
+    await stack.refuses(constrained("net_cidr", "10.0.0.0/99"), "net_cidr")
+    await stack.refuses(constrained("trove.flavor", "a"), "trove.flavor is not supported")
+
+
+async def test_a_nested_template_chooses_its_reference(alone):
+    def with_output(template, name, value):
+        return {**template, "outputs": {name: {"value": value}}}
+
+    files = {"a.yaml": str(with_output(hot({}), "OS::stack_id", "chosen"))}
+    outer = with_output(hot({"a": resource("a.yaml")}), "id", ref("a"))
+    stack = await Stack.create(alone.tenant, outer, files=files)
+    assert await alone.tenant.outputs(stack.path) == {"id": "chosen"}
