@@ -24,3 +24,8 @@ def upgrade() -> None:
         sa.PrimaryKeyConstraint("id", name=op.f("pk_request_token")),
     )
     op.create_index(op.f("ix_request_token_stack_id"), "request_token", ["stack_id"], unique=False)
+
+
+def downgrade() -> None:
+    """Drop the table."""
+    op.drop_table("request_token")

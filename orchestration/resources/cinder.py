@@ -144,7 +144,7 @@ class Volume(Kind):
             await job.ask(_SERVICE, "POST", f"{volumes_of(job)}/{job.id}/action", body)
 
     async def check_health(self, job: Job) -> None:
-        """Fail if the volume is broken or being deleted. A failed extension leaves the data intact."""
+        """Fail if the volume is broken or being deleted; a failed extension loses no data."""
         status = (await self._look(job))["status"]
         if status in ("error", "deleting", "error_deleting"):
             raise ConflictError(f"Volume {job.id} has status {status}.")
