@@ -9,7 +9,7 @@ from itertools import chain
 from typing import Final
 
 import trio
-from sqlalchemy import and_, select
+from sqlalchemy import and_
 
 from atoll.cluster import read_cluster
 from atoll.control.settings import ControlSettings
@@ -37,7 +37,6 @@ from orchestration.facade import Neighbours, Orchestration
 from orchestration.model import SCHEMA
 from orchestration.model import stacks as table
 from orchestration.service import stacks as kept
-from orchestration.service.transaction import Transaction
 
 SERVICE_NAME: Final = "orchestration"
 DELETED_KEPT_S: Final = 24 * 3600
@@ -133,8 +132,7 @@ async def purge(state: Orchestration, project_id: str) -> None:
 
 async def forget_deleted(state: Orchestration) -> Report:
     """Forget stacks that were deleted a while ago."""
-    deleted = select(table).where(table.c.deleted_at != "")
-    for stack in await state.read(Transaction.rows, deleted):
+    for stack in await state.read(lambda tx: tx.where(table, table.c.deleted_at != "")):
         await give_back_former(state, stack)  # which a crash may have prevented
     before = format_time_ms(wall_ms(state.world.clock) - DELETED_KEPT_S * 1000)
     is_old = and_(table.c.deleted_at != "", table.c.deleted_at < before)

@@ -16,7 +16,6 @@ from sqlalchemy import (
     Integer,
     LargeBinary,
     String,
-    Table,
     Text,
 )
 
@@ -41,7 +40,62 @@ def _of_stack() -> Column[str]:
     return Column("stack_id", String(ID_LENGTH), target, nullable=False, index=True)
 
 
-stacks = Table(
+class StackSummaryRow(TypedDict):
+    """A stack without its encrypted columns, each of which may hold megabytes.
+
+    Attributes:
+        about: the template's description.
+        undone: during a rollback, the action that is rolled back.
+        cause: during a rollback, the reason for it.
+        revision: increases with each action; tasks of an older revision stop.
+        keeps_failures: Heat's `disable_rollback`.
+        rights: the delegation with which the engine calls other services.
+        former_rights: delegations of earlier actions, whose trusts are still to be deleted.
+        exports: export name → output name.
+        holder: the process that holds the stack's lease.
+    """
+
+    id: str
+    name: str
+    project_id: str
+    user_name: str
+    parent_id: str
+    parent_resource_id: str
+    about: str
+    tags: list[str]
+    action: str
+    status: str
+    reason: str
+    undone: str
+    cause: str
+    created_at: str
+    updated_at: str
+    deleted_at: str
+    revision: int
+    deadline_ms: int
+    timeout_min: int
+    keeps_failures: bool
+    rights: dict[str, str | bool]
+    former_rights: list[dict[str, str | bool]]
+    exports: dict[str, str]
+    holder: str
+    held_until_ms: int
+
+
+class StackRow(StackSummaryRow):
+    """A stack.
+
+    Attributes:
+        sealed_wanted: the desired template, files and parameters.
+        sealed_settled: those of the last successful action, to which a rollback returns.
+    """
+
+    sealed_wanted: bytes
+    sealed_settled: bytes | None
+    sealed_outputs: bytes | None
+
+
+stacks = TypedTable[StackRow](
     "stack",
     METADATA,
     key(),
@@ -73,14 +127,37 @@ stacks = Table(
     text("holder"),
     number("held_until_ms"),
 )
-"""`wanted` is what the stack is to be, `settled` what it last was as a whole. `undone` is the
-action that a rollback undoes, and `cause` why. `revision` grows with each action: work for an older
-one ends. One process at a time holds a stack and works on it."""
 
 SUMMARY = tuple(column for column in stacks.columns if not column.name.startswith("sealed_"))
-"""The columns for lists of stacks; each of the others may hold megabytes."""
+"""The columns of a `StackSummaryRow`."""
 
-resources = Table(
+
+class ResourceRow(TypedDict):
+    """A resource of a stack. A replaced one keeps its row until the end of the update.
+
+    `orchestration.engine.planner.StackResource` describes the columns.
+    """
+
+    id: str
+    stack_id: str
+    name: str
+    type: str
+    thing_id: str
+    action: str
+    status: str
+    reason: str
+    created_at: str
+    updated_at: str
+    revision: int
+    begun_ms: int
+    is_former: bool
+    is_kept: bool
+    needs: list[str]
+    extra_metadata: dict[str, object]
+    sealed_state: bytes
+
+
+resources = TypedTable[ResourceRow](
     "resource",
     METADATA,
     key(),
@@ -101,9 +178,24 @@ resources = Table(
     Column("extra_metadata", JSON, nullable=False, default={}),
     Column("sealed_state", SEALED, nullable=False),
 )
-"""A resource that is replaced has two rows, of which the former one goes when all else is done."""
 
-events = Table(
+
+class EventRow(TypedDict):
+    """A change in the status of a stack or resource. `thing_id` is the physical resource's id."""
+
+    number: int
+    id: str
+    stack_id: str
+    name: str
+    type: str
+    thing_id: str
+    action: str
+    status: str
+    reason: str
+    created_at: str
+
+
+events = TypedTable[EventRow](
     "event",
     METADATA,
     Column("number", BigInteger().with_variant(Integer, "sqlite"), primary_key=True),
@@ -118,7 +210,25 @@ events = Table(
     text("created_at", 20),
 )
 
-change_sets = Table(
+
+class ChangeSetRow(TypedDict):
+    """A CloudFormation change set. `sealed_asked` is the request to Heat's API that executes it."""
+
+    id: str
+    name: str
+    project_id: str
+    stack_name: str
+    stack_id: str
+    status: str
+    execution: str
+    reason: str
+    about: str
+    changes: list[dict[str, object]]
+    created_at: str
+    sealed_asked: bytes
+
+
+change_sets = TypedTable[ChangeSetRow](
     "change_set",
     METADATA,
     key(),
@@ -134,7 +244,6 @@ change_sets = Table(
     text("created_at", 20),
     Column("sealed_asked", SEALED, nullable=False),
 )
-"""Changes of stacks that wait for somebody to want them (CloudFormation)."""
 
 
 class RequestTokenRow(TypedDict):

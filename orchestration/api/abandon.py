@@ -17,6 +17,7 @@ from orchestration.api.calls import ONE, concealed, find_stack, stack_of
 from orchestration.engine.planner import Row
 from orchestration.errors import EntityNotFound, StackValidationFailed
 from orchestration.facade import Orchestration
+from orchestration.model import StackRow
 from orchestration.model import stacks as table
 from orchestration.service import exports, resources, stacks
 from orchestration.service.transaction import Transaction
@@ -29,7 +30,7 @@ _SEALED: Final = "hidden_values"
 """The member of exported data that holds its masked values, encrypted for the project."""
 
 
-def _export(tx: Transaction, stack: Json) -> Json:
+def _export(tx: Transaction, stack: StackRow) -> Json:
     """Return all that another stack needs to take over the things of one."""
     given = stacks.given_of(tx, stack)
     if given is None:

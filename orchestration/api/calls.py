@@ -7,11 +7,11 @@ from dataclasses import replace
 from typing import Any, Final, TypeVar
 
 from atoll.booleans import WORDS
-from atoll.json_types import Json
 from atoll.web import Call, QueryStyle
 from orchestration.api.bodies import StackBody
 from orchestration.errors import NotSupported, RequestLimitExceeded, StackValidationFailed, at
 from orchestration.facade import Orchestration
+from orchestration.model import StackRow
 from orchestration.service import stacks
 from orchestration.service.transaction import Transaction
 from orchestration.template.design import Given
@@ -48,12 +48,12 @@ _ENVIRONMENT: Final = frozenset(
 T = TypeVar("T")
 
 
-def stack_of(tx: Transaction, call: Call[Any]) -> Json:
+def stack_of(tx: Transaction, call: Call[Any]) -> StackRow:
     """Return the stack that a request names."""
     return stacks.find(tx, call.path["project_id"], call.path["stack_id"])
 
 
-async def find_stack(state: Orchestration, call: Call[Any]) -> Json:
+async def find_stack(state: Orchestration, call: Call[Any]) -> StackRow:
     """Return the stack that a request names, if the caller may do this to it."""
     call.project_in_path()
     return await state.read(stack_of, call)

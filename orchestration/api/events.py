@@ -12,6 +12,7 @@ from orchestration.api import views
 from orchestration.api.calls import ONE, find_stack
 from orchestration.errors import EntityNotFound
 from orchestration.facade import Orchestration
+from orchestration.model import EventRow, StackRow, StackSummaryRow
 from orchestration.model import events as table
 from orchestration.service import stacks
 from orchestration.service.transaction import Transaction
@@ -57,10 +58,10 @@ def _conditions(call: Call[Any]) -> list[ColumnElement[bool]]:
 
 
 def _listed(
-    tx: Transaction, call: Call[Any], stack: Json, conditions: list[ColumnElement[bool]]
+    tx: Transaction, call: Call[Any], stack: StackRow, conditions: list[ColumnElement[bool]]
 ) -> list[Json]:
     """Return a page of events, of a stack and of those within it as deep as a query asks."""
-    family = {stack["id"]: stack}
+    family: dict[str, StackSummaryRow] = {stack["id"]: stack}
     level = [stack["id"]]
     for _ in range(min(call.query.number("nested_depth"), _DEPTH_MAX)):
         found = [child for id_ in level for child in stacks.children(tx, id_)]
@@ -75,7 +76,7 @@ def _listed(
         number = last["number"]
         asked = asked.where(table.c.number < number if descends else table.c.number > number)
     order = table.c.number.desc() if descends else table.c.number
-    rows = tx.rows(asked.order_by(order).limit(call.page.limit))
+    rows = tx.rows(asked.order_by(order).limit(call.page.limit), EventRow)
     return [views.event(call, family[row["stack_id"]], row) for row in rows]
 
 
@@ -85,7 +86,7 @@ async def get_event(state: Orchestration, call: Call[None]) -> ResponseBody:
 
     def run(transaction: Transaction) -> Json:
         is_it = or_(table.c.id == call.path["event_id"])
-        row = transaction.row(select(table).where(table.c.stack_id == stack["id"], is_it))
+        row = transaction.row(select(table).where(table.c.stack_id == stack["id"], is_it), EventRow)
         if row is None:
             raise EntityNotFound("Event", call.path["event_id"])
         return {**views.event(call, stack, row), "resource_properties": {}}

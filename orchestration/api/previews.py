@@ -8,6 +8,7 @@ from atoll.json_types import Json
 from orchestration.engine.blueprint import Expected
 from orchestration.engine.planner import Do, Row
 from orchestration.engine.preflight import Forecast
+from orchestration.model import StackRow
 from orchestration.template.design import Design
 from orchestration.template.secrecy import masked
 from orchestration.template.values import as_json
@@ -37,7 +38,7 @@ def _shown(values: Json) -> Any:
 _LISTS = {Do.CREATE: "added", Do.UPDATE: "updated", Do.KEEP: "unchanged", Do.RETIRE: "replaced"}
 
 
-def changes(stack: Json, design: Design, forecast: Forecast) -> dict[str, list[Json]]:
+def changes(stack: StackRow, design: Design, forecast: Forecast) -> dict[str, list[Json]]:
     """Return what a change would do to each resource."""
     found: dict[str, list[Json]] = {name: [] for name in _LISTS.values()}
     for name, step in forecast.steps.items():
@@ -50,7 +51,7 @@ def changes(stack: Json, design: Design, forecast: Forecast) -> dict[str, list[J
     return found
 
 
-def _told(stack: Json, name: str, type_: str, row: Row | None) -> dict[str, Any]:
+def _told(stack: StackRow, name: str, type_: str, row: Row | None) -> dict[str, Any]:
     return {
         "resource_name": name,
         "resource_type": type_,

@@ -19,6 +19,7 @@ from orchestration.engine.planner import Action, Row, Status
 from orchestration.engine.resource_action import Maker
 from orchestration.errors import NotFound, ResourceNotFound
 from orchestration.facade import Orchestration
+from orchestration.model import StackRow, StackSummaryRow
 from orchestration.model import resources as table
 from orchestration.service import resources, stacks
 from orchestration.service.transaction import Transaction
@@ -32,14 +33,14 @@ _LISTING: Final = Listing(
 _DEPTH_MAX: Final = 5
 
 
-def _times(tx: Transaction, stack_id: str) -> dict[str, Json]:
+def _times(tx: Transaction, stack_id: str) -> dict[str, views.Timestamps]:
     """Return when each resource was made and changed."""
     columns = (table.c.id, table.c.created_at, table.c.updated_at)
-    rows = tx.rows(select(*columns).where(table.c.stack_id == stack_id))
+    rows = tx.rows(select(*columns).where(table.c.stack_id == stack_id), views.Timestamps)
     return {row["id"]: row for row in rows}
 
 
-def _listed(tx: Transaction, call: Call[Any], stack: Json, depth: int) -> list[Json]:
+def _listed(tx: Transaction, call: Call[Any], stack: StackSummaryRow, depth: int) -> list[Json]:
     """Return the resources of a stack, and of those within it down to a depth."""
     rows, times = resources.of_stack(tx, stack["id"]), _times(tx, stack["id"])
     found = [
@@ -73,7 +74,7 @@ async def list_resources(state: Orchestration, call: Call[None]) -> ResponseBody
     return {"resources": found}
 
 
-def _found(tx: Transaction, stack: Json, name: str) -> tuple[Row, list[Row]]:
+def _found(tx: Transaction, stack: StackRow, name: str) -> tuple[Row, list[Row]]:
     rows = [row for row in resources.of_stack(tx, stack["id"]) if not row.is_former]
     for row in rows:
         if name in (row.name, row.thing_id):
@@ -133,7 +134,7 @@ async def take_signal(state: Orchestration, call: Call[None]) -> None:
     if not state.is_signal_code(resource_id, call.path["code"]):
         raise missing
 
-    def run(transaction: Transaction) -> tuple[Json, Row] | None:
+    def run(transaction: Transaction) -> tuple[StackRow, Row] | None:
         kept = resources.find(transaction, resource_id)
         stack = stacks.get(transaction, kept["stack_id"]) if kept else None
         return (stack, resources.read(transaction, kept)) if kept and stack else None
@@ -144,7 +145,7 @@ async def take_signal(state: Orchestration, call: Call[None]) -> None:
     await _signal(state, call, *found)
 
 
-async def _signal(state: Orchestration, call: Call[None], stack: Json, row: Row) -> None:
+async def _signal(state: Orchestration, call: Call[None], stack: StackRow, row: Row) -> None:
     data = await read_body(call.request, SIGNAL_SIZE_BYTES_MAX)
     told = check(parse_json(data, "The signal")) if data.strip() else {}
     if not isinstance(told, dict):

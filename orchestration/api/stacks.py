@@ -13,7 +13,7 @@ from starlette.responses import RedirectResponse
 from atoll.failures import ConflictError, InvalidError
 from atoll.json_types import Json
 from atoll.quotas import limit_of, remaining
-from atoll.sql.paging import read_page
+from atoll.sql.paging import narrowed
 from atoll.web import Call, Limits, Listing, ResponseBody, Route
 from orchestration.api import abandon, previews, views
 from orchestration.api.bodies import Actions, NewStack, StackBody, StackChanges
@@ -41,7 +41,7 @@ from orchestration.errors import (
     StackValidationFailed,
 )
 from orchestration.facade import Orchestration
-from orchestration.model import SUMMARY
+from orchestration.model import SUMMARY, StackRow, StackSummaryRow
 from orchestration.model import stacks as table
 from orchestration.service import exports, stacks
 from orchestration.service.stacks import REVISION_HEADER
@@ -80,9 +80,9 @@ async def list_stacks(state: Orchestration, call: Call[None]) -> ResponseBody:
     if "stack_name" in query:
         found = found.where(table.c.name.in_(query.getlist("stack_name")))
 
-    def run(transaction: Transaction) -> list[Json]:
-        page = read_page(transaction.connection, found, table, call.page)
-        return [dict(row) for row in page.entries]
+    def run(transaction: Transaction) -> list[StackSummaryRow]:
+        page = narrowed(transaction.connection, found, table, call.page).limit(call.page.limit)
+        return transaction.rows(page, StackSummaryRow)
 
     rows = await state.read(run)
     for tag_filter in query.tag_filters():
@@ -114,8 +114,8 @@ async def _checked(
 
 
 async def _with_rights(
-    state: Orchestration, call: Call[Any], work: Callable[[Transaction, Rights], Json]
-) -> Json:
+    state: Orchestration, call: Call[Any], work: Callable[[Transaction, Rights], StackRow]
+) -> StackRow:
     """Return what a transaction makes of the caller's rights, which it keeps if it commits."""
     identity = state.neighbours.identity
     rights = await hand_over(identity, call.caller)
@@ -150,7 +150,7 @@ async def create_stack(state: Orchestration, call: Call[NewStack]) -> ResponseBo
     stack_id = await state.read(Transaction.new_id)
     design, _ = await _checked(state, call, given, body.stack_name, stack_id)
 
-    def run(transaction: Transaction, rights: Rights) -> Json:
+    def run(transaction: Transaction, rights: Rights) -> StackRow:
         _check_new(transaction, project_id, body.stack_name, limit)
         facts = {"keeps_failures": True, **_columns(body)}
         return stacks.create(
@@ -239,7 +239,7 @@ async def change_stack(state: Orchestration, call: Call[StackChanges]) -> None:
 
 
 async def _new_given(
-    state: Orchestration, call: Call[StackChanges], stack: Json, *, keeps_former: bool
+    state: Orchestration, call: Call[StackChanges], stack: StackRow, *, keeps_former: bool
 ) -> Given:
     """Return what a stack is to be after a change."""
     if not keeps_former:
@@ -273,7 +273,7 @@ async def _update(state: Orchestration, call: Call[StackChanges], *, keeps_forme
     design, _ = await _checked(state, call, given, stack["name"], stack["id"])
     _check_fixed(await design_or_none(state, stack), design)
 
-    def run(transaction: Transaction, rights: Rights) -> Json:
+    def run(transaction: Transaction, rights: Rights) -> StackRow:
         fresh = stack_of(transaction, call)
         _check_changeable(fresh)
         # What was checked, here or by a change set, holds only for that revision.
@@ -286,7 +286,7 @@ async def _update(state: Orchestration, call: Call[StackChanges], *, keeps_forme
     await _with_rights(state, call, run)
 
 
-def _check_changeable(stack: Json) -> None:
+def _check_changeable(stack: StackRow) -> None:
     if stack["deleted_at"]:
         raise EntityNotFound("Stack", stack["name"])
     stacks.check_idle(stack)
@@ -315,7 +315,7 @@ async def delete_stack(state: Orchestration, call: Call[None]) -> None:
     """Delete a stack, with all that it made."""
     await find_stack(state, call)
 
-    def run(transaction: Transaction, rights: Rights) -> Json:
+    def run(transaction: Transaction, rights: Rights) -> StackRow:
         stack = stack_of(transaction, call)
         exports.check_delete(transaction, state.neighbours.region, stack["project_id"], stack["id"])
         return stacks.remove(transaction, stack, rights)

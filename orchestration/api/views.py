@@ -3,25 +3,34 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import Any, TypedDict
 from urllib.parse import quote
 
 from atoll.json_types import Json
 from atoll.web import Call
 from orchestration.engine.planner import Row
+from orchestration.model import EventRow, StackSummaryRow
 from orchestration.service.events import STACK_TYPE
 from orchestration.template.design import Design
 from orchestration.template.secrecy import HIDDEN, masked
 from orchestration.template.values import ABSENT, as_json, as_text
 
 
-def path_of(stack: Json) -> str:
+class Timestamps(TypedDict):
+    """When a resource was created and last updated."""
+
+    id: str
+    created_at: str
+    updated_at: str
+
+
+def path_of(stack: StackSummaryRow) -> str:
     """Return the path of a stack, below the service's root."""
     name = quote(stack["name"], safe="")
     return f"/v1/{stack['project_id']}/stacks/{name}/{stack['id']}"
 
 
-def links(call: Call[Any], stack: Json, below: str = "") -> list[Json]:
+def links(call: Call[Any], stack: StackSummaryRow, below: str = "") -> list[Json]:
     """Return the address of a stack, or of something of it."""
     found = [{"rel": "self", "href": call.url(f"{path_of(stack)}{below}")}]
     return [*found, {"rel": "stack", "href": call.url(path_of(stack))}] if below else found
@@ -32,7 +41,7 @@ def moment(time: str) -> str | None:
     return time or None
 
 
-def summary(call: Call[Any], stack: Json) -> Json:
+def summary(call: Call[Any], stack: StackSummaryRow) -> Json:
     """Return a stack in short."""
     return {
         "id": stack["id"],
@@ -51,7 +60,9 @@ def summary(call: Call[Any], stack: Json) -> Json:
     }
 
 
-def details(call: Call[Any], stack: Json, design: Design | None, outputs: Sequence[Json]) -> Json:
+def details(
+    call: Call[Any], stack: StackSummaryRow, design: Design | None, outputs: Sequence[Json]
+) -> Json:
     """Return a stack in full; parameters are missing where its template makes no sense."""
     return {
         **summary(call, stack),
@@ -89,7 +100,9 @@ def outputs_of(
     return found
 
 
-def resource(call: Call[Any], stack: Json, row: Row, rows: Sequence[Row], times: Json) -> Json:
+def resource(
+    call: Call[Any], stack: StackSummaryRow, row: Row, rows: Sequence[Row], times: Timestamps
+) -> Json:
     """Return a resource."""
     users = [one.name for one in rows if row.id in one.needs and not one.is_former]
     return {
@@ -106,7 +119,7 @@ def resource(call: Call[Any], stack: Json, row: Row, rows: Sequence[Row], times:
     }
 
 
-def event(call: Call[Any], stack: Json, row: Json) -> Json:
+def event(call: Call[Any], stack: StackSummaryRow, row: EventRow) -> Json:
     """Return an event."""
     below = f"/resources/{quote(row['name'], safe='')}/events/{row['id']}"
     return {

@@ -24,6 +24,7 @@ from orchestration.cloudformation.forms import (
     Wanted,
 )
 from orchestration.cloudformation.request_tokens import once
+from orchestration.model import StackRow
 from orchestration.template.design import Given
 from orchestration.template.template import parse
 
@@ -71,12 +72,12 @@ async def _create(account: Account, asked: CreateStack) -> None:
     await account.heat("POST", "stacks", body)
 
 
-def path_of(stack: Json) -> str:
+def path_of(stack: StackRow) -> str:
     """Return a stack's path in Heat's API."""
     return f"stacks/{stack['name']}/{stack['id']}"
 
 
-async def planned_changes(account: Account, stack: Json, body: Json) -> list[dict[str, Any]]:
+async def planned_changes(account: Account, stack: StackRow, body: Json) -> list[dict[str, Any]]:
     """Return the changes that a request would make, in CloudFormation's words."""
     told = await account.heat("PUT", f"{path_of(stack)}/preview", body)
     found = []
@@ -105,7 +106,7 @@ def change_of(action: str, one: Json, replaces: str | None = None) -> dict[str, 
     }
 
 
-def is_unchanged(body: Json, stack: Json, former: Given) -> bool:
+def is_unchanged(body: Json, stack: StackRow, former: Given) -> bool:
     """Return whether a request asks for what a stack is to be already."""
     asked = body["template"], body["parameters"], body.get("tags", stack["tags"])
     return asked == (former.template, former.parameters, stack["tags"])
@@ -118,7 +119,7 @@ async def update_stack(account: Account, asked: UpdateStack) -> Answer:
     return {"StackId": stack_arn(stack)}
 
 
-async def _update(account: Account, stack: Json, asked: UpdateStack) -> None:
+async def _update(account: Account, stack: StackRow, asked: UpdateStack) -> None:
     former = await account.given(stack)
     body = await heat_request(account, asked, former)
     if is_unchanged(body, stack, former) and not await planned_changes(account, stack, body):

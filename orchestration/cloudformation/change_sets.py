@@ -7,7 +7,6 @@ from typing import Any, Final
 
 from sqlalchemy import delete, insert, select, update
 
-from atoll.json_types import Json
 from orchestration.cloudformation.actions import (
     NOTHING_TO_DO,
     change_of,
@@ -31,6 +30,7 @@ from orchestration.cloudformation.forms import (
     OfStack,
 )
 from orchestration.cloudformation.request_tokens import once
+from orchestration.model import ChangeSetRow, StackRow
 from orchestration.model import change_sets as table
 from orchestration.service import stacks
 from orchestration.service.transaction import Transaction
@@ -101,12 +101,12 @@ def _arn(account: Account, name: str, id_: str) -> str:
     return f"arn:openstack:heat::{account.project_id}:changeSet/{name}/{id_}"
 
 
-def _stack_id(account: Account, stack: Json | None, name: str) -> str:
+def _stack_id(account: Account, stack: StackRow | None, name: str) -> str:
     """Return the id of a stack; one that is not there yet has no more than a name."""
     return stack_arn(stack) if stack else f"arn:openstack:heat::{account.project_id}:stacks/{name}"
 
 
-async def _find(account: Account, asked: OfChangeSet) -> Json:
+async def _find(account: Account, asked: OfChangeSet) -> ChangeSetRow:
     """Return a change set by its ARN, or by its name and that of its stack."""
     named = asked.change_set_name
     is_it = table.c.id == named.rpartition("/")[2]
@@ -116,13 +116,13 @@ async def _find(account: Account, asked: OfChangeSet) -> Json:
             stack = stack.partition("stacks/")[2].partition("/")[0]
         is_it = (table.c.name == named) & (table.c.stack_name == stack)
     mine = table.c.project_id == account.project_id
-    found = await account.state.read(Transaction.row, select(table).where(mine, is_it))
+    found = await account.state.read(lambda tx: next(iter(tx.where(table, mine, is_it)), None))
     if found is None:
         raise CloudFormationError("ChangeSetNotFound", f"ChangeSet [{named}] does not exist")
     return await account.state.read(_with_execution, found)
 
 
-def _with_execution(tx: Transaction, row: Json) -> Json:
+def _with_execution(tx: Transaction, row: ChangeSetRow) -> ChangeSetRow:
     """Return a change set, as OBSOLETE if anything was done to its stack since it was created."""
     if row["execution"] != "AVAILABLE" or not row["stack_id"]:
         return row
@@ -137,7 +137,7 @@ def _with_execution(tx: Transaction, row: Json) -> Json:
     return row if is_current else {**row, "execution": "OBSOLETE"}
 
 
-def _summary(account: Account, row: Json) -> dict[str, Any]:
+def _summary(account: Account, row: ChangeSetRow) -> dict[str, Any]:
     stack = f"arn:openstack:heat::{account.project_id}:stacks/{row['stack_name']}"
     told = {
         "ChangeSetName": row["name"],
@@ -164,7 +164,7 @@ async def list_change_sets(account: Account, asked: OfStack) -> Answer:
     """List the change sets of a stack."""
     name = asked.stack_name.partition("stacks/")[2].partition("/")[0] or asked.stack_name
     mine = (table.c.project_id == account.project_id) & (table.c.stack_name == name)
-    found = await account.state.read(Transaction.rows, select(table).where(mine))
+    found = await account.state.read(lambda tx: tx.where(table, mine))
     current = [await account.state.read(_with_execution, row) for row in found]
     return {"Summaries": [_summary(account, row) for row in current]}
 
@@ -176,7 +176,7 @@ async def execute_change_set(account: Account, asked: ExecuteChangeSet) -> Answe
     return {}
 
 
-async def _execute(account: Account, row: Json, asked: ExecuteChangeSet) -> None:
+async def _execute(account: Account, row: ChangeSetRow, asked: ExecuteChangeSet) -> None:
     if row["execution"] != "AVAILABLE":
         told = f"ChangeSet [{row['name']}] cannot be executed: it is {row['execution']}"
         raise CloudFormationError("InvalidChangeSetStatus", told)

@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from typing import Any, TypeAlias, TypeVar
 from urllib.parse import unquote, urlsplit
 
-from atoll.json_types import Json
 from atoll.text_files import decode_text
 from atoll.web import Call, ResponseBody, Route
 from orchestration.cloudformation.errors import CloudFormationError, missing
@@ -16,6 +15,7 @@ from orchestration.engine.client import Asker
 from orchestration.engine.store import StoreClient
 from orchestration.errors import EntityNotFound
 from orchestration.facade import Orchestration
+from orchestration.model import StackRow, StackSummaryRow
 from orchestration.resources.resource_type import RefusedError
 from orchestration.service import stacks
 from orchestration.service.trusts import held_by
@@ -57,7 +57,7 @@ class Account:
                 raise CloudFormationError("AlreadyExistsException", str(error)) from error
             raise CloudFormationError("ValidationError", str(error)) from error
 
-    async def find(self, named: str) -> Json:
+    async def find(self, named: str) -> StackRow:
         """Return a stack by its name, its id or its ARN.
 
         Raises:
@@ -69,7 +69,7 @@ class Account:
         except EntityNotFound as error:
             raise missing(named) from error
 
-    async def given(self, stack: Json) -> Given:
+    async def given(self, stack: StackRow) -> Given:
         """Return what a stack is to be."""
         given = await self.state.read(stacks.given_of, stack)
         if given is None:
@@ -112,7 +112,7 @@ class Account:
         return decode_text(answer.body)
 
 
-def stack_arn(stack: Json) -> str:
+def stack_arn(stack: StackSummaryRow) -> str:
     """Return the id of a stack as AWS's clients see it."""
     return Facts(name=stack["name"], id=stack["id"], project_id=stack["project_id"]).arn
 

@@ -8,8 +8,8 @@ from typing import Any, Final
 
 from sqlalchemy import select
 
-from atoll.json_types import Json
 from atoll.quotas import limit_of
+from orchestration import model
 from orchestration.cloudformation.capabilities import required_capabilities
 from orchestration.cloudformation.context import Account, Answer, reads, stack_arn
 from orchestration.cloudformation.errors import CloudFormationError
@@ -24,7 +24,7 @@ from orchestration.cloudformation.forms import (
 )
 from orchestration.engine.blueprint import design_or_none
 from orchestration.engine.planner import Action, Row
-from orchestration.model import SUMMARY
+from orchestration.model import SUMMARY, EventRow, ResourceRow, StackRow, StackSummaryRow
 from orchestration.model import events as event_table
 from orchestration.model import stacks as table
 from orchestration.service import resources, stacks
@@ -36,20 +36,20 @@ from orchestration.template.template import parse
 from orchestration.template.values import as_text
 
 EVENTS_MAX: Final = 1000
-_AWS_STATUS: Final = {
+_AWS_STATUS: Final[Mapping[tuple[str, str], str]] = {
     (Action.CHECK, ""): "UPDATE",
     (Action.ADOPT, ""): "IMPORT",
     (Action.ROLLBACK, Action.UPDATE): "UPDATE_ROLLBACK",
 }
 
 
-def status_of(stack: Json) -> str:
+def status_of(stack: StackSummaryRow) -> str:
     """Return the status of a stack in CloudFormation's words."""
     action = _AWS_STATUS.get((stack["action"], stack["undone"]), stack["action"])
     return f"{action}_{stack['status']}"
 
 
-def _summary(stack: Json) -> dict[str, Any]:
+def _summary(stack: StackSummaryRow) -> dict[str, Any]:
     told = {
         "StackId": stack_arn(stack),
         "StackName": stack["name"],
@@ -62,7 +62,7 @@ def _summary(stack: Json) -> dict[str, Any]:
     return {name: value for name, value in told.items() if value is not None}
 
 
-async def _details(account: Account, stack: Json) -> dict[str, Any]:
+async def _details(account: Account, stack: StackRow) -> dict[str, Any]:
     parameters = []
     outputs: dict[str, tuple[str, str]] = {}
     design = await design_or_none(account.state, stack)
@@ -94,7 +94,7 @@ async def _details(account: Account, stack: Json) -> dict[str, Any]:
     }
 
 
-def _tags(stack: Json) -> list[dict[str, str]]:
+def _tags(stack: StackRow) -> list[dict[str, str]]:
     """Return the tags that somebody gave here; Heat's are single words."""
     pairs = (one.partition("=") for one in stack["tags"])
     return [{"Key": key, "Value": value} for key, _, value in pairs]
@@ -116,7 +116,8 @@ async def describe_stacks(account: Account, asked: OfAnyStack) -> Answer:
 async def list_stacks(account: Account, asked: ListStacks) -> Answer:
     """List stacks, also those that were deleted lately."""
     mine = select(*SUMMARY).where(table.c.project_id == account.project_id)
-    found = await account.state.read(Transaction.rows, mine.order_by(table.c.created_at.desc()))
+    newest = mine.order_by(table.c.created_at.desc())
+    found = await account.state.read(lambda tx: tx.rows(newest, StackSummaryRow))
     wanted = asked.stack_status_filter
     shown = [_summary(stack) for stack in found if not wanted or status_of(stack) in wanted]
     return {"StackSummaries": shown}
@@ -141,7 +142,7 @@ async def describe_stack_events(account: Account, asked: OfStack) -> Answer:
             "ResourceStatus": f"{row['action']}_{row['status']}",
             "ResourceStatusReason": row["reason"],
         }
-        for row in await account.state.read(Transaction.rows, latest)
+        for row in await account.state.read(lambda tx: tx.rows(latest, EventRow))
     ]
     return {"StackEvents": shown}
 
@@ -150,16 +151,18 @@ def _type(name: str) -> str:
     return "AWS::CloudFormation::Stack" if name == STACK_TYPE else name
 
 
-async def _rows(account: Account, asked: OfResource) -> tuple[Json, list[Row], dict[str, Json]]:
+async def _rows(
+    account: Account, asked: OfResource
+) -> tuple[StackRow, list[Row], dict[str, ResourceRow]]:
     if asked.physical_resource_id:
         raise CloudFormationError(
             "ValidationError", "PhysicalResourceId is not supported; give the StackName."
         )
     stack = await account.find(asked.stack_name)
 
-    def run(transaction: Transaction) -> tuple[list[Row], dict[str, Json]]:
+    def run(transaction: Transaction) -> tuple[list[Row], dict[str, ResourceRow]]:
         rows = [one for one in resources.of_stack(transaction, stack["id"]) if not one.is_former]
-        kept = {one.id: resources.find(transaction, one.id) or {} for one in rows}
+        kept = transaction.by_id(model.resources, (one.id for one in rows))
         return rows, kept
 
     rows, kept = await account.state.read(run)
@@ -172,7 +175,7 @@ async def _rows(account: Account, asked: OfResource) -> tuple[Json, list[Row], d
     return stack, rows, kept
 
 
-def _resource(row: Row, kept: Mapping[str, Any]) -> dict[str, Any]:
+def _resource(row: Row, kept: ResourceRow) -> dict[str, Any]:
     return {
         "LogicalResourceId": row.name,
         "PhysicalResourceId": row.thing_id,
@@ -274,8 +277,10 @@ async def list_exports(account: Account, _asked: Nothing) -> Answer:
 
     def run(transaction: Transaction) -> list[dict[str, str]]:
         found = []
-        for stack in transaction.rows(select(*SUMMARY, table.c.sealed_outputs).where(mine)):
-            values = stacks.shown_outputs_of(transaction, stack)[0] if stack["exports"] else {}
+        for stack in transaction.rows(select(*SUMMARY).where(mine), StackSummaryRow):
+            if not stack["exports"]:
+                continue
+            values, _ = stacks.shown_outputs_of(transaction, transaction.get(table, stack["id"]))
             for name, output in stack["exports"].items():
                 value = as_text(values.get(output))
                 found.append({"ExportingStackId": stack_arn(stack), "Name": name, "Value": value})

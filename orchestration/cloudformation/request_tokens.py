@@ -59,10 +59,10 @@ async def once(
             tx.remove(table, *tx.column(newest.offset(TOKENS_MAX - 1)))
             tx.create(table, id=id_, stack_id=stack_id, sealed_digest=tx.seal(digest, id_))
 
-    if token and await account.state.read(is_retry):
-        return
-    await perform()
-    if token:
+    if not token:
+        await perform()
+    elif not await account.state.read(is_retry):
+        await perform()
         await account.state.write(record)
 
 

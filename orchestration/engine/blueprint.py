@@ -8,7 +8,6 @@ from typing import Any, Final
 
 import trio
 
-from atoll.json_types import Json
 from orchestration.errors import (
     EntityNotFound,
     RequestLimitExceeded,
@@ -16,6 +15,7 @@ from orchestration.errors import (
     at,
 )
 from orchestration.facade import Orchestration
+from orchestration.model import StackRow
 from orchestration.resources.properties import Find, Properties, read_properties, with_ids
 from orchestration.resources.registry import kind_of
 from orchestration.resources.resource_type import Kind
@@ -28,7 +28,7 @@ RESOURCES_MAX: Final = 1000
 """Resources of a stack, Heat's limit."""
 
 
-async def design_for(state: Orchestration, stack: Json) -> Design:
+async def design_for(state: Orchestration, stack: StackRow) -> Design:
     """Return what a stack is to be.
 
     Raises:
@@ -46,7 +46,7 @@ async def design_for(state: Orchestration, stack: Json) -> Design:
     return await state.compute(project_id, build, given, facts, exports)
 
 
-async def design_or_none(state: Orchestration, stack: Json) -> Design | None:
+async def design_or_none(state: Orchestration, stack: StackRow) -> Design | None:
     """Return what a stack is to be; None if that makes no sense, which its status explains."""
     try:
         return await design_for(state, stack)

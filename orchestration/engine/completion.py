@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple
 
-from atoll.json_types import Json
 from orchestration.engine.planner import Action, Board, Present, Status
 from orchestration.errors import ExportInUse, StackValidationFailed
+from orchestration.model import StackRow
 from orchestration.service import exports, resources, stacks
 from orchestration.service.transaction import Transaction
 from orchestration.template.design import NOTHING
@@ -27,7 +27,7 @@ class Outputs(NamedTuple):
     exported: dict[str, str]
 
 
-def complete(tx: Transaction, stack: Json, board: Board, outputs: Outputs) -> None:
+def complete(tx: Transaction, stack: StackRow, board: Board, outputs: Outputs) -> None:
     """End an action whose steps all succeeded. It still fails if it would change an export in use.
 
     The preflight cannot foresee an export that follows an attribute of an updated resource.
@@ -42,7 +42,7 @@ def complete(tx: Transaction, stack: Json, board: Board, outputs: Outputs) -> No
     _succeed(tx, stack, board, outputs)
 
 
-def _succeed(tx: Transaction, stack: Json, board: Board, outputs: Outputs) -> None:
+def _succeed(tx: Transaction, stack: StackRow, board: Board, outputs: Outputs) -> None:
     action = stack["action"]
     for row in board.rows:
         resources.update_silently(tx, row.id, {}, attributes=row.state.attributes)
@@ -81,7 +81,7 @@ def evaluate_outputs(board: Board) -> Outputs:
     return Outputs(values, errors, exported)
 
 
-def reason_of(stack: Json, board: Board, stop: str) -> str:
+def reason_of(stack: StackRow, board: Board, stop: str) -> str:
     """Return why an action failed; `stop` says why no more steps were taken, if anything does."""
     if not board.failures:
         return stop or f"Stack {stack['action']} stopped, with something left to do"
@@ -89,7 +89,7 @@ def reason_of(stack: Json, board: Board, stop: str) -> str:
     return f"Resource {first.action} failed: {first.reason}"
 
 
-def fail(tx: Transaction, stack: Json, reason: str) -> None:
+def fail(tx: Transaction, stack: StackRow, reason: str) -> None:
     """Note that an action failed, and undo it unless the user wants to look at what is there."""
     action = stack["action"]
     is_undone = action in (Action.CREATE, Action.UPDATE) and not stack["keeps_failures"]
@@ -103,8 +103,9 @@ def fail(tx: Transaction, stack: Json, reason: str) -> None:
     undo(tx, stack, reason)
 
 
-def undo(tx: Transaction, stack: Json, cause: str) -> Json:
+def undo(tx: Transaction, stack: StackRow, cause: str) -> StackRow:
     """Begin to have a stack as it last was as a whole, or without anything if it never was."""
     former = stacks.given_of(tx, stack, "sealed_settled") or NOTHING
-    facts = {"undone": stack["action"], "cause": cause}
-    return stacks.begin(tx, stack, Action.ROLLBACK, given=former, **facts)
+    return stacks.begin(
+        tx, stack, Action.ROLLBACK, given=former, undone=stack["action"], cause=cause
+    )

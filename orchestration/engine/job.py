@@ -7,12 +7,12 @@ from dataclasses import dataclass, replace
 from typing import Any, Final, TypeVar
 
 from atoll.failures import ConflictError
-from atoll.json_types import Json
 from atoll.world import Random, wall_s
 from orchestration.engine.client import Asker
 from orchestration.engine.nested import StacksWithin
 from orchestration.engine.planner import Row
 from orchestration.facade import Orchestration
+from orchestration.model import StackRow
 from orchestration.resources.resource_type import Children, Job, Store
 from orchestration.service import resources
 from orchestration.template.design import Given
@@ -51,7 +51,7 @@ class ResourceJob:
     orchestration: Orchestration
     asker: Asker
     row_id: str
-    stack: Json
+    stack: StackRow
     begun_ms: int
 
     def __getitem__(self, name: str) -> Any:
@@ -120,7 +120,12 @@ class ResourceJob:
 
 
 def job_for(
-    orchestration: Orchestration, stack: Json, given: Given, row: Row, asker: Asker, store: Store
+    orchestration: Orchestration,
+    stack: StackRow,
+    given: Given,
+    row: Row,
+    asker: Asker,
+    store: Store,
 ) -> ResourceJob:
     """Return the job for a resource as it is remembered."""
     start = f"{stack['name']}-{row.name}"[:NAME_LENGTH_MAX]

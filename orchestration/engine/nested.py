@@ -7,10 +7,10 @@ from dataclasses import replace
 from sqlalchemy import select
 
 from atoll.failures import ConflictError
-from atoll.json_types import Json
 from orchestration.engine.planner import Action, Status
 from orchestration.errors import EntityNotFound
 from orchestration.facade import Orchestration
+from orchestration.model import StackRow
 from orchestration.model import stacks as table
 from orchestration.resources.resource_type import Child
 from orchestration.service import resources, stacks, tree
@@ -27,7 +27,7 @@ class StacksWithin:
     """
 
     def __init__(
-        self, orchestration: Orchestration, stack: Json, resource_id: str, rights: Rights
+        self, orchestration: Orchestration, stack: StackRow, resource_id: str, rights: Rights
     ) -> None:
         """Take the outer stack, and the resource that is the inner one."""
         self._orchestration = orchestration
@@ -122,7 +122,7 @@ class StacksWithin:
 
         return await self._orchestration.read(run)
 
-    def _get(self, tx: Transaction, stack_id: str) -> Json | None:
+    def _get(self, tx: Transaction, stack_id: str) -> StackRow | None:
         """Return a stack of the same project; adoption lets a user write any id here."""
         stack = stacks.get(tx, stack_id)
         return stack if stack and stack["project_id"] == self._stack["project_id"] else None

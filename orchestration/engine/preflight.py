@@ -12,7 +12,6 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
-from atoll.json_types import Json
 from orchestration.engine.blueprint import build
 from orchestration.engine.client import Asker
 from orchestration.engine.health import survivors
@@ -21,6 +20,7 @@ from orchestration.engine.planner import Action, Board, Do, Present, Row, Step, 
 from orchestration.engine.store import StoreClient
 from orchestration.errors import StackValidationFailed, at
 from orchestration.facade import Orchestration
+from orchestration.model import StackRow
 from orchestration.resources.nested import StackWithin
 from orchestration.resources.properties import read_properties, with_ids
 from orchestration.resources.registry import kind_of
@@ -95,7 +95,7 @@ class Preflight:
         self._run = partial(orchestration.compute, asker.rights.project_id)
         self._region = orchestration.neighbours.region
 
-    async def forecast(self, design: Design, stack: Json | None) -> Forecast:
+    async def forecast(self, design: Design, stack: StackRow | None) -> Forecast:
         """Return what it takes to reach a design, from a stack or from nothing.
 
         Raises:
@@ -131,18 +131,18 @@ class Preflight:
         ]
         return Forecast(steps=steps, removed=removed, conditional=conditional)
 
-    async def _rows(self, design: Design, stack: Json) -> list[Row]:
+    async def _rows(self, design: Design, stack: StackRow) -> list[Row]:
         """Return a stack's resources as the engine will see them when the update starts."""
         rows = await self._state.read(resources.of_stack, stack["id"])
         kept = await survivors(rows, partial(self._job, design, stack))
         return [replace(row, action=Action.UPDATE) if row.id in kept else row for row in rows]
 
-    def _job(self, design: Design, stack: Json, row: Row) -> ResourceJob:
+    def _job(self, design: Design, stack: StackRow, row: Row) -> ResourceJob:
         state, store_url = self._state, self._state.neighbours.store_url
         store = StoreClient(state.world, state.config, store_url, self._region, self._asker)
         return job_for(state, stack, design.given, row, self._asker, store)
 
-    async def _examine(self, board: Board, stack: Json, step: Step) -> Step:
+    async def _examine(self, board: Board, stack: StackRow, step: Step) -> Step:
         """Return a step, after the checks that need the services or a nested stack."""
         row, design = step.row, board.design
         if row is not None and step.do is Do.RETIRE and step.changed:
@@ -169,7 +169,7 @@ class Preflight:
                 "which would replace this one. Write it as before, or give the id."
             )
 
-    async def _examine_nested(self, design: Design, stack: Json, row: Row, step: Step) -> bool:
+    async def _examine_nested(self, design: Design, stack: StackRow, row: Row, step: Step) -> bool:
         """Forecast the update of a nested stack; return whether it would change nothing.
 
         Raises:

@@ -16,7 +16,6 @@ from typing import Any, Final, TypeVar
 import trio
 
 from atoll.failures import Failure, InvalidError, UnavailableError, wire_name_of
-from atoll.json_types import Json
 from atoll.log import get_logger
 from atoll.sql import DatabaseError
 from orchestration.engine.client import Asker
@@ -25,6 +24,7 @@ from orchestration.engine.planner import Action, Row, Status, before_update
 from orchestration.engine.store import StoreClient
 from orchestration.errors import StackValidationFailed
 from orchestration.facade import Orchestration
+from orchestration.model import StackRow
 from orchestration.resources.properties import with_ids
 from orchestration.resources.resource_type import Kind, RefusedError
 from orchestration.service import resources, stacks
@@ -53,7 +53,7 @@ class Maker:
     """Works on the resources of one stack, for one action."""
 
     def __init__(
-        self, orchestration: Orchestration, holder: str, stack: Json, given: Given
+        self, orchestration: Orchestration, holder: str, stack: StackRow, given: Given
     ) -> None:
         """Take the stack as it was when the action began."""
         self._orchestration = orchestration

@@ -12,7 +12,6 @@ import trio
 from sqlalchemy import select
 
 from atoll.failures import Failure, InvalidError
-from atoll.json_types import Json
 from atoll.log import get_logger
 from atoll.saga import LeaseQueue
 from atoll.sql import DatabaseError
@@ -22,6 +21,7 @@ from orchestration.engine.planner import Status
 from orchestration.engine.resource_action import LostError
 from orchestration.engine.stack_action import Act, is_ours, stack_leases
 from orchestration.facade import Orchestration
+from orchestration.model import StackRow
 from orchestration.model import stacks as table
 from orchestration.service import stacks
 from orchestration.service.transaction import Transaction
@@ -113,7 +113,7 @@ class Runner:
                 del self._acts[stack_id]
         return True
 
-    async def _design(self, stack: Json) -> Design | None:
+    async def _design(self, stack: StackRow) -> Design | None:
         """Return what a stack is to be; if that makes no sense, its action has failed."""
 
         def fail(tx: Transaction, reason: str) -> None:
@@ -128,7 +128,7 @@ class Runner:
             return None
 
 
-async def give_back_former(orchestration: Orchestration, stack: Json) -> None:
+async def give_back_former(orchestration: Orchestration, stack: StackRow) -> None:
     """Give back the rights that a stack had for earlier actions."""
     if not stack["former_rights"]:
         return

@@ -11,7 +11,6 @@ from typing import Final
 import trio
 
 from atoll.failures import Failure, InvalidError
-from atoll.json_types import Json
 from atoll.log import get_logger
 from atoll.saga import Leases
 from atoll.sql.clock import now_ms
@@ -21,6 +20,7 @@ from orchestration.engine.planner import Action, Board, Do, Row, Status, Step
 from orchestration.engine.resource_action import LostError, Maker
 from orchestration.errors import StackValidationFailed
 from orchestration.facade import Orchestration
+from orchestration.model import StackRow
 from orchestration.model import stacks as table
 from orchestration.resources.registry import kind_of
 from orchestration.service import resources, stacks, tree
@@ -58,7 +58,7 @@ class Act:
         self,
         orchestration: Orchestration,
         holder: str,
-        stack: Json,
+        stack: StackRow,
         design: Design,
         news: trio.Event,
     ) -> None:
@@ -184,7 +184,7 @@ class Act:
         is_late = now_ms(tx.connection) > stack["deadline_ms"]
         return _Look(board=board, fresh=opened - before, is_late=is_late)
 
-    def _board(self, tx: Transaction, stack: Json) -> Board:
+    def _board(self, tx: Transaction, stack: StackRow) -> Board:
         given = self._design.given
         return Board(
             design=self._design,
@@ -246,7 +246,7 @@ def _is_open(board: Board, row: Row) -> bool:
     return board.is_now(row) and row.status == Status.IN_PROGRESS
 
 
-def is_ours(stack: Json, begun: Json, holder: str) -> bool:
+def is_ours(stack: StackRow, begun: StackRow, holder: str) -> bool:
     """Return whether a process still holds a stack, for the same action."""
     is_same = stack["revision"] == begun["revision"] and stack["status"] == Status.IN_PROGRESS
     return bool(is_same and stack["holder"] == holder)

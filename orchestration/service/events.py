@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from sqlalchemy import delete, insert, select
+from sqlalchemy import delete, select
 
-from atoll.json_types import Json
 from atoll.sql import notify
-from orchestration.model import events
+from orchestration.model import ResourceRow, StackRow, events
 from orchestration.service.transaction import Transaction
 
 KEPT_MAX = 1000
@@ -14,23 +13,22 @@ KEPT_MAX = 1000
 STACK_TYPE = "OS::Heat::Stack"
 
 
-def note(tx: Transaction, stack_id: str, row: Json, reason: str) -> None:
-    """Note that a resource is in another state."""
-    names = ("name", "type", "thing_id", "action", "status")
-    values = {name: row[name] for name in names}
-    tx.connection.execute(
-        insert(events).values(
-            id=tx.new_id(), stack_id=stack_id, reason=reason, created_at=tx.now(), **values
-        )
-    )
+def record_resource(tx: Transaction, row: ResourceRow) -> None:
+    """Record an event with a resource's current status."""
+    columns = {"type": row["type"], "thing_id": row["thing_id"]}
+    _record(tx, row["stack_id"], row, reason=row["reason"] or "state changed", **columns)
 
 
-def note_stack(tx: Transaction, stack: Json) -> None:
-    """Note that a stack is in another state, and tell whoever listens."""
-    row = {**stack, "type": STACK_TYPE, "thing_id": stack["id"]}
-    note(tx, stack["id"], row, stack["reason"])
-    told = {name: stack[name] for name in ("id", "name", "project_id", "action", "status")}
-    notify(tx.connection, "orchestration.stack.changed", told)
+def _record(tx: Transaction, stack_id: str, row: ResourceRow | StackRow, **columns: str) -> None:
+    columns |= {"name": row["name"], "action": row["action"], "status": row["status"]}
+    tx.insert(events, id=tx.new_id(), stack_id=stack_id, created_at=tx.now(), **columns)
+
+
+def record_stack(tx: Transaction, stack: StackRow) -> None:
+    """Record an event with a stack's current status, and publish a notification."""
+    _record(tx, stack["id"], stack, type=STACK_TYPE, thing_id=stack["id"], reason=stack["reason"])
+    body = {name: stack.get(name) for name in ("id", "name", "project_id", "action", "status")}
+    notify(tx.connection, "orchestration.stack.changed", body)
 
 
 def prune(tx: Transaction, stack_id: str) -> None:

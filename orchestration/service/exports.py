@@ -8,8 +8,8 @@ from typing import Any
 
 from sqlalchemy import select
 
-from atoll.json_types import Json
 from orchestration.errors import ExportInUse, StackValidationFailed
+from orchestration.model import StackRow
 from orchestration.model import stacks as table
 from orchestration.service import stacks
 from orchestration.service.transaction import Transaction
@@ -31,7 +31,7 @@ def check_delete(tx: Transaction, region: str, project_id: str, stack_id: str) -
 
 
 def check_update(
-    tx: Transaction, region: str, project_id: str, stack: Json | None, wanted: Mapping[str, Any]
+    tx: Transaction, region: str, project_id: str, stack: StackRow | None, wanted: Mapping[str, Any]
 ) -> None:
     """Check that a stack, or a new one, may export just these names and values.
 
@@ -66,7 +66,9 @@ def _check_unused(
             raise ExportInUse(min(used), stack["name"])
 
 
-def _imports(tx: Transaction, region: str, stack: Json, exported: Mapping[str, Any]) -> set[str]:
+def _imports(
+    tx: Transaction, region: str, stack: StackRow, exported: Mapping[str, Any]
+) -> set[str]:
     """Return the names that a stack imports, now or after a rollback."""
     names: set[str] = set()
 
@@ -75,8 +77,7 @@ def _imports(tx: Transaction, region: str, stack: Json, exported: Mapping[str, A
         return exported.get(name)
 
     facts = Facts(name=stack["name"], id=stack["id"], project_id=stack["project_id"], region=region)
-    for column in ("sealed_wanted", "sealed_settled"):
-        given = stacks.given_of(tx, stack, column)
+    for given in (stacks.given_of(tx, stack), stacks.given_of(tx, stack, "sealed_settled")):
         if given is not None and "ImportValue" in str(given.template):
             with suppress(StackValidationFailed):  # the stack's own status reports that
                 design = Design(given, facts, record)

@@ -6,11 +6,10 @@ from collections.abc import Mapping
 from dataclasses import asdict
 from typing import Any
 
-from sqlalchemy import delete, insert, select, update
+from sqlalchemy import delete, select, update
 
-from atoll.json_types import Json
 from orchestration.engine.planner import Action, Do, Row, State, Status, Step
-from orchestration.model import resources
+from orchestration.model import ResourceRow, StackRow, resources
 from orchestration.resources.registry import resolve
 from orchestration.service import events
 from orchestration.service.transaction import Transaction
@@ -18,40 +17,40 @@ from orchestration.template.design import Design
 from orchestration.template.secrecy import mark_echoes, masked, redact
 from orchestration.template.values import has_secret
 
-_COLUMNS = (
-    "id",
-    "name",
-    "type",
-    "thing_id",
-    "action",
-    "status",
-    "reason",
-    "revision",
-    "begun_ms",
-    "is_former",
-    "is_kept",
-)
-
 
 def of_stack(tx: Transaction, stack_id: str) -> list[Row]:
     """Return the resources of a stack, the oldest first."""
     mine = select(resources).where(resources.c.stack_id == stack_id)
-    found = tx.rows(mine.order_by(resources.c.created_at, resources.c.id))
+    found = tx.rows(mine.order_by(resources.c.created_at, resources.c.id), ResourceRow)
     return [read(tx, row) for row in found]
 
 
-def find(tx: Transaction, resource_id: str) -> Json | None:
+def find(tx: Transaction, resource_id: str) -> ResourceRow | None:
     """Return a resource as it is kept; None if there is none."""
-    return tx.row(select(resources).where(resources.c.id == resource_id))
+    return tx.find(resources, resource_id)
 
 
-def read(tx: Transaction, row: Json) -> Row:
+def read(tx: Transaction, row: ResourceRow) -> Row:
     """Return a resource as decisions need it."""
     state = State(**tx.open(row["sealed_state"], row["id"]))
-    return Row(**{name: row[name] for name in _COLUMNS}, needs=frozenset(row["needs"]), state=state)
+    return Row(
+        id=row["id"],
+        name=row["name"],
+        type=row["type"],
+        thing_id=row["thing_id"],
+        action=row["action"],
+        status=row["status"],
+        reason=row["reason"],
+        revision=row["revision"],
+        begun_ms=row["begun_ms"],
+        is_former=row["is_former"],
+        is_kept=row["is_kept"],
+        needs=frozenset(row["needs"]),
+        state=state,
+    )
 
 
-def apply(tx: Transaction, stack: Json, design: Design, step: Step) -> None:
+def apply(tx: Transaction, stack: StackRow, design: Design, step: Step) -> None:
     """Note that a step is taken."""
     begun: dict[str, Any] = {"revision": stack["revision"], "begun_ms": tx.now_ms, "reason": ""}
     wanted: dict[str, Any] = {"needs": sorted(step.needs), "extra_metadata": _shown(step.metadata)}
@@ -96,10 +95,10 @@ def _shown(metadata: Mapping[str, Any]) -> dict[str, Any]:
     return {masked(name): masked(value) for name, value in metadata.items()}
 
 
-def _retire(tx: Transaction, stack: Json, step: Step) -> None:
+def _retire(tx: Transaction, stack: StackRow, step: Step) -> None:
     """Mark the step's present resource, if there is one, as replaced."""
     named = (resources.c.stack_id == stack["id"]) & (resources.c.name == step.name)
-    for row in tx.rows(select(resources).where(named, ~resources.c.is_former)):
+    for row in tx.where(resources, named, ~resources.c.is_former):
         is_kept = step.policies.retains_replaced(was_retained=row["is_kept"])
         update_silently(tx, row["id"], {"is_former": True, "is_kept": is_kept})
 
@@ -116,7 +115,7 @@ def _begun(action: Action) -> dict[str, Any]:
 
 
 def _create(
-    tx: Transaction, stack: Json, design: Design, step: Step, facts: Mapping[str, Any]
+    tx: Transaction, stack: StackRow, design: Design, step: Step, facts: Mapping[str, Any]
 ) -> None:
     left = design.given.things.get(step.name, {})
     row = {
@@ -138,8 +137,7 @@ def _create(
         deletion_policy=step.policies.deletion,
     )
     sealed = tx.seal(asdict(state), row["id"])
-    tx.connection.execute(insert(resources).values(sealed_state=sealed, **row))
-    events.note(tx, stack["id"], row, row["reason"] or "state changed")
+    events.record_resource(tx, tx.create(resources, sealed_state=sealed, **row))
 
 
 def change(tx: Transaction, resource_id: str, changes: Mapping[str, Any], /, **state: Any) -> None:
@@ -154,7 +152,7 @@ def change(tx: Transaction, resource_id: str, changes: Mapping[str, Any], /, **s
     update_silently(tx, resource_id, {**changes, "updated_at": tx.now()}, **state)
     row = find(tx, resource_id)
     if row is not None:
-        events.note(tx, row["stack_id"], row, row["reason"] or "state changed")
+        events.record_resource(tx, row)
 
 
 def update_silently(

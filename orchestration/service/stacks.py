@@ -4,16 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import asdict, replace
-from typing import Any, Final
+from typing import Any, Final, Literal, TypeAlias
 
 from sqlalchemy import ColumnElement, delete, insert, select, update
 
-from atoll.json_types import Json
+from orchestration import model
 from orchestration.engine.planner import Action, Status
 from orchestration.errors import ActionInProgress, EntityNotFound, StackExists
-from orchestration.model import SUMMARY, change_sets, events, request_tokens, resources, stacks
-from orchestration.service import events as happened
-from orchestration.service import tree
+from orchestration.model import SUMMARY, StackRow, StackSummaryRow, change_sets, stacks
+from orchestration.service import events, tree
 from orchestration.service.transaction import Transaction
 from orchestration.service.trusts import Rights, read_rights
 from orchestration.template.design import NOTHING, Given
@@ -24,8 +23,12 @@ TIMEOUT_MIN: Final = 60
 REVISION_HEADER: Final = "x-atoll-stack-revision"
 """With this header, an update is refused unless the stack still has that revision."""
 
+InputsColumn: TypeAlias = Literal["sealed_wanted", "sealed_settled"]
 
-def given_of(tx: Transaction, stack: Json, column: str = "sealed_wanted") -> Given | None:
+
+def given_of(
+    tx: Transaction, stack: StackRow, column: InputsColumn = "sealed_wanted"
+) -> Given | None:
     """Return what was given for a stack: what it is to be, or (`sealed_settled`) last was."""
     stored = tx.open(stack[column], stack["id"])
     return None if stored is None else Given(**{"is_lenient": True} | stored)
@@ -36,30 +39,30 @@ def stored(given: Given) -> dict[str, Any]:
     return asdict(given)
 
 
-def rights_of(stack: Json) -> Rights:
+def rights_of(stack: StackRow) -> Rights:
     """Return the rights with which a stack is worked on."""
     return read_rights(stack["rights"])
 
 
-def find(tx: Transaction, project_id: str, identity: str) -> Json:
+def find(tx: Transaction, project_id: str, identity: str) -> StackRow:
     """Return a project's stack by its id, or by its name unless it is deleted.
 
     Raises:
         EntityNotFound: there is none.
     """
     mine = stacks.c.project_id == project_id
-    found = tx.row(select(stacks).where(mine, stacks.c.id == identity))
+    found = tx.row(select(stacks).where(mine, stacks.c.id == identity), StackRow)
     if found is None:
         named = (stacks.c.name == identity) & (stacks.c.deleted_at == "")
-        found = tx.row(select(stacks).where(mine, named))
+        found = tx.row(select(stacks).where(mine, named), StackRow)
     if found is None:
         raise EntityNotFound("Stack", identity)
     return found
 
 
-def get(tx: Transaction, stack_id: str) -> Json | None:
+def get(tx: Transaction, stack_id: str) -> StackRow | None:
     """Return a stack by its id; None if there is none."""
-    return tx.row(select(stacks).where(stacks.c.id == stack_id))
+    return tx.find(stacks, stack_id)
 
 
 def create(
@@ -71,7 +74,7 @@ def create(
     name: str,
     about: str = "",
     **facts: Any,
-) -> Json:
+) -> StackRow:
     """Note a new stack, which is then made.
 
     Args:
@@ -106,12 +109,12 @@ def create(
 
 def begin(
     tx: Transaction,
-    stack: Json,
+    stack: StackRow,
     action: Action,
     rights: Rights | None = None,
     given: Given | None = None,
     **facts: Any,
-) -> Json:
+) -> StackRow:
     """Begin an action on a stack; what was done to it before ends.
 
     Args:
@@ -122,7 +125,7 @@ def begin(
         given: what it is to be; by default what it was to be.
         facts: further columns.
     """
-    minutes = int({**stack, **facts}["timeout_min"])
+    minutes = int(facts.get("timeout_min", stack["timeout_min"]))
     changes = {
         "action": action,
         "status": Status.IN_PROGRESS,
@@ -141,15 +144,15 @@ def begin(
             changes["former_rights"] = [*stack["former_rights"], stack["rights"]]
     if given is not None:
         changes["sealed_wanted"] = tx.seal(stored(given), stack["id"])
-    happened.prune(tx, stack["id"])
+    events.prune(tx, stack["id"])
     return change(tx, stack["id"], changes)
 
 
-def change(tx: Transaction, stack_id: str, changes: Mapping[str, Any]) -> Json:
+def change(tx: Transaction, stack_id: str, changes: Mapping[str, Any]) -> StackRow:
     """Change a stack, and note its new state."""
     tx.connection.execute(update(stacks).where(stacks.c.id == stack_id).values(changes))
     stack = _found(tx, stack_id)
-    happened.note_stack(tx, stack)
+    events.record_stack(tx, stack)
     tx.stale.add(stack_id)
     if stack["parent_id"]:
         tx.stale.add(stack["parent_id"])
@@ -161,7 +164,7 @@ def update_silently(tx: Transaction, stack_id: str, changes: Mapping[str, Any]) 
     tx.connection.execute(update(stacks).where(stacks.c.id == stack_id).values(changes))
 
 
-def check_idle(stack: Json) -> None:
+def check_idle(stack: StackRow) -> None:
     """See that nothing is being done to a stack.
 
     Raises:
@@ -171,15 +174,15 @@ def check_idle(stack: Json) -> None:
         raise ActionInProgress(stack["name"], stack["action"])
 
 
-def remove(tx: Transaction, stack: Json, rights: Rights | None = None) -> Json:
+def remove(tx: Transaction, stack: StackRow, rights: Rights | None = None) -> StackRow:
     """Stop all work in a stack's tree and begin to delete the stack, unless that has begun."""
     if stack["deleted_at"]:
         return stack
     if stack["action"] == Action.DELETE and stack["status"] == Status.IN_PROGRESS:
         return stack
-    columns = select(stacks.c.id, stacks.c.action, stacks.c.status, stacks.c.revision)
     below = stacks.c.id.in_(tree.ids(stack["id"])) & (stacks.c.id != stack["id"])
-    for one in tx.rows(columns.where(below, stacks.c.status != Status.COMPLETE)):
+    unfinished = select(*SUMMARY).where(below, stacks.c.status != Status.COMPLETE)
+    for one in tx.rows(unfinished, StackSummaryRow):
         if one["action"] != Action.DELETE and one["status"] == Status.IN_PROGRESS:
             stop(tx, one, f"Stack {one['action']} was stopped to delete the parent stack")
         elif one["action"] == Action.DELETE:  # an earlier attempt, whose rights end now
@@ -188,22 +191,22 @@ def remove(tx: Transaction, stack: Json, rights: Rights | None = None) -> Json:
     return begin(tx, stack, Action.DELETE, rights, NOTHING)
 
 
-def stop(tx: Transaction, stack: Json, reason: str) -> None:
+def stop(tx: Transaction, stack: StackSummaryRow, reason: str) -> None:
     """Fail the action that is in progress; with a new revision, whoever works on it gives up."""
     stopped = {"status": Status.FAILED, "reason": reason, "revision": stack["revision"] + 1}
     change(tx, stack["id"], stopped)
 
 
-def children(tx: Transaction, stack_id: str) -> list[Json]:
+def children(tx: Transaction, stack_id: str) -> list[StackSummaryRow]:
     """Return the stacks within a stack."""
     mine = (stacks.c.parent_id == stack_id) & (stacks.c.deleted_at == "")
-    return tx.rows(select(*SUMMARY).where(mine))
+    return tx.rows(select(*SUMMARY).where(mine), StackSummaryRow)
 
 
 def forget(tx: Transaction, condition: ColumnElement[bool]) -> int:
     """Forget stacks for good, with all that was noted about them; return how many."""
     ids = [row["id"] for row in tx.rows(select(stacks.c.id).where(condition))]
-    for table in (events, request_tokens, resources):
+    for table in (model.events, model.request_tokens, model.resources):
         tx.connection.execute(delete(table).where(table.c.stack_id.in_(ids)))
     tx.connection.execute(delete(stacks).where(stacks.c.id.in_(ids)))
     return len(ids)
@@ -227,7 +230,7 @@ def exports(tx: Transaction, project_id: str) -> dict[str, Any]:
     return found
 
 
-def shown_outputs_of(tx: Transaction, stack: Json) -> tuple[dict[str, Any], dict[str, str]]:
+def shown_outputs_of(tx: Transaction, stack: StackRow) -> tuple[dict[str, Any], dict[str, str]]:
     """Return `outputs_of` for an answer.
 
     The outputs of a top-level stack are how its author publishes a value, even a hidden one. Those
@@ -239,13 +242,13 @@ def shown_outputs_of(tx: Transaction, stack: Json) -> tuple[dict[str, Any], dict
     return values, errors
 
 
-def outputs_of(tx: Transaction, stack: Json) -> tuple[dict[str, Any], dict[str, str]]:
+def outputs_of(tx: Transaction, stack: StackRow) -> tuple[dict[str, Any], dict[str, str]]:
     """Return the values of a stack's outputs, and what is wrong with some of them."""
     found = tx.open(stack["sealed_outputs"], stack["id"])
     return (found["values"], found["errors"]) if found else ({}, {})
 
 
-def _found(tx: Transaction, stack_id: str) -> Json:
+def _found(tx: Transaction, stack_id: str) -> StackRow:
     found = get(tx, stack_id)
     if found is None:
         raise EntityNotFound("Stack", stack_id)

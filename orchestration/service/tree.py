@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Any, Final, TypedDict
 
 from sqlalchemy import Select, func, select
 
-from atoll.json_types import Json
 from orchestration.errors import RequestLimitExceeded
 from orchestration.model import resources, stacks
 from orchestration.service.transaction import Transaction
@@ -15,6 +14,14 @@ NESTING_MAX: Final = 5
 RESOURCES_MAX: Final = 2000
 SIZE_BYTES_MAX: Final = 64 * 2**20
 """Of templates, files and properties. Each nested stack stores its own copy of the files."""
+
+
+class Ancestor(TypedDict):
+    """The columns of a stack that `lineage` reads."""
+
+    id: str
+    parent_id: str
+    action: str
 
 
 def check_limits(*, depth: int = 0, resource_count: int = 0, size_bytes: int = 0) -> None:
@@ -38,11 +45,11 @@ def check_limits(*, depth: int = 0, resource_count: int = 0, size_bytes: int = 0
         )
 
 
-def lineage(tx: Transaction, stack_id: str) -> list[Json]:
+def lineage(tx: Transaction, stack_id: str) -> list[Ancestor]:
     """Return the id and action of a stack, then of each stack above it."""
-    found: list[Json] = []
+    found: list[Ancestor] = []
     columns = select(stacks.c.id, stacks.c.parent_id, stacks.c.action)
-    while stack_id and (row := tx.row(columns.where(stacks.c.id == stack_id))):
+    while stack_id and (row := tx.row(columns.where(stacks.c.id == stack_id), Ancestor)):
         found.append(row)
         stack_id = row["parent_id"]
     return found
