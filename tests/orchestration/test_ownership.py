@@ -112,7 +112,7 @@ async def test_healthy_resources_survive_a_failed_creation(heat):
 
     broken = {"os-resetState": {"state": "error"}}
     await heat.cloud.admin_of("compute").do("POST", f"/v2.1/servers/{ids['s']}/action", broken, 202)
-    await tenant.do("POST", f"{stack.path}/actions", {"check": None})
+    await tenant.do("POST", f"{stack.path}/actions", {"check": None}, 204)
     await tenant.becomes(stack.path, "CHECK_FAILED")
     await fail_creation()
     await stack.update(template)
