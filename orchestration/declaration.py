@@ -1,4 +1,4 @@
-"""Stacks as a service of the cloud."""
+"""Declares the orchestration service (Heat): its routes, permissions, quota and duties."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ from orchestration.service import stacks as kept
 
 SERVICE_NAME: Final = "orchestration"
 DELETED_KEPT_S: Final = 24 * 3600
-"""How long a deleted stack can still be looked at."""
+"""How long a deleted stack can still be shown."""
 FORGET_INTERVAL_S: Final = 600.0
 
 _READER, _MEMBER = "reader@project", "member@project"
@@ -71,7 +71,7 @@ ROUTES: Final = (
 
 
 def error_body(problem: Problem) -> Mapping[str, object]:
-    """Write an error as Heat does."""
+    """Return the body of an error response in Heat's format."""
     return {
         "code": problem.status,
         "title": problem.title,
@@ -90,10 +90,10 @@ _EXPLANATIONS: Final = {
 
 
 def stacks_of(context: ServiceContext) -> Orchestration:
-    """Return the stacks of a cloud, on which nobody works yet.
+    """Build the service's facade, without starting the engine.
 
     Raises:
-        RefusedError: there is no cloud, or no identity.
+        RefusedError: the data folder has no cloud, or identity is not enabled.
     """
     cluster = read_cluster(context.world.disk, context.data)
     if cluster is None:
@@ -116,7 +116,7 @@ def stacks_of(context: ServiceContext) -> Orchestration:
 
 @asynccontextmanager
 async def _open(context: ServiceContext) -> AsyncIterator[Orchestration]:
-    """Have stacks, and somebody who works on them."""
+    """Start the service and its engine."""
     state = stacks_of(context)
     async with trio.open_nursery() as nursery:
         runner = Runner(state, f"{os.uname().nodename}:{context.data}")
@@ -126,14 +126,14 @@ async def _open(context: ServiceContext) -> AsyncIterator[Orchestration]:
 
 
 async def purge(state: Orchestration, project_id: str) -> None:
-    """Forget the stacks of a project that is deleted."""
+    """Delete the stack records of a deleted project."""
     await state.write(kept.purge, project_id)
 
 
 async def forget_deleted(state: Orchestration) -> Report:
-    """Forget stacks that were deleted a while ago."""
+    """Purge stacks that were deleted more than `DELETED_KEPT_S` ago."""
     for stack in await state.read(lambda tx: tx.where(table, table.c.deleted_at != "")):
-        await give_back_former(state, stack)  # which a crash may have prevented
+        await give_back_former(state, stack)  # in case a crash left a trust behind
     before = format_time_ms(wall_ms(state.world.clock) - DELETED_KEPT_S * 1000)
     is_old = and_(table.c.deleted_at != "", table.c.deleted_at < before)
     return {"forgotten": await state.write(kept.forget, is_old)}

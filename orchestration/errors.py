@@ -15,11 +15,10 @@ from atoll.failures import (
 
 
 class StackValidationFailed(InvalidError):
-    """A template, or what was said with it, cannot be used.
+    """A template, its parameters or its environment are invalid.
 
     Attributes:
-        reason: what is wrong.
-        place: where: names from the top of the template down.
+        path: the keys that lead from the template's root to the invalid value.
     """
 
     wire_name = "StackValidationFailed"
@@ -30,13 +29,13 @@ class StackValidationFailed(InvalidError):
         super().__init__(reason)
 
     def __str__(self) -> str:
-        """Return the place and the reason."""
+        """Return the path and the reason."""
         return f"{'.'.join(map(str, self.place))}: {self.reason}" if self.place else self.reason
 
 
 @contextmanager
 def at(*place: str | int) -> Iterator[None]:
-    """Have errors of the block name a place in the template, above the one that they name."""
+    """Prefix the path of any validation error that the block raises."""
     try:
         yield
     except StackValidationFailed as failure:
@@ -45,13 +44,13 @@ def at(*place: str | int) -> Iterator[None]:
 
 
 class InvalidTemplateVersion(StackValidationFailed):
-    """The template does not say in a known way what kind of template it is."""
+    """The template's version is missing or unknown."""
 
     wire_name = "InvalidTemplateVersion"
 
 
 class InvalidTemplateSection(StackValidationFailed):
-    """The template has a part that there is none of."""
+    """The template has an unknown section or keyword."""
 
     wire_name = "InvalidTemplateSection"
 
@@ -69,33 +68,33 @@ class UnknownUserParameter(StackValidationFailed):
 
 
 class RequestLimitExceeded(StackValidationFailed):
-    """The template is larger than a stack may be."""
+    """A template or stack exceeds a limit."""
 
     wire_name = "RequestLimitExceeded"
 
 
 class EntityNotFound(FormattedFailure, NotFoundError):
-    """Something was not found; takes its kind and its name."""
+    """An entity does not exist; the arguments are its type and its name."""
 
     wire_name = "EntityNotFound"
     template = "The {} ({}) could not be found."
 
 
 class ResourceNotFound(FormattedFailure, NotFoundError):
-    """A stack has no such resource; takes the names of the resource and the stack."""
+    """A stack has no such resource; the arguments are the resource's and the stack's name."""
 
     wire_name = "ResourceNotFound"
     template = "The Resource ({}) could not be found in Stack {}."
 
 
 class NotFound(FormattedFailure, NotFoundError):
-    """Something was not found; takes the message."""
+    """A generic 404; the argument is the message."""
 
     wire_name = "NotFound"
 
 
 class StackExists(ConflictError):
-    """Another stack has the name."""
+    """Another stack in the project has the same name."""
 
     wire_name = "StackExists"
 
@@ -104,7 +103,7 @@ class StackExists(ConflictError):
 
 
 class ActionInProgress(ConflictError):
-    """The stack is being changed."""
+    """The stack has an action in progress."""
 
     wire_name = "ActionInProgress"
 
@@ -122,12 +121,12 @@ class ExportInUse(ConflictError):
 
 
 class NotSupported(InvalidError):
-    """This cloud does not do that."""
+    """The request uses a feature that this cloud does not support."""
 
     wire_name = "NotSupported"
 
 
 class Forbidden(ForbiddenError):
-    """The caller may not do this."""
+    """The caller is not authorized."""
 
     wire_name = "Forbidden"

@@ -1,4 +1,4 @@
-"""The stacks of a cloud, as its API and those who work on them use them."""
+"""The running orchestration service, shared by its APIs and its engine."""
 
 from __future__ import annotations
 
@@ -31,12 +31,10 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Neighbours:
-    """What stacks are made with.
+    """Access to the other services, in which stacks create their resources.
 
     Attributes:
-        identity: knows users, and gives tokens for their rights.
-        operations: those of the cloud's services.
-        store_url: the address of the object store.
+        operations: calls the services' APIs within this process.
     """
 
     identity: Identity
@@ -69,13 +67,10 @@ class _Runner(TransactionRunner[Transaction]):
 
 
 class Orchestration:
-    """The stacks of a cloud.
+    """The orchestration service: transactions, template evaluation and signal URLs.
 
     Attributes:
-        neighbours: what stacks are made with.
-        world: clock, network and random numbers.
-        config: the settings of the cloud.
-        url: of this service, for those who signal.
+        url: the service's public URL, which is the base of signal URLs.
     """
 
     def __init__(
@@ -87,15 +82,7 @@ class Orchestration:
         secret: bytes,
         url: str,
     ) -> None:
-        """Take the tables, and what stands around them.
-
-        Args:
-            database: the tables.
-            neighbours: what stacks are made with.
-            world: clock, network and random numbers.
-            config: the settings of the cloud.
-            url: of this service, for those who signal.
-        """
+        """Derive the keys for encrypted columns and signal URLs from the cluster's `secret`."""
         self.neighbours = neighbours
         self.world = world
         self.config = config
@@ -138,23 +125,23 @@ class Orchestration:
                 return await self._threads.run(function, *arguments)
 
     def wake(self, *stack_ids: str) -> None:
-        """Have somebody look soon whether a stack has something to do."""
+        """Wake the engine, so that it plans these stacks again."""
         self._stale.update(stack_ids)
         self._wanted.set()
 
     async def next_stale(self, patience_s: float) -> set[str]:
-        """Wait until a stack is to be looked at; return all such, or none after a while."""
+        """Wait for `wake`, and return the ids of the woken stacks; empty after the timeout."""
         with trio.move_on_after(patience_s):
             await self._wanted.wait()
         stale, self._stale, self._wanted = self._stale, set(), trio.Event()
         return stale
 
     def signal_url(self, resource_id: str) -> str:
-        """Return the URL at which whoever knows it can signal a resource."""
+        """Return the signed URL that signals a resource without a token."""
         return f"{self.url}/v1/signals/{resource_id}/{self._code(resource_id)}"
 
     def is_signal_code(self, resource_id: str, code: str) -> bool:
-        """Return whether a URL's code belongs to its resource."""
+        """Return whether the signature in a signal URL is valid for the resource."""
         return hmac.compare_digest(code.encode(), self._code(resource_id).encode())
 
     def _code(self, resource_id: str) -> str:

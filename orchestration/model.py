@@ -1,7 +1,7 @@
-"""The tables of stacks.
+"""The tables of the orchestration service.
 
-What users give may contain secrets, and so may what services answer. Both are sealed with the
-cluster's secret.
+Templates, parameters and resource attributes may contain secrets, so the `sealed_` columns are
+encrypted with the cluster's secret.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from atoll.sql.typed_table import TypedTable
 
 METADATA = new_metadata()
 SEALED = LargeBinary(2**24 - 1)
-"""16 MiB, which MariaDB must be told."""
+"""A binary column of 16 MiB; MariaDB needs the size to be explicit."""
 
 
 def _of_stack() -> Column[str]:

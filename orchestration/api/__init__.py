@@ -1,1 +1,1 @@
-"""Heat's API, and CloudFormation's on top of it."""
+"""Heat's API. `orchestration.cloudformation` builds CloudFormation's API on it."""

@@ -1,4 +1,4 @@
-"""Stacks that are dropped without deleting anything, and stacks that take over what they left."""
+"""Export, abandon and adopt: one stack releases its physical resources to another."""
 
 from __future__ import annotations
 
@@ -27,11 +27,11 @@ from orchestration.template.reader import read
 from orchestration.template.secrecy import HIDDEN, masked, secrets_in
 
 _SEALED: Final = "hidden_values"
-"""The member of exported data that holds its masked values, encrypted for the project."""
+"""The key of exported data that holds its masked values, encrypted for the project."""
 
 
 def _export(tx: Transaction, stack: StackRow) -> Json:
-    """Return all that another stack needs to take over the things of one."""
+    """Return the data that another stack needs to adopt this stack's resources."""
     given = stacks.given_of(tx, stack)
     if given is None:
         raise EntityNotFound("Stack", stack["name"])
@@ -61,10 +61,10 @@ def _export(tx: Transaction, stack: StackRow) -> Json:
 
 
 def _unmask(tx: Transaction, project_id: str, told: Json) -> None:
-    """Put the hidden values back into exported data, wherever they are still masked.
+    """Restore the hidden values in exported data, wherever they are still masked.
 
     Raises:
-        StackValidationFailed: they were not exported from this project.
+        StackValidationFailed: the data was not exported from this project.
     """
     try:
         secrets = tx.open(b64decode(told[_SEALED]), f"{_SEALED} {project_id}")
@@ -90,12 +90,12 @@ def _told(row: Row) -> Json:
 
 
 async def export_stack(state: Orchestration, call: Call[None]) -> ResponseBody:
-    """Export the data of a stack."""
+    """Export a stack's data."""
     return await state.read(_export, await find_stack(state, call))
 
 
 async def abandon_stack(state: Orchestration, call: Call[None]) -> ResponseBody:
-    """Drop a stack, but keep all that it made."""
+    """Abandon a stack: delete it, but keep its physical resources."""
     stack = await find_stack(state, call)
 
     def run(transaction: Transaction) -> Json:
@@ -113,7 +113,7 @@ async def abandon_stack(state: Orchestration, call: Call[None]) -> ResponseBody:
 
 
 def _check_unmasked(told: Json, parameters: Mapping[str, Any]) -> None:
-    """Refuse to take the mask of a hidden parameter for its value."""
+    """Reject adoption data in which a hidden parameter is still masked."""
     for section in ("parameters", "parameter_defaults"):
         values = pick(told, ["environment", section])
         for name, value in values.items() if isinstance(values, dict) else ():
@@ -125,17 +125,17 @@ def _check_unmasked(told: Json, parameters: Mapping[str, Any]) -> None:
 def adopted(
     tx: Transaction, project_id: str, body: NewStack
 ) -> tuple[NewStack, dict[str, Mapping[str, Any]]]:
-    """Return a request for a stack that takes over things, and these things by resource.
+    """Return the request completed from its `adopt_stack_data`, and the resources to adopt by name.
 
     Raises:
-        StackValidationFailed: the data are none of a stack.
+        StackValidationFailed: `adopt_stack_data` is malformed.
     """
     written = body.adopt_stack_data
     if not written:
         return body, {}
     told = read(written, {}) if isinstance(written, str) else written
     if not isinstance(told, dict) or not isinstance(told.get("resources"), dict):
-        raise StackValidationFailed("it must be the data of a stack", "adopt_stack_data")
+        raise StackValidationFailed("it must be the output of a stack export or abandon", "adopt_stack_data")
     if _SEALED in told:
         _unmask(tx, project_id, told)
     things: dict[str, Mapping[str, Any]] = {}
@@ -155,7 +155,7 @@ def adopted(
         "template": body.template or told.get("template"),
         "files": body.files or told.get("files"),
         "environment": body.environment or told.get("environment"),
-        "disable_rollback": True,  # what it took over is not to go if something fails
+        "disable_rollback": True,  # a rollback would delete the adopted resources
     }
     try:
         return NewStack.model_validate({**body.model_dump(), **changes}), things

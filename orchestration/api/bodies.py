@@ -1,4 +1,4 @@
-"""What requests may contain. Heat ignores what it does not know, and so does this."""
+"""Request bodies. Like Heat, they ignore unknown fields."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ NAME_FORM = r"^[a-zA-Z][a-zA-Z0-9_.-]{0,254}$"
 
 
 def _listed(value: object) -> object:
-    """Return the tags in a text between commas."""
+    """Split a comma-separated string into tags."""
     if not isinstance(value, str):
         return value
     return [one.strip() for one in value.split(",") if one.strip()]
@@ -22,13 +22,13 @@ Tags = Annotated[list[Tag], BeforeValidator(_listed), Field(max_length=80)]
 
 
 class Body(BaseModel):
-    """What all bodies keep to."""
+    """Base class of request bodies."""
 
     model_config = ConfigDict(extra="ignore", hide_input_in_errors=True)
 
 
 class StackBody(Body):
-    """What a stack is to be."""
+    """A stack's template, parameters and options."""
 
     template: dict[str, Any] | str | None = None
     template_url: str | None = None
@@ -42,32 +42,32 @@ class StackBody(Body):
 
 
 class NewStack(StackBody):
-    """A new stack."""
+    """A request to create or adopt a stack."""
 
     stack_name: Name
     adopt_stack_data: dict[str, Any] | str | None = None
 
 
 class StackChanges(StackBody):
-    """Changes of a stack."""
+    """A request to update a stack."""
 
     clear_parameters: list[str] = []
     converge: Literal[False] = False
 
 
 class Asked(StackBody):
-    """A template to look at."""
+    """A template to validate."""
 
 
 class Mark(Body):
-    """Whether a resource is to be made anew at the next update."""
+    """A request to mark a resource as healthy or unhealthy."""
 
     mark_unhealthy: bool
     resource_status_reason: Annotated[str, Field(max_length=255)] = ""
 
 
 class Actions(Body):
-    """An action on a stack, named by the only member."""
+    """A stack action, named by the body's only key."""
 
     model_config = ConfigDict(extra="forbid")
 

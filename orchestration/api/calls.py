@@ -1,4 +1,4 @@
-"""What handlers share: whose stack a request is about, and what was given with it."""
+"""Helpers for handlers: find a request's stack, and read its template and environment."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ QUERY_STYLE: Final = QueryStyle(
     skips_empty_tags=True,
 )
 ENTRIES_MAX: Final = 500
-"""Of the files, and of the resource registry."""
+"""Maximum number of files, and of entries in the resource registry."""
 _ENVIRONMENT: Final = frozenset(
     (
         "parameters",
@@ -49,12 +49,12 @@ T = TypeVar("T")
 
 
 def stack_of(tx: Transaction, call: Call[Any]) -> StackRow:
-    """Return the stack that a request names."""
+    """Return the stack in the request's path."""
     return stacks.find(tx, call.path["project_id"], call.path["stack_id"])
 
 
 async def find_stack(state: Orchestration, call: Call[Any]) -> StackRow:
-    """Return the stack that a request names, if the caller may do this to it."""
+    """Authorize the request, and return the stack in its path."""
     call.project_in_path()
     return await state.read(stack_of, call)
 
@@ -62,22 +62,21 @@ async def find_stack(state: Orchestration, call: Call[Any]) -> StackRow:
 async def compute(
     state: Orchestration, call: Call[Any], function: Callable[..., T], *arguments: object
 ) -> T:
-    """Return a function's result, computed in the turn of the project that a request names."""
+    """Run a function off the event loop, in the queue of the request's project."""
     return await state.compute(call.path["project_id"], function, *arguments)
 
 
 def given_by(body: StackBody, former: Given | None = None) -> Given:
-    """Return what a request gives for a stack.
+    """Return the template, files and environment of a request.
 
     Args:
-        body: the request.
-        former: what the stack was to be; it counts for all that the request does not say.
+        former: the stack's current inputs, which supply whatever a PATCH omits.
 
     Raises:
-        StackValidationFailed: something of it makes no sense.
+        StackValidationFailed: the request is invalid.
     """
     if body.template_url and body.template is None:
-        raise NotSupported("Send the template itself: other addresses are not asked for it.")
+        raise NotSupported("template_url is not supported. Send the template in the request body.")
     if body.template is None and former is None:
         raise StackValidationFailed("No template specified")
     files = {**(former.files if former else {}), **(body.files or {})}
@@ -87,7 +86,7 @@ def given_by(body: StackBody, former: Given | None = None) -> Given:
     for name in body.environment_files or ():
         with at("environment_files", name):
             if name not in files:
-                raise StackValidationFailed("it was not sent with the others")
+                raise StackValidationFailed("the file is missing from the request's files")
             environments.append(_environment(files.pop(name)))
     with at("environment"):
         environments.append(_environment(body.environment or {}))
@@ -113,10 +112,10 @@ def given_by(body: StackBody, former: Given | None = None) -> Given:
 
 
 def concealed(given: Given) -> Given:
-    """Return what was given for a stack with all hidden values marked, to be masked and shown."""
+    """Return a stack's inputs with all hidden values marked, so that `masked` can hide them."""
     try:
         found = given.concealing(parse(given.template))
-    except StackValidationFailed:  # nobody can tell what is hidden
+    except StackValidationFailed:  # without the template, any parameter may be hidden
         parameters = _all_concealed(given.parameters)
         return replace(given, parameters=parameters, defaults=_all_concealed(given.defaults))
     defaults = found.defaults
@@ -126,7 +125,7 @@ def concealed(given: Given) -> Given:
                 nested = given.template_in(name)
             except RequestLimitExceeded:
                 return replace(found, defaults=_all_concealed(defaults))
-            except StackValidationFailed:  # it is some other file
+            except StackValidationFailed:  # the file is not a template
                 continue
             defaults = replace(found, defaults=defaults).concealing(nested).defaults
     return replace(found, defaults=defaults)
@@ -137,10 +136,10 @@ def _all_concealed(values: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _environment(written: Mapping[str, Any] | str) -> Mapping[str, Any]:
-    """Return the members of an environment.
+    """Parse an environment and check its sections.
 
     Raises:
-        StackValidationFailed: it is none.
+        StackValidationFailed: the environment is malformed.
     """
     found = read(written, {}) if isinstance(written, str) else written
     if found is None:
@@ -155,13 +154,13 @@ def _environment(written: Mapping[str, Any] | str) -> Mapping[str, Any]:
             raise NotSupported(f"The environment section {name} is not supported.")
     for name in ("parameters", "parameter_defaults", "resource_registry"):
         if not isinstance(found.get(name) or {}, dict):
-            raise StackValidationFailed("it must be a mapping with names", name)
+            raise StackValidationFailed("it must be a mapping", name)
     return found
 
 
 def _types(registry: Mapping[str, Any]) -> dict[str, str]:
-    """Return the types that stand for others."""
+    """Return the type mappings of a `resource_registry`."""
     if registry.get("resources"):
-        raise NotSupported("resource_registry.resources: there are no hooks for single resources.")
+        raise NotSupported("resource_registry.resources: per-resource entries are not supported.")
     named = {name: one for name, one in registry.items() if name not in ("resources", "base_url")}
     return {name: as_text(one) for name, one in named.items() if one}

@@ -33,7 +33,7 @@ _DEPTH_MAX: Final = 5
 
 
 async def list_events(state: Orchestration, call: Call[None]) -> ResponseBody:
-    """List the events of a stack, the oldest first."""
+    """List a stack's events, oldest first."""
     stack = await find_stack(state, call)
     return {"events": await state.read(_listed, call, stack, _conditions(call))}
 
@@ -60,7 +60,7 @@ def _conditions(call: Call[Any]) -> list[ColumnElement[bool]]:
 def _listed(
     tx: Transaction, call: Call[Any], stack: StackRow, conditions: list[ColumnElement[bool]]
 ) -> list[Json]:
-    """Return a page of events, of a stack and of those within it as deep as a query asks."""
+    """Return a page of a stack's events, including nested stacks down to `nested_depth`."""
     family: dict[str, StackSummaryRow] = {stack["id"]: stack}
     level = [stack["id"]]
     for _ in range(min(call.query.number("nested_depth"), _DEPTH_MAX)):

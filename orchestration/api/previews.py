@@ -1,4 +1,4 @@
-"""What a stack would have, and what a change would do to it."""
+"""Views for the previews of a stack's creation and update."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from orchestration.template.values import as_json
 
 
 def planned(design: Design) -> list[Json]:
-    """Return the resources that a new stack would have."""
+    """Return the resources that creating the stack would produce."""
     expected = Expected(design)
     return [
         {
@@ -39,7 +39,7 @@ _LISTS = {Do.CREATE: "added", Do.UPDATE: "updated", Do.KEEP: "unchanged", Do.RET
 
 
 def changes(stack: StackRow, design: Design, forecast: Forecast) -> dict[str, list[Json]]:
-    """Return what a change would do to each resource."""
+    """Return the resources grouped by what the update would do to them."""
     found: dict[str, list[Json]] = {name: [] for name in _LISTS.values()}
     for name, step in forecast.steps.items():
         told = _told(stack, name, design.resources[name].type, step.row)

@@ -1,4 +1,4 @@
-"""Resources of stacks, and signals to them."""
+"""Routes for the resources of a stack, and for signals to them."""
 
 from __future__ import annotations
 
@@ -34,14 +34,14 @@ _DEPTH_MAX: Final = 5
 
 
 def _times(tx: Transaction, stack_id: str) -> dict[str, views.Timestamps]:
-    """Return when each resource was made and changed."""
+    """Return the timestamps of a stack's resources by row id."""
     columns = (table.c.id, table.c.created_at, table.c.updated_at)
     rows = tx.rows(select(*columns).where(table.c.stack_id == stack_id), views.Timestamps)
     return {row["id"]: row for row in rows}
 
 
 def _listed(tx: Transaction, call: Call[Any], stack: StackSummaryRow, depth: int) -> list[Json]:
-    """Return the resources of a stack, and of those within it down to a depth."""
+    """Return the resources of a stack, including nested stacks down to `depth`."""
     rows, times = resources.of_stack(tx, stack["id"]), _times(tx, stack["id"])
     found = [
         {**views.resource(call, stack, row, rows, times[row.id]), "stack_name": stack["name"]}
@@ -106,7 +106,7 @@ async def get_metadata(state: Orchestration, call: Call[None]) -> ResponseBody:
 
 
 async def mark_resource(state: Orchestration, call: Call[Mark]) -> None:
-    """Have a resource made anew at the stack's next update, or not."""
+    """Mark a resource unhealthy, so that the next update replaces it, or healthy again."""
     stack, name = await find_stack(state, call), call.path["resource_name"]
 
     def run(transaction: Transaction) -> None:
@@ -128,9 +128,9 @@ async def signal_resource(state: Orchestration, call: Call[None]) -> None:
 
 
 async def take_signal(state: Orchestration, call: Call[None]) -> None:
-    """Take a signal from whoever knows the URL of a resource."""
+    """Signal a resource through its signed URL, without a token."""
     resource_id = call.path["resource_id"]
-    missing = NotFound("There is nothing here that takes signals.")
+    missing = NotFound("No resource has this signal URL.")
     if not state.is_signal_code(resource_id, call.path["code"]):
         raise missing
 

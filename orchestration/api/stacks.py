@@ -1,4 +1,4 @@
-"""Stacks."""
+"""Routes for stacks and their outputs."""
 
 from __future__ import annotations
 
@@ -95,7 +95,7 @@ async def list_stacks(state: Orchestration, call: Call[None]) -> ResponseBody:
 async def _checked(
     state: Orchestration, call: Call[Any], given: Given, name: str, stack_id: str
 ) -> tuple[Design, Forecast]:
-    """Return what a stack is to be and what that takes, if it can be."""
+    """Validate a request; return the stack's definition and the forecast of its changes."""
     project_id, neighbours = call.path["project_id"], state.neighbours
     imports = await state.read(stacks.exports, project_id)
     facts = Facts(name=name, id=stack_id, project_id=project_id, region=neighbours.region)
@@ -116,7 +116,7 @@ async def _checked(
 async def _with_rights(
     state: Orchestration, call: Call[Any], work: Callable[[Transaction, Rights], StackRow]
 ) -> StackRow:
-    """Return what a transaction makes of the caller's rights, which it keeps if it commits."""
+    """Run a transaction with a new trust, which is deleted unless the stack keeps it."""
     identity = state.neighbours.identity
     rights = await hand_over(identity, call.caller)
     try:
@@ -131,7 +131,7 @@ async def _with_rights(
 
 
 def _columns(body: StackBody) -> Json:
-    """Return what a request says besides what the stack is to be."""
+    """Return the stack's columns for the options that a request sets."""
     told = {
         "timeout_min": body.timeout_mins,
         "keeps_failures": body.disable_rollback,
@@ -169,10 +169,10 @@ async def create_stack(state: Orchestration, call: Call[NewStack]) -> ResponseBo
 
 
 def _check_new(tx: Transaction, project_id: str, name: str, limit: int) -> None:
-    """See that a project may have one more stack, with a name.
+    """Check that a new stack's name is free and that the project's quota allows it.
 
     Raises:
-        ConflictError: it may not.
+        ConflictError: the name is taken, or the quota is exceeded.
     """
     mine = (table.c.project_id == project_id) & (table.c.deleted_at == "")
     if tx.row(select(table.c.id).where(mine, table.c.name == name)):
@@ -182,7 +182,7 @@ def _check_new(tx: Transaction, project_id: str, name: str, limit: int) -> None:
 
 
 async def preview_stack(state: Orchestration, call: Call[NewStack]) -> ResponseBody:
-    """Show what a new stack would have."""
+    """Preview the creation of a stack."""
     call.project_in_path()
     given = await compute(state, call, given_by, call.body)
     design, _ = await _checked(state, call, given, call.body.stack_name, "None")
@@ -200,7 +200,7 @@ async def preview_stack(state: Orchestration, call: Call[NewStack]) -> ResponseB
 
 
 async def lead_to_stack(state: Orchestration, call: Call[None]) -> RedirectResponse:
-    """Find a stack by name or id, and lead to it."""
+    """Redirect a stack's name or id to its canonical URL."""
     project_id = call.project_in_path()
     stack = await state.read(stacks.find, project_id, call.path["stack_identity"])
     below = call.request.scope["path"].rstrip("/").rpartition("/")[2]
@@ -217,7 +217,7 @@ _PARTS: Final = {
     "actions": "POST",
     "abandon": "DELETE",
 }
-"""Parts of a stack that are also found below its name, and by which method."""
+"""Subresources that are also redirected from the stack's name → their HTTP method."""
 
 
 async def get_stack(state: Orchestration, call: Call[None]) -> ResponseBody:
@@ -229,19 +229,19 @@ async def get_stack(state: Orchestration, call: Call[None]) -> ResponseBody:
 
 
 async def replace_stack(state: Orchestration, call: Call[StackChanges]) -> None:
-    """Change a stack to a whole new template."""
+    """Update a stack, replacing its template and parameters."""
     await _update(state, call, keeps_former=False)
 
 
 async def change_stack(state: Orchestration, call: Call[StackChanges]) -> None:
-    """Change a stack, keeping what is not said."""
+    """Update a stack, keeping the template and parameters that the request omits."""
     await _update(state, call, keeps_former=True)
 
 
 async def _new_given(
     state: Orchestration, call: Call[StackChanges], stack: StackRow, *, keeps_former: bool
 ) -> Given:
-    """Return what a stack is to be after a change."""
+    """Return the stack's inputs after the update."""
     if not keeps_former:
         return await compute(state, call, given_by, call.body)
     former = await state.read(stacks.given_of, stack)
@@ -253,10 +253,10 @@ async def _new_given(
 
 
 def _check_fixed(former: Design | None, design: Design) -> None:
-    """See that parameters that must not change do not.
+    """Check that no immutable parameter changes.
 
     Raises:
-        StackValidationFailed: one would.
+        StackValidationFailed: an immutable parameter would change.
     """
     for name, one in design.template.parameters.items():
         before = former.values if former else {}
@@ -276,7 +276,7 @@ async def _update(state: Orchestration, call: Call[StackChanges], *, keeps_forme
     def run(transaction: Transaction, rights: Rights) -> StackRow:
         fresh = stack_of(transaction, call)
         _check_changeable(fresh)
-        # What was checked, here or by a change set, holds only for that revision.
+        # The validation above, or a change set's, is valid only for that revision.
         expected = call.request.headers.get(REVISION_HEADER, str(stack["revision"]))
         if expected != str(fresh["revision"]):
             raise ConflictError(f"Stack {stack['name']} has changed since this update was planned.")
@@ -293,12 +293,12 @@ def _check_changeable(stack: StackRow) -> None:
 
 
 async def preview_replacement(state: Orchestration, call: Call[StackChanges]) -> ResponseBody:
-    """Show what a whole new template would change."""
+    """Preview an update that replaces the template and parameters."""
     return await _preview(state, call, keeps_former=False)
 
 
 async def preview_change(state: Orchestration, call: Call[StackChanges]) -> ResponseBody:
-    """Show what a partial change would change."""
+    """Preview an update that keeps what the request omits."""
     return await _preview(state, call, keeps_former=True)
 
 
@@ -312,7 +312,7 @@ async def _preview(
 
 
 async def delete_stack(state: Orchestration, call: Call[None]) -> None:
-    """Delete a stack, with all that it made."""
+    """Delete a stack and its resources."""
     await find_stack(state, call)
 
     def run(transaction: Transaction, rights: Rights) -> StackRow:
@@ -324,14 +324,14 @@ async def delete_stack(state: Orchestration, call: Call[None]) -> None:
 
 
 async def act_on_stack(state: Orchestration, call: Call[Actions]) -> ResponseBody:
-    """Check a stack, or cancel what is being done to it."""
+    """Check a stack's resources, or cancel its creation or update."""
     await find_stack(state, call)
     named = list(call.body.model_fields_set)
     if len(named) != 1:
         raise InvalidError("Only one action can be specified")
     (name,) = named
     if name in ("suspend", "resume"):
-        raise NotSupported(f"Stacks cannot {name} here; servers can be stopped and started.")
+        raise NotSupported(f"Stack {name} is not supported. Stop or start its servers instead.")
 
     def run(transaction: Transaction) -> None:
         stack = stack_of(transaction, call)
@@ -341,7 +341,7 @@ async def act_on_stack(state: Orchestration, call: Call[Actions]) -> ResponseBod
             return
         is_open = stack["status"] == Status.IN_PROGRESS
         if not is_open or stack["action"] not in (Action.CREATE, Action.UPDATE):
-            raise NotSupported("Cancelling is only for a stack that is being created or updated.")
+            raise NotSupported("Only a creation or update that is in progress can be cancelled.")
         if name == "cancel_update":
             completion.undo(transaction, stack, "the user cancelled it")
         else:

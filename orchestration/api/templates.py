@@ -1,4 +1,4 @@
-"""Templates: those of stacks, what they may say, and whether one makes sense."""
+"""Routes for a stack's template, template validation, resource types and template versions."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ from orchestration.template.values import has_secret
 
 
 async def _given(state: Orchestration, call: Call[Any]) -> Given:
-    """Return what was given for the stack that a request names."""
+    """Return the inputs of the stack in the request's path."""
     stack = await find_stack(state, call)
     given = await state.read(stacks.given_of, stack)
     if given is None:
@@ -52,7 +52,7 @@ def _shown_template(written: Any) -> ResponseBody:
 
 
 async def get_environment(state: Orchestration, call: Call[None]) -> ResponseBody:
-    """Show the parameters that were given for a stack; hidden ones stay hidden."""
+    """Show a stack's environment, with hidden values masked."""
     given = await compute(state, call, concealed, await _given(state, call))
     return {
         "parameters": _shown(given.parameters),
@@ -73,7 +73,7 @@ async def get_files(state: Orchestration, call: Call[None]) -> ResponseBody:
 
 
 async def validate_template(state: Orchestration, call: Call[Asked]) -> ResponseBody:
-    """See whether a template makes sense, and show its parameters."""
+    """Validate a template, and show its parameters."""
     project_id = call.project_in_path()
     given = await compute(state, call, given_by, call.body)
     template = await compute(state, call, parse, given.template)
@@ -99,7 +99,7 @@ async def validate_template(state: Orchestration, call: Call[Asked]) -> Response
 
 
 async def list_types(_state: Orchestration, call: Call[None]) -> ResponseBody:
-    """List the types of resources."""
+    """List the resource types."""
     call.project_in_path()
     query = call.query
     kinds = sorted(every_kind().values(), key=lambda kind: kind.type)
@@ -119,7 +119,7 @@ def _kind(call: Call[Any]) -> Any:
 
 
 async def get_type(_state: Orchestration, call: Call[None]) -> ResponseBody:
-    """Show a type of resources."""
+    """Show the schema of a resource type."""
     kind = _kind(call)
     attributes = {name: {"description": about} for name, about in kind.attributes.items()}
     support = {"status": "SUPPORTED", "version": None, "message": None, "previous_status": None}
@@ -141,7 +141,7 @@ _HOT_TYPES: Final = {
 
 
 async def get_template_of_type(_state: Orchestration, call: Call[None]) -> ResponseBody:
-    """Show a template with one resource of a type, whose properties are parameters."""
+    """Generate a template with one resource of a type, and a parameter for each property."""
     kind = _kind(call)
     parameters = {
         name: {
@@ -170,7 +170,7 @@ async def get_template_of_type(_state: Orchestration, call: Call[None]) -> Respo
 
 
 async def list_template_versions(_state: Orchestration, call: Call[None]) -> ResponseBody:
-    """List the kinds of templates that there are."""
+    """List the supported template versions."""
     call.project_in_path()
     own = [f"heat_template_version.{one}" for one in (*HOT_VERSIONS, *HOT_NAMES)]
     found = [{"version": one, "type": "hot", "aliases": []} for one in own]
@@ -180,7 +180,7 @@ async def list_template_versions(_state: Orchestration, call: Call[None]) -> Res
 
 
 async def list_functions(_state: Orchestration, call: Call[None]) -> ResponseBody:
-    """List the functions that templates of a version can call."""
+    """List the intrinsic functions of a template version."""
     call.project_in_path()
     name, _, version = call.path["template_version"].partition(".")
     if name == "heat_template_version" and version in (*HOT_VERSIONS, *HOT_NAMES):
@@ -193,13 +193,13 @@ async def list_functions(_state: Orchestration, call: Call[None]) -> ResponseBod
 
 
 async def get_build_info(_state: Orchestration, call: Call[None]) -> ResponseBody:
-    """Show which program this is."""
+    """Show the version of the API and the engine."""
     call.project_in_path()
     return {"api": {"revision": __version__}, "engine": {"revision": __version__}}
 
 
 async def list_services(_state: Orchestration, call: Call[None]) -> ResponseBody:
-    """List the processes that work on stacks."""
+    """List the engine services; the list is always empty."""
     call.project_in_path()
     return {"services": []}
 

@@ -1,4 +1,4 @@
-"""Stacks, resources and events as Heat shows them."""
+"""Stacks, resources and events in the JSON format of Heat's API."""
 
 from __future__ import annotations
 
@@ -31,18 +31,18 @@ def path_of(stack: StackSummaryRow) -> str:
 
 
 def links(call: Call[Any], stack: StackSummaryRow, below: str = "") -> list[Json]:
-    """Return the address of a stack, or of something of it."""
+    """Return the links to a stack, or to its subresource at the path `below`."""
     found = [{"rel": "self", "href": call.url(f"{path_of(stack)}{below}")}]
     return [*found, {"rel": "stack", "href": call.url(path_of(stack))}] if below else found
 
 
 def moment(time: str) -> str | None:
-    """Return a time; null if it has not come."""
+    """Return a stored time, or None if it is not set."""
     return time or None
 
 
 def summary(call: Call[Any], stack: StackSummaryRow) -> Json:
-    """Return a stack in short."""
+    """Return a stack as an entry of a list."""
     return {
         "id": stack["id"],
         "stack_name": stack["name"],
@@ -63,7 +63,7 @@ def summary(call: Call[Any], stack: StackSummaryRow) -> Json:
 def details(
     call: Call[Any], stack: StackSummaryRow, design: Design | None, outputs: Sequence[Json]
 ) -> Json:
-    """Return a stack in full; parameters are missing where its template makes no sense."""
+    """Return a stack with all details; without parameters if its template is invalid."""
     return {
         **summary(call, stack),
         "parameters": {} if design is None else parameters_of(design),
@@ -77,7 +77,7 @@ def details(
 
 
 def parameters_of(design: Design) -> dict[str, Any]:
-    """Return the values of a stack's parameters; hidden ones stay hidden."""
+    """Return the values of a stack's parameters, with hidden ones masked."""
     declared = design.template.parameters
     shown = {name: declared[name].shown(value) for name, value in design.values.items()}
     pseudo = {name: one for name, one in design.pseudo_parameters().items() if one is not ABSENT}
@@ -87,7 +87,7 @@ def parameters_of(design: Design) -> dict[str, Any]:
 def outputs_of(
     design: Design | None, values: Mapping[str, Any], errors: Mapping[str, str]
 ) -> list[Json]:
-    """Return the outputs of a stack."""
+    """Return a stack's outputs with their descriptions and errors."""
     found = []
     for name, value in values.items():
         output = design.template.outputs.get(name) if design else None
@@ -103,7 +103,7 @@ def outputs_of(
 def resource(
     call: Call[Any], stack: StackSummaryRow, row: Row, rows: Sequence[Row], times: Timestamps
 ) -> Json:
-    """Return a resource."""
+    """Return the view of a resource; `rows` are all resources of its stack."""
     users = [one.name for one in rows if row.id in one.needs and not one.is_former]
     return {
         "resource_name": row.name,
@@ -120,7 +120,7 @@ def resource(
 
 
 def event(call: Call[Any], stack: StackSummaryRow, row: EventRow) -> Json:
-    """Return an event."""
+    """Return the view of an event."""
     below = f"/resources/{quote(row['name'], safe='')}/events/{row['id']}"
     return {
         "id": row["id"],
@@ -136,7 +136,7 @@ def event(call: Call[Any], stack: StackSummaryRow, row: EventRow) -> Json:
 
 
 def template_parameters(design_parameters: Mapping[str, Any]) -> dict[str, Json]:
-    """Return the parameters of a template, for people who are to give values."""
+    """Return a template's parameter declarations, as template validation shows them."""
     found = {}
     for name, one in design_parameters.items():
         told: Json = {

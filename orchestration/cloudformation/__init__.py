@@ -1,1 +1,1 @@
-"""CloudFormation's API on the cloud's stacks, which Heat's API shows too."""
+"""CloudFormation's API. It manages the same stacks as Heat's API."""

@@ -32,7 +32,7 @@ NOTHING_TO_DO: Final = "No updates are to be performed."
 
 
 async def heat_request(account: Account, asked: Wanted, former: Given | None = None) -> Json:
-    """Return what somebody asks for as a request to Heat."""
+    """Translate a CloudFormation request into the body of a request to Heat's API."""
     if former is None and asked.use_previous_template:
         raise CloudFormationError("ValidationError", "There is no previous template.")
     if asked.use_previous_template and (asked.template_body or asked.template_url):
@@ -78,7 +78,7 @@ def path_of(stack: StackRow) -> str:
 
 
 async def planned_changes(account: Account, stack: StackRow, body: Json) -> list[dict[str, Any]]:
-    """Return the changes that a request would make, in CloudFormation's words."""
+    """Preview an update, and return its changes as entries of a change set."""
     told = await account.heat("PUT", f"{path_of(stack)}/preview", body)
     found = []
     for name, action, replaces in (
@@ -107,13 +107,13 @@ def change_of(action: str, one: Json, replaces: str | None = None) -> dict[str, 
 
 
 def is_unchanged(body: Json, stack: StackRow, former: Given) -> bool:
-    """Return whether a request asks for what a stack is to be already."""
+    """Return whether a request has the stack's current template, parameters and tags."""
     asked = body["template"], body["parameters"], body.get("tags", stack["tags"])
     return asked == (former.template, former.parameters, stack["tags"])
 
 
 async def update_stack(account: Account, asked: UpdateStack) -> Answer:
-    """Change a stack."""
+    """Update a stack."""
     stack = await account.find(asked.stack_name)
     await once(account, stack["id"], asked, partial(_update, account, stack, asked))
     return {"StackId": stack_arn(stack)}
@@ -128,7 +128,7 @@ async def _update(account: Account, stack: StackRow, asked: UpdateStack) -> None
 
 
 async def delete_stack(account: Account, asked: DeleteStack) -> Answer:
-    """Delete a stack; it is no error if there is none."""
+    """Delete a stack; succeeds if it does not exist."""
     try:
         stack = await account.find(asked.stack_name)
     except CloudFormationError:
@@ -138,7 +138,7 @@ async def delete_stack(account: Account, asked: DeleteStack) -> Answer:
 
 
 async def cancel_update_stack(account: Account, asked: OfStack) -> Answer:
-    """Undo the update of a stack that is under way."""
+    """Cancel the update in progress, and roll the stack back."""
     stack = await account.find(asked.stack_name)
     cancel = partial(account.heat, "POST", f"{path_of(stack)}/actions", {"cancel_update": None})
     await once(account, stack["id"], asked, cancel)

@@ -11,6 +11,6 @@ from atoll.world import World
 
 
 def variables(config: Config, _data: Path, _world: World) -> dict[str, str]:
-    """Return the variable from which AWS's clients learn the address; none without the service."""
+    """Return the endpoint variable for AWS clients; empty if the service is disabled."""
     url = url_for_clients(config, SERVICES, "cloudformation")
     return {"AWS_ENDPOINT_URL_CLOUDFORMATION": url} if url else {}

@@ -37,11 +37,11 @@ from orchestration.service.transaction import Transaction
 
 _NESTED: Final = "AWS::CloudFormation::Stack"
 CHANGE_SETS_MAX: Final = 100
-"""Change sets of a project; the oldest go first."""
+"""Maximum number of change sets in a project; the oldest are deleted first."""
 
 
 async def create_change_set(account: Account, asked: CreateChangeSet) -> Answer:
-    """Look what a stack would become, and remember it until somebody wants it."""
+    """Preview the creation or update of a stack, and store it for later execution."""
     if asked.change_set_type == "CREATE":
         stack, path = None, "stacks"
         body = await heat_request(account, asked) | {"stack_name": asked.stack_name}
@@ -102,12 +102,12 @@ def _arn(account: Account, name: str, id_: str) -> str:
 
 
 def _stack_id(account: Account, stack: StackRow | None, name: str) -> str:
-    """Return the id of a stack; one that is not there yet has no more than a name."""
+    """Return a stack's ARN, without the id part if the stack does not exist yet."""
     return stack_arn(stack) if stack else f"arn:openstack:heat::{account.project_id}:stacks/{name}"
 
 
 async def _find(account: Account, asked: OfChangeSet) -> ChangeSetRow:
-    """Return a change set by its ARN, or by its name and that of its stack."""
+    """Return a change set by its ARN, or by its name and its stack's name."""
     named = asked.change_set_name
     is_it = table.c.id == named.rpartition("/")[2]
     if not named.startswith("arn:"):
@@ -123,7 +123,7 @@ async def _find(account: Account, asked: OfChangeSet) -> ChangeSetRow:
 
 
 def _with_execution(tx: Transaction, row: ChangeSetRow) -> ChangeSetRow:
-    """Return a change set, as OBSOLETE if anything was done to its stack since it was created."""
+    """Return a change set, as OBSOLETE if its stack has had another action since."""
     if row["execution"] != "AVAILABLE" or not row["stack_id"]:
         return row
     stack = stacks.get(tx, row["stack_id"])
@@ -153,7 +153,7 @@ def _summary(account: Account, row: ChangeSetRow) -> dict[str, Any]:
 
 
 async def describe_change_set(account: Account, asked: OfChangeSet) -> Answer:
-    """Show what a change set would do."""
+    """Show a change set and its changes."""
     if asked.include_property_values:
         raise CloudFormationError("ValidationError", "IncludePropertyValues is not supported.")
     row = await _find(account, asked)
@@ -170,7 +170,7 @@ async def list_change_sets(account: Account, asked: OfStack) -> Answer:
 
 
 async def execute_change_set(account: Account, asked: ExecuteChangeSet) -> Answer:
-    """Have what a change set describes."""
+    """Execute a change set."""
     row = await _find(account, asked)
     await once(account, row["stack_name"], asked, partial(_execute, account, row, asked))
     return {}
@@ -201,7 +201,7 @@ async def _execute(account: Account, row: ChangeSetRow, asked: ExecuteChangeSet)
 
 
 async def delete_change_set(account: Account, asked: OfChangeSet) -> Answer:
-    """Forget a change set; it is no error if there is none."""
+    """Delete a change set; succeeds if it does not exist."""
     try:
         row = await _find(account, asked)
     except CloudFormationError:

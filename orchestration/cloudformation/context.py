@@ -1,4 +1,4 @@
-"""Somebody who asks in a project, and how the cloud's stacks look to them."""
+"""The context of a CloudFormation request, and the routes that provide it to handlers."""
 
 from __future__ import annotations
 
@@ -30,11 +30,10 @@ TOKEN_MAX = 1024
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Account:
-    """A project in which somebody asks.
+    """The caller's project, which CloudFormation treats as an account.
 
     Attributes:
-        state: the cloud's stacks.
-        asker: asks the cloud's services, with the caller's rights.
+        client: calls other services with the caller's rights.
     """
 
     state: Orchestration
@@ -44,10 +43,10 @@ class Account:
     async def heat(
         self, method: str, path: str, body: object = None, headers: Mapping[str, str] | None = None
     ) -> Any:
-        """Return what Heat's API answers; paths are below the project's.
+        """Call Heat's API at a path relative to the project's URL, and return the JSON body.
 
         Raises:
-            Refusal: it refuses.
+            CloudFormationError: Heat's API rejected the request.
         """
         target = f"/v1/{self.project_id}/{path}"
         try:
@@ -58,10 +57,10 @@ class Account:
             raise CloudFormationError("ValidationError", str(error)) from error
 
     async def find(self, named: str) -> StackRow:
-        """Return a stack by its name, its id or its ARN.
+        """Return a stack by its name, id or ARN.
 
         Raises:
-            Refusal: there is none.
+            CloudFormationError: the stack does not exist.
         """
         identity = named.rpartition("/")[2]
         try:
@@ -70,17 +69,17 @@ class Account:
             raise missing(named) from error
 
     async def given(self, stack: StackRow) -> Given:
-        """Return what a stack is to be."""
+        """Return a stack's desired template, files and parameters."""
         given = await self.state.read(stacks.given_of, stack)
         if given is None:
             raise missing(stack["name"])
         return given
 
     async def template(self, asked: Template, former: Given | None = None) -> Any:
-        """Return the template that somebody asks for.
+        """Return the request's template: its body, the object at its URL, or the previous template.
 
         Raises:
-            Refusal: there is none there.
+            CloudFormationError: the request has no template, or the URL cannot be read.
         """
         if asked.template_body is not None:
             return asked.template_body
@@ -93,12 +92,12 @@ class Account:
         return former.template
 
     async def _read(self, url: str) -> str:
-        """Return a template from the cloud's own store; no other address is ever asked."""
+        """Download a template from this cloud's object store; other hosts are never contacted."""
         neighbours, world = self.state.neighbours, self.state.world
         origin = neighbours.store_url
         if urlsplit(url).netloc != urlsplit(origin).netloc:
             raise CloudFormationError(
-                "ValidationError", f"TemplateURL must lead to this cloud's store, {origin}."
+                "ValidationError", f"TemplateURL must point to this cloud's object store, {origin}."
             )
         store = StoreClient(world, self.state.config, origin, neighbours.region, self.asker)
         try:
@@ -113,12 +112,12 @@ class Account:
 
 
 def stack_arn(stack: StackSummaryRow) -> str:
-    """Return the id of a stack as AWS's clients see it."""
+    """Return a stack's ARN, which is its `StackId`."""
     return Facts(name=stack["name"], id=stack["id"], project_id=stack["project_id"]).arn
 
 
 def values(parameters: list[Parameter], former: Given | None) -> dict[str, Any]:
-    """Return the values that somebody gives for parameters."""
+    """Return the request's parameter values, resolving `UsePreviousValue` and masked values."""
     found, old = {}, None
     for one in parameters:
         name = one.parameter_key
@@ -139,12 +138,12 @@ Work: TypeAlias = Callable[[Account, F], Awaitable[Answer]]
 
 
 def reads(action: str, work: Work[F], model: type[F]) -> Route[Orchestration, F]:
-    """Return the route of an action that changes nothing."""
+    """Return the route of a read-only action."""
     return _route(action, work, model, is_change=False)
 
 
 def changes(action: str, work: Work[F], model: type[F]) -> Route[Orchestration, F]:
-    """Return the route of an action that changes something."""
+    """Return the route of a mutating action."""
     return _route(action, work, model, is_change=True)
 
 

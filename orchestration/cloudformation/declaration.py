@@ -1,4 +1,4 @@
-"""CloudFormation's API as a service of the cloud. Its stacks are those of orchestration."""
+"""Declares the CloudFormation service, which shares the orchestration service's stacks."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from orchestration.cloudformation.dialect import CloudFormationDialect, error_bo
 from orchestration.facade import Orchestration
 
 NAME: Final = "cloudformation"
-"""The service's type, its name in URLs, and what clients sign requests for."""
+"""The service's type, its name in URLs, and its name in request signatures."""
 ROUTES: Final = (*actions.ROUTES, *change_sets.ROUTES, *describe.ROUTES)
 PERMISSIONS: Final = {
     route.permission: "member@project" if route.is_audited else "reader@project" for route in ROUTES
@@ -23,10 +23,10 @@ PERMISSIONS: Final = {
 
 @asynccontextmanager
 async def _open(context: ServiceContext) -> AsyncIterator[Orchestration]:
-    """Find the cloud's stacks.
+    """Look up the running orchestration service.
 
     Raises:
-        RefusedError: orchestration does not run.
+        RefusedError: orchestration is not enabled.
     """
     await trio.lowlevel.checkpoint()
     yield context.service(Orchestration)

@@ -1,4 +1,4 @@
-"""Actions that show stacks and what belongs to them."""
+"""Read-only actions on stacks, resources, events, templates and exports."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ _AWS_STATUS: Final[Mapping[tuple[str, str], str]] = {
 
 
 def status_of(stack: StackSummaryRow) -> str:
-    """Return the status of a stack in CloudFormation's words."""
+    """Return a stack's status under CloudFormation's name."""
     action = _AWS_STATUS.get((stack["action"], stack["undone"]), stack["action"])
     return f"{action}_{stack['status']}"
 
@@ -95,13 +95,13 @@ async def _details(account: Account, stack: StackRow) -> dict[str, Any]:
 
 
 def _tags(stack: StackRow) -> list[dict[str, str]]:
-    """Return the tags that somebody gave here; Heat's are single words."""
+    """Return a stack's tags as pairs; Heat stores each as the string `key=value`."""
     pairs = (one.partition("=") for one in stack["tags"])
     return [{"Key": key, "Value": value} for key, _, value in pairs]
 
 
 async def describe_stacks(account: Account, asked: OfAnyStack) -> Answer:
-    """Show a stack, or all."""
+    """Show one stack, or all stacks of the project."""
     if asked.stack_name:
         return {"Stacks": [await _details(account, await account.find(asked.stack_name))]}
     mine = (table.c.project_id == account.project_id) & (table.c.deleted_at == "")
@@ -114,7 +114,7 @@ async def describe_stacks(account: Account, asked: OfAnyStack) -> Answer:
 
 
 async def list_stacks(account: Account, asked: ListStacks) -> Answer:
-    """List stacks, also those that were deleted lately."""
+    """List stacks, including recently deleted ones."""
     mine = select(*SUMMARY).where(table.c.project_id == account.project_id)
     newest = mine.order_by(table.c.created_at.desc())
     found = await account.state.read(lambda tx: tx.rows(newest, StackSummaryRow))
@@ -124,7 +124,7 @@ async def list_stacks(account: Account, asked: ListStacks) -> Answer:
 
 
 async def describe_stack_events(account: Account, asked: OfStack) -> Answer:
-    """Show the events of a stack, the newest first."""
+    """Show a stack's events, newest first."""
     stack = await account.find(asked.stack_name)
     mine = select(event_table).where(event_table.c.stack_id == stack["id"])
     latest = mine.order_by(event_table.c.number.desc()).limit(EVENTS_MAX)
@@ -232,7 +232,7 @@ def _parameter(one: Parameter) -> dict[str, Any]:
 
 
 async def validate_template(account: Account, asked: Summarized) -> Answer:
-    """See whether a template makes sense, and show its parameters."""
+    """Validate a template, and show its parameters."""
     written = await account.template(asked)
     await account.heat("POST", "validate", {"template": written})
     template = await account.state.compute(account.project_id, parse, written)
@@ -245,7 +245,7 @@ async def validate_template(account: Account, asked: Summarized) -> Answer:
 
 
 async def get_template_summary(account: Account, asked: Summarized) -> Answer:
-    """Show what a template, or that of a stack, takes and makes."""
+    """Show the parameters and resource types of a template, or of a stack's template."""
     former = None
     if asked.stack_name:
         former = await account.given(await account.find(asked.stack_name))
@@ -266,13 +266,13 @@ async def get_template_summary(account: Account, asked: Summarized) -> Answer:
 
 
 async def estimate_template_cost(account: Account, asked: Priced) -> Answer:
-    """Tell where costs are told: metering has them."""
+    """Parse a template and return this service's URL; costs are not estimated."""
     await account.state.compute(account.project_id, parse, await account.template(asked))
     return {"Url": account.state.url}
 
 
 async def list_exports(account: Account, _asked: Nothing) -> Answer:
-    """List what the project's stacks export."""
+    """List the exports of the project's stacks."""
     mine = (table.c.project_id == account.project_id) & (table.c.deleted_at == "")
 
     def run(transaction: Transaction) -> list[dict[str, str]]:
@@ -290,7 +290,7 @@ async def list_exports(account: Account, _asked: Nothing) -> Answer:
 
 
 async def describe_account_limits(account: Account, _asked: OfAnyStack) -> Answer:
-    """Show how many stacks the project may have."""
+    """Show the project's stack quota."""
     identity = account.state.neighbours.identity
     limits = await identity.quotas("orchestration", account.project_id)
     return {"AccountLimits": [{"Name": "StackLimit", "Value": limit_of(limits, "stacks")}]}

@@ -1,4 +1,4 @@
-"""What CloudFormation says when it does not do what it was asked."""
+"""Errors of CloudFormation's API."""
 
 from __future__ import annotations
 
@@ -12,5 +12,5 @@ class CloudFormationError(CodedError):
 
 
 def missing(name: str) -> CloudFormationError:
-    """Return the refusal for a stack that is not there, by which clients know that."""
+    """Return the error for an unknown stack. AWS clients match on its exact text."""
     return CloudFormationError("ValidationError", f"Stack with id {name} does not exist")

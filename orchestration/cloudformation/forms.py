@@ -1,7 +1,7 @@
 """The parameters of CloudFormation's actions.
 
-The field `stack_name` is the parameter `StackName`. A parameter that a model does not have is
-refused, because whoever sends it counts on its effect.
+The field `stack_name` is the parameter `StackName`. Unknown parameters are rejected, because the
+caller relies on their effect.
 """
 
 from __future__ import annotations
@@ -13,11 +13,11 @@ from pydantic.alias_generators import to_pascal
 
 Text = Annotated[str, Field(max_length=1024)]
 Unsupported = Annotated[str, Field(max_length=0)]
-"""A text that must be empty. No answer has a `NextToken`, for example."""
+"""A parameter that must be empty, such as `NextToken`, which no response contains."""
 
 
 class Form(BaseModel):
-    """Parameters, or a structure among them."""
+    """Base class for an action's parameters and for the structures nested in them."""
 
     model_config = ConfigDict(
         extra="forbid", alias_generator=to_pascal, populate_by_name=True, hide_input_in_errors=True
@@ -38,21 +38,21 @@ class Parameter(Form):
 
 
 class Tag(Form):
-    """A tag."""
+    """A stack tag."""
 
     key: Text
     value: Text
 
 
 class Template(Form):
-    """A template, or where one lies in the store."""
+    """A template's body, or its URL in the object store."""
 
     template_body: str | None = None
     template_url: Text | None = Field(default=None, alias="TemplateURL")
 
 
 class Wanted(Template):
-    """What a stack is to be. Some parameters mean nothing here, but clients always send them."""
+    """Parameters shared by the actions that create or update a stack."""
 
     stack_name: Text
     use_previous_template: bool = False
@@ -67,7 +67,7 @@ class Wanted(Template):
 
 
 class CreateStack(Wanted):
-    """A new stack."""
+    """Parameters of CreateStack."""
 
     timeout_in_minutes: Annotated[int, Field(ge=1, le=10_080)] | None = None
     on_failure: Literal["DO_NOTHING", "ROLLBACK"] | None = None
@@ -75,11 +75,11 @@ class CreateStack(Wanted):
 
 
 class UpdateStack(Wanted):
-    """Changes of a stack."""
+    """Parameters of UpdateStack."""
 
 
 class CreateChangeSet(Wanted):
-    """Changes that wait for somebody to want them."""
+    """Parameters of CreateChangeSet."""
 
     change_set_name: Annotated[str, Field(pattern=r"^[a-zA-Z][-a-zA-Z0-9]{0,127}$")]
     change_set_type: Literal["CREATE", "UPDATE"] = "UPDATE"
@@ -88,7 +88,7 @@ class CreateChangeSet(Wanted):
 
 
 class OfChangeSet(Form):
-    """A change set."""
+    """Parameters that identify a change set."""
 
     change_set_name: Text
     stack_name: Text = ""
@@ -97,14 +97,14 @@ class OfChangeSet(Form):
 
 
 class ExecuteChangeSet(OfChangeSet):
-    """A change set that is wanted now."""
+    """Parameters of ExecuteChangeSet."""
 
     client_request_token: Text = ""
     disable_rollback: bool = False
 
 
 class OfStack(Form):
-    """A stack."""
+    """Parameters that identify a stack."""
 
     stack_name: Text
     next_token: Unsupported = ""
@@ -113,28 +113,28 @@ class OfStack(Form):
 
 
 class DeleteStack(OfStack):
-    """A stack that is to go."""
+    """Parameters of DeleteStack."""
 
     retain_resources: Annotated[list[Text], Field(max_length=0)] = []
     deletion_mode: Literal["STANDARD"] = "STANDARD"
 
 
 class OfAnyStack(Form):
-    """A stack, or all."""
+    """Parameters that select one stack or, without a name, all stacks."""
 
     stack_name: Text = ""
     next_token: Unsupported = ""
 
 
 class ListStacks(Form):
-    """Which stacks to list."""
+    """Parameters of ListStacks."""
 
     stack_status_filter: list[Text] = []
     next_token: Unsupported = ""
 
 
 class OfResource(Form):
-    """A resource of a stack, or all."""
+    """Parameters that select one resource of a stack, or all of them."""
 
     stack_name: Text = ""
     logical_resource_id: Text = ""
@@ -142,7 +142,7 @@ class OfResource(Form):
 
 
 class Signal(Form):
-    """A signal to a resource."""
+    """Parameters of SignalResource."""
 
     stack_name: Text
     logical_resource_id: Text
@@ -151,7 +151,7 @@ class Signal(Form):
 
 
 class Summarized(Template):
-    """A template to look at."""
+    """Parameters of ValidateTemplate and GetTemplateSummary."""
 
     stack_name: Text = ""
     stack_set_name: Unsupported = ""
@@ -159,6 +159,6 @@ class Summarized(Template):
 
 
 class Priced(Template):
-    """A template whose cost is asked for."""
+    """Parameters of EstimateTemplateCost."""
 
     parameters: list[Parameter] = []

@@ -1,1 +1,1 @@
-"""Makes stacks what they are to be, step by step, whatever ends meanwhile."""
+"""The engine: converges each stack to its template, and resumes after a crash."""

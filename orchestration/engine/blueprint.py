@@ -1,4 +1,4 @@
-"""From what was given for a stack to its design, with all that can be checked before."""
+"""Builds a stack's definition from its inputs, and validates it before anything is created."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ from orchestration.template.design import Design, Facts, Given
 from orchestration.template.values import UNKNOWN
 
 RESOURCES_MAX: Final = 1000
-"""Resources of a stack, Heat's limit."""
+"""Maximum number of resources in one template, as in Heat."""
 
 
 async def design_for(state: Orchestration, stack: StackRow) -> Design:
-    """Return what a stack is to be.
+    """Build the definition of a stored stack.
 
     Raises:
-        StackValidationFailed: that makes no sense.
+        StackValidationFailed: its template or parameters are invalid.
     """
     project_id, region = stack["project_id"], state.neighbours.region
 
@@ -41,13 +41,13 @@ async def design_for(state: Orchestration, stack: StackRow) -> Design:
 
     given, exports = await state.read(read)
     if given is None:
-        raise StackValidationFailed("nobody said what the stack is to be")
+        raise StackValidationFailed("The stack has no template.")
     facts = Facts(name=stack["name"], id=stack["id"], project_id=project_id, region=region)
     return await state.compute(project_id, build, given, facts, exports)
 
 
 async def design_or_none(state: Orchestration, stack: StackRow) -> Design | None:
-    """Return what a stack is to be; None if that makes no sense, which its status explains."""
+    """Build the definition of a stored stack; None if it is invalid, which its status reports."""
     try:
         return await design_for(state, stack)
     except StackValidationFailed:
@@ -55,10 +55,10 @@ async def design_or_none(state: Orchestration, stack: StackRow) -> Design | None
 
 
 def build(given: Given, facts: Facts, exports: Mapping[str, Any]) -> Design:
-    """Return a design whose resources are in the order in which they are made.
+    """Build a stack's definition, including the implicit dependencies between resource types.
 
     Raises:
-        StackValidationFailed: something given makes no sense; the error names the place.
+        StackValidationFailed: the inputs are invalid; the error has the path in the template.
     """
 
     def imported(name: str) -> Any:
@@ -73,7 +73,7 @@ def build(given: Given, facts: Facts, exports: Mapping[str, Any]) -> Design:
 
 
 def check_types(design: Design) -> dict[str, Kind]:
-    """Return the resource types that a template uses, by the names that it uses.
+    """Return the resource types that a template uses, by their names in the template.
 
     Raises:
         StackValidationFailed: one is unknown, or there are too many resources.
@@ -91,18 +91,18 @@ def _kind(name: str, type_: str, given: Given) -> Kind:
 
 
 class Expected:
-    """The resources of a template before any is there: what one may ask of them, not the answer."""
+    """Stands in for resources that do not exist yet, and checks the names of attributes."""
 
     def __init__(self, design: Design) -> None:
-        """Take the template."""
+        """Use the resources of a definition."""
         self._design = design
 
     def reference(self, _name: str) -> Any:
-        """Return that it is not known."""
+        """Return UNKNOWN."""
         return UNKNOWN
 
     def attribute(self, name: str, attribute: str) -> Any:
-        """Return that it is not known, if there will be such an attribute."""
+        """Check that the resource's type has the attribute, and return UNKNOWN."""
         kind = kind_of(self._design.resources[name].type, self._design.given)
         if attribute and not kind.has_attribute(attribute):
             raise StackValidationFailed(
@@ -112,10 +112,10 @@ class Expected:
 
 
 def check(design: Design) -> dict[str, dict[str, Any]]:
-    """Check all of a template that needs no other service; return each resource's properties.
+    """Validate a template without calling other services; return each resource's properties.
 
     Raises:
-        StackValidationFailed: something is wrong; the error names the place.
+        StackValidationFailed: the template is invalid; the error has the path.
     """
     expected, found = Expected(design), {}
     for name in design.order():
@@ -132,15 +132,14 @@ def check(design: Design) -> dict[str, dict[str, Any]]:
 async def check_references(
     design: Design, properties: Mapping[str, Mapping[str, Any]], find: Find
 ) -> None:
-    """Check that the things exist which the properties name.
+    """Check that the images, flavors, networks and so on that properties name exist.
 
     Args:
-        properties: as `check` returned them.
-        find: returns ids of things that the template names.
+        properties: the result of `check`.
 
     Raises:
-        StackValidationFailed: one does not; the error names the place.
-        RefusedError: a service that has to know does not answer.
+        StackValidationFailed: a name or id is unknown; the error has the path.
+        RefusedError: a service rejected the lookup, or failed.
     """
     for name, values in properties.items():
         await trio.lowlevel.checkpoint()

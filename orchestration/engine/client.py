@@ -1,4 +1,4 @@
-"""Asks the cloud's services for a stack, with the rights of its user."""
+"""The client with which the engine calls other services on behalf of a stack's user."""
 
 from __future__ import annotations
 
@@ -17,21 +17,16 @@ from orchestration.resources.resource_type import RefusedError
 from orchestration.service.trusts import Rights, key_of, token_of
 
 TOKEN_LIFE_S: Final = 300.0
-"""How long a token is used. A new one is free, and takes note of rights that were lost."""
+"""How long a token is reused. Issuing one is cheap, and picks up revoked roles."""
 
 
 class Asker:
-    """Asks in the name of one user.
-
-    Attributes:
-        identity: knows the user.
-        rights: the user's.
-    """
+    """Calls the cloud's services with one user's delegated rights."""
 
     def __init__(
         self, identity: Identity, operations: Operations, rights: Rights, token: str = ""
     ) -> None:
-        """Take the rights with which to ask, and a token that has them, if there is one."""
+        """Use `token` until it is due for renewal; without one, issue a token on first use."""
         self.identity = identity
         self.rights = rights
         self._operations = operations
@@ -41,10 +36,10 @@ class Asker:
         self._until_s = identity.now_s() + TOKEN_LIFE_S if token else 0.0
 
     def token(self) -> str:
-        """Return a token.
+        """Return a valid token.
 
         Raises:
-            ForbiddenError: the user has no rights any more.
+            ForbiddenError: the user has lost the roles or deleted the trust.
         """
         now_s = self.identity.now_s()
         if now_s >= self._until_s:
@@ -53,7 +48,7 @@ class Asker:
         return self._token
 
     async def key(self) -> AccessKey:
-        """Return an access key, the same each time."""
+        """Return the access key for signing S3 and IAM requests; it is created on first use."""
         async with self._key_wanted:
             self._key = self._key or await key_of(self.identity, self.rights)
             return self._key
@@ -79,16 +74,16 @@ class Asker:
             except ServiceError as error:
                 if error.status != 401:
                     raise
-            self._until_s = 0.0  # a token ends with what it was made from
+            self._until_s = 0.0  # the token may have been revoked, so retry once with a new one
             return (await send()).json
         except ServiceError as error:
-            message = " ".join(str(error).split()) or f"It answered {error.status}."
+            message = " ".join(str(error).split()) or f"The {service} service returned status {error.status}."
             raise RefusedError(error.status, message) from error
 
     async def find_id(self, kind: str, named: str) -> str:
-        """Return the id of a thing, given its id or name; see `references.find_id`."""
+        """Resolve a name or id to an id; see `references.find_id`."""
         return await find_id(self.ask, self.rights.project_id, kind, named)
 
 
 _SAFE: Final = "/?&=%:@!$'()*+,;~#[]"
-"""Paths come encoded; what is left to encode are characters that no path can have."""
+"""Paths arrive percent-encoded, so only characters that are invalid in a URL are encoded."""

@@ -1,4 +1,4 @@
-"""How an action on a stack ends: well, with the outputs; or badly, with the reason."""
+"""Records the end of a stack action: its outputs, or its failure and the start of a rollback."""
 
 from __future__ import annotations
 
@@ -82,21 +82,21 @@ def evaluate_outputs(board: Board) -> Outputs:
 
 
 def reason_of(stack: StackRow, board: Board, stop: str) -> str:
-    """Return why an action failed; `stop` says why no more steps were taken, if anything does."""
+    """Return a failed action's status reason; `stop` is why the engine stopped early."""
     if not board.failures:
-        return stop or f"Stack {stack['action']} stopped, with something left to do"
+        return stop or f"Stack {stack['action']} stopped before all resources were complete"
     first = min(board.failures, key=lambda row: row.reason.startswith("Stopped"))
     return f"Resource {first.action} failed: {first.reason}"
 
 
 def fail(tx: Transaction, stack: StackRow, reason: str) -> None:
-    """Note that an action failed, and undo it unless the user wants to look at what is there."""
+    """Record that an action failed. Roll back a creation or update unless rollback is disabled."""
     action = stack["action"]
     is_undone = action in (Action.CREATE, Action.UPDATE) and not stack["keeps_failures"]
     if not is_undone:
         failed = {"status": Status.FAILED, "reason": reason}
         if action == Action.ROLLBACK:
-            failed["reason"] = f"{reason}; it was to undo: {stack['cause']}"
+            failed["reason"] = f"{reason}; the rollback was caused by:  {stack['cause']}"
         stacks.change(tx, stack["id"], failed)
         return
     stacks.change(tx, stack["id"], {"status": Status.FAILED, "reason": reason})
@@ -104,7 +104,7 @@ def fail(tx: Transaction, stack: StackRow, reason: str) -> None:
 
 
 def undo(tx: Transaction, stack: StackRow, cause: str) -> StackRow:
-    """Begin to have a stack as it last was as a whole, or without anything if it never was."""
+    """Start a rollback to the last successful inputs, or to an empty stack if there are none."""
     former = stacks.given_of(tx, stack, "sealed_settled") or NOTHING
     return stacks.begin(
         tx, stack, Action.ROLLBACK, given=former, undone=stack["action"], cause=cause

@@ -1,4 +1,4 @@
-"""What the types of resources are handed: see `orchestration.resources.resource_type.Job`."""
+"""The engine's implementation of `orchestration.resources.resource_type.Job`."""
 
 from __future__ import annotations
 
@@ -25,13 +25,11 @@ T = TypeVar("T")
 
 @dataclass(kw_only=True)
 class ResourceJob:
-    """A job; its attributes are those of the protocol.
+    """The context of one operation on a resource; see `Job` for the public attributes.
 
     Attributes:
-        orchestration: where facts are noted.
-        asker: asks with the user's rights.
-        stack: its stack.
-        begun_ms: when the thing began to be made or changed.
+        client: calls services with the rights of the stack's user.
+        begun_ms: when the current operation on the resource started.
     """
 
     name: str
@@ -59,7 +57,7 @@ class ResourceJob:
         return self.properties.get(name)
 
     def saying(self, properties: Mapping[str, Any], former: Mapping[str, Any]) -> Job:
-        """Return the same job with other properties."""
+        """Return a copy of the job with other properties."""
         return replace(self, properties=properties, former=former)
 
     async def ask(
@@ -70,7 +68,7 @@ class ResourceJob:
         body: object = None,
         headers: Mapping[str, str] | None = None,
     ) -> Any:
-        """Return the JSON that a service answers."""
+        """Send a request to a service, and return the JSON body of its response."""
         return await self.asker.ask(service, method, path, body, headers)
 
     async def compute(self, function: Callable[..., T], *arguments: object) -> T:
@@ -78,20 +76,20 @@ class ResourceJob:
         return await self.orchestration.compute(self.project_id, function, *arguments)
 
     async def note(self, **facts: Any) -> None:
-        """Remember facts about the resource."""
+        """Store values in the resource's `memory`."""
         memory = await self.orchestration.write(resources.remember, self.row_id, facts)
         self.memory.update(memory)  # in place, because the copies made by `saying` share it
 
     async def recall(self, thing_id: str) -> Mapping[str, Any]:
-        """Return what was noted about the resource of the stack that something stands for.
+        """Return the `memory` of the resource in this stack that has the reference `thing_id`.
 
         Raises:
-            ConflictError: there is none.
+            ConflictError: the stack has no such resource.
         """
         return (await self._find(thing_id)).state.memory
 
     async def pass_on(self, thing_id: str, told: Mapping[str, Any]) -> None:
-        """Signal the resource of the stack that something stands for."""
+        """Forward a signal to the resource in this stack that has the reference `thing_id`."""
         row = await self._find(thing_id)
         await row.kind.signal(self._for(row), told)
 
@@ -111,11 +109,11 @@ class ResourceJob:
         return wall_s(self.orchestration.world.clock)
 
     def age_s(self) -> float:
-        """Return for how long the thing has been made or changed."""
+        """Return the seconds since the current operation on the resource started."""
         return self.now_s() - self.begun_ms / 1e3
 
     def signal_url(self) -> str:
-        """Return the URL at which anybody who has it can signal the resource."""
+        """Return the signed URL that signals the resource without a token."""
         return self.orchestration.signal_url(self.row_id)
 
 
@@ -127,7 +125,7 @@ def job_for(
     asker: Asker,
     store: Store,
 ) -> ResourceJob:
-    """Return the job for a resource as it is remembered."""
+    """Return a job with the resource's stored properties and memory."""
     start = f"{stack['name']}-{row.name}"[:NAME_LENGTH_MAX]
     return ResourceJob(
         name=row.name,

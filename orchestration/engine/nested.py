@@ -1,4 +1,4 @@
-"""The stacks within a stack, as the types of resources use them."""
+"""The engine's implementation of `Children`: operations on a resource's nested stack."""
 
 from __future__ import annotations
 
@@ -21,22 +21,22 @@ from orchestration.template.secrecy import masked
 
 
 class StacksWithin:
-    """See `orchestration.resources.resource_type.Children`.
+    """Manages the nested stack of one resource; see `resource_type.Children`.
 
-    A stack within another one has its rights, and leaves it to the outer one to undo anything.
+    A nested stack borrows its parent's rights. It never rolls back by itself; its parent does that.
     """
 
     def __init__(
         self, orchestration: Orchestration, stack: StackRow, resource_id: str, rights: Rights
     ) -> None:
-        """Take the outer stack, and the resource that is the inner one."""
+        """Bind to the parent stack and the resource that represents the nested stack."""
         self._orchestration = orchestration
         self._stack = stack
         self._resource_id = resource_id
         self._rights = replace(rights, is_own=False)
 
     async def create(self, name: str, given: Given) -> str:
-        """Begin the stack of the resource, unless it has one already; return its id."""
+        """Start creating the nested stack, unless it exists; return its id."""
 
         def run(transaction: Transaction) -> str:
             if found := self._found(transaction):
@@ -60,11 +60,11 @@ class StacksWithin:
         return await self._orchestration.write(run)
 
     async def find(self) -> str:
-        """Return the id of the resource's stack; empty if it has none."""
+        """Return the id of the nested stack, or an empty string."""
         return await self._orchestration.read(self._found)
 
     async def update(self, stack_id: str, given: Given) -> None:
-        """Begin to change a stack, unless it is to be so already and nothing failed."""
+        """Start updating the nested stack, if its inputs have changed or it has failed."""
 
         def run(transaction: Transaction) -> None:
             stack = self._get(transaction, stack_id)
@@ -80,7 +80,7 @@ class StacksWithin:
         await self._orchestration.write(run)
 
     async def delete(self, stack_id: str) -> None:
-        """Begin to delete a stack."""
+        """Start deleting the nested stack."""
 
         def run(transaction: Transaction) -> None:
             stack = self._get(transaction, stack_id)
@@ -90,7 +90,7 @@ class StacksWithin:
         await self._orchestration.write(run)
 
     async def look(self, stack_id: str) -> Child | None:
-        """Return a stack; None if there is none any more."""
+        """Return the nested stack's status, outputs and resources; None if it is deleted."""
 
         def run(transaction: Transaction) -> Child | None:
             stack = self._get(transaction, stack_id)

@@ -1,6 +1,6 @@
 """Checks the nested stacks of a template before anything is created.
 
-It looks only at what is known beforehand, and only for a bounded time. The engine enforces the same
+It checks only values that are known beforehand, for a bounded time. The engine enforces the same
 limits on whatever this could not foresee: see `orchestration.service.tree`.
 """
 
@@ -27,7 +27,7 @@ _GROUPS: Final = {
     "OS::Heat::ResourceGroup": ("resource_def", "count"),
     "OS::Heat::AutoScalingGroup": ("resource", "min_size"),
 }
-"""Type of a group → the properties that say what its members are, and how many at least."""
+"""Group type → its properties for the member definition and for the minimum number of members."""
 
 
 def check_nesting(design: Design) -> None:
@@ -40,7 +40,7 @@ def check_nesting(design: Design) -> None:
 
 
 class _Walk:
-    """Visits a tree depth first, with one member standing for all of a group."""
+    """Visits nested stacks depth first. One member represents all members of a group."""
 
     def __init__(self) -> None:
         self._resource_count = self._steps = 0
@@ -81,7 +81,7 @@ def _reading_steps(given: Given) -> int:
 
 
 def _nested(kind: Kind, properties: Mapping[str, Any], outer: Given) -> tuple[Given, int]:
-    """Return what a nested stack is created from, and how often; 0 times if that is not known."""
+    """Return a nested stack's inputs and its number of copies; 0 if they are not known yet."""
     if isinstance(kind, TemplateKind):
         return replace(outer, template=outer.files[kind.type], parameters=properties), 1
     if isinstance(kind, Stack):

@@ -1,7 +1,7 @@
-"""Decides what to do next for a stack, from what it is to be and what is there. No I/O.
+"""Plans the next steps for a stack by comparing its definition with its resources. No I/O.
 
-The same decisions create, change, delete and undo a stack: what it is to be differs, and that is
-all. Whoever asks again after a crash gets the steps that are left.
+Create, update, delete and rollback use the same logic and differ only in the desired definition.
+Planning again after a crash yields the remaining steps.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from orchestration.template.values import UNKNOWN
 
 
 class Action(StrEnum):
-    """What is done to a stack or resource."""
+    """The action on a stack or resource, as in the first half of Heat's `CREATE_COMPLETE`."""
 
     CREATE = "CREATE"
     UPDATE = "UPDATE"
@@ -34,7 +34,7 @@ class Action(StrEnum):
 
 
 class Status(StrEnum):
-    """How far that is."""
+    """The progress of an action, as in the second half of Heat's `CREATE_COMPLETE`."""
 
     IN_PROGRESS = "IN_PROGRESS"
     COMPLETE = "COMPLETE"
@@ -43,22 +43,18 @@ class Status(StrEnum):
 
 @dataclass(frozen=True, kw_only=True)
 class Row:
-    """A resource as it is remembered.
+    """A stored resource of a stack, with its state decrypted.
 
     Attributes:
-        id: of the row, for good.
-        name: in the template.
-        type: in the template.
-        thing_id: id of the thing; empty before one is made.
-        action: what was last done.
-        status: how far that is.
-        reason: why it failed, if it did.
-        revision: of the stack, when that was.
-        begun_ms: when that began.
-        is_former: whether another row has taken its place.
-        is_kept: whether the thing stays when the resource goes.
-        needs: ids of the rows whose things it needs.
-        state: what else is remembered.
+        id: the row's id, which never changes.
+        name: the logical name in the template.
+        type: the type as the template spells it.
+        thing_id: the physical resource's id; empty until it is created.
+        revision: the stack's revision when the last action on the resource started.
+        begun_ms: when that action started.
+        is_former: whether the resource has been replaced and awaits deletion.
+        is_kept: whether its deletion policy retains the physical resource.
+        needs: the row ids of its dependencies.
     """
 
     id: str
@@ -77,23 +73,22 @@ class Row:
 
     @property
     def kind(self) -> Kind:
-        """Its type."""
+        """The implementation of the resource's type."""
         return kind_named(self.state.kind or self.type)
 
 
 @dataclass(frozen=True, kw_only=True)
 class State:
-    """What is remembered of a resource beside its row's columns.
+    """The encrypted part of a stored resource. The field names are the stored format.
 
     Attributes:
-        kind: the name of its type, whatever the template calls that.
-        properties: as the template says them.
-        resolved: the same with ids in place of names; None before anything was made.
-        former: the resolved ones before an update.
-        attributes: of the thing, when it was last looked at.
-        memory: what its type has noted.
-        update_policy: as the template has it.
-        deletion_policy: the one with which it was created.
+        kind: the type's name after applying the resource registry.
+        properties: the evaluated properties.
+        resolved: the properties with names resolved to ids; None until creation starts.
+        former: the resolved properties before an update that has not completed.
+        attributes: the physical resource's attributes when they were last read.
+        memory: values that the resource type stored with `Job.note`.
+        deletion_policy: the policy with which the resource was created.
     """
 
     kind: str = ""
@@ -107,7 +102,7 @@ class State:
 
 
 class Do(Enum):
-    """What a step does to a resource."""
+    """The operation of a step. RETIRE marks a resource as replaced, and RESTORE reverts that."""
 
     CREATE = "create"
     UPDATE = "update"
@@ -122,15 +117,14 @@ class Do(Enum):
 
 @dataclass(frozen=True, kw_only=True)
 class Step:
-    """A step that can be taken now.
+    """An operation on one resource whose dependencies are complete.
 
     Attributes:
-        do: what.
-        row: the one that it is about, unless there is none yet.
-        properties: as they are to be.
-        needs: ids of the rows that it needs.
+        row: the stored resource; None if it does not exist yet.
+        properties: the desired properties.
+        needs: the row ids of its dependencies.
         changed: the properties that cause an update or a replacement.
-        reason: why it is refused.
+        reason: the error message of a REFUSE step.
     """
 
     do: Do
@@ -146,15 +140,12 @@ class Step:
 
 @dataclass(frozen=True, kw_only=True)
 class Board:
-    """A stack, as decisions need it.
+    """The planner's input: a stack's definition and its stored resources.
 
     Attributes:
-        design: what it is to be.
-        revision: of the action that makes it so.
-        is_check: whether nothing is to change, and all is to be looked at.
-        is_rollback: whether the action undoes the one before.
-        rows: what there is.
-        kind_of: returns a type of resources.
+        revision: the revision of the current action.
+        is_check: whether the action is a stack check, which changes nothing.
+        type_of: looks up a resource type by its name in the template.
     """
 
     design: Design
@@ -171,30 +162,30 @@ class Board:
 
     @property
     def is_working(self) -> bool:
-        """Whether something is being done."""
+        """Whether a resource is in progress in this action."""
         return any(row.status == Status.IN_PROGRESS and self.is_now(row) for row in self.rows)
 
     def is_now(self, row: Row) -> bool:
-        """Return whether the last thing done to a resource belongs to this action."""
+        """Return whether the resource's last operation belongs to the current action."""
         return row.revision == self.revision
 
 
 class Present:
-    """The resources that are there, for expressions of the template."""
+    """Resolves `get_resource` and `get_attr` from a stack's stored resources."""
 
     def __init__(self, board: Board) -> None:
-        """Take the stack."""
+        """Use the resources that have not been replaced."""
         self._rows = {row.name: row for row in board.rows if not row.is_former}
 
     def reference(self, name: str) -> Any:
-        """Return what stands for a resource."""
+        """Return the value of `get_resource`; UNKNOWN if the resource does not exist yet."""
         row = self._rows.get(name)
         if row is None or not row.thing_id:
             return UNKNOWN
         return row.kind.reference(row.thing_id, row.state.attributes)
 
     def attribute(self, name: str, attribute: str) -> Any:
-        """Return an attribute of a resource, or all."""
+        """Return one attribute of a resource, or all of them if `attribute` is empty or `show`."""
         row = self._rows.get(name)
         if row is None or not row.thing_id:
             return UNKNOWN
@@ -204,7 +195,7 @@ class Present:
 
 
 def decide(board: Board) -> list[Step]:
-    """Return the steps that can be taken now; none if the action is over, or something works."""
+    """Return the steps that can start now; none if all are done or wait for others."""
     if board.is_check:
         return [
             Step(do=Do.CHECK, name=row.name, row=row)
@@ -224,7 +215,7 @@ def decide(board: Board) -> list[Step]:
 
 
 def _advance(board: Board, there: Mapping[str, Row], done: set[str]) -> Iterable[Step]:
-    """Yield the steps that bring resources of the template about."""
+    """Yield the steps that create or update resources whose dependencies are complete."""
     present = Present(board)
     for name in board.design.order():
         row, before = there.get(name), board.design.before[name]
@@ -284,9 +275,9 @@ def _check_supported(kind: Kind, names: Iterable[str], properties: Mapping[str, 
 
 
 def _same(board: Board, kind: Kind, name: str, properties: Mapping[str, Any]) -> Row | None:
-    """Return a former resource that is just as the wanted one, if its thing is still there.
+    """Return a replaced resource that still exists and has the desired properties.
 
-    So an update that is undone gets back the things that it had replaced, with all that is in them.
+    A rollback thereby restores the original resource with its data, instead of creating a new one.
     """
     for row in board.rows:
         is_whole = row.status == Status.COMPLETE or (row.action, row.status) == _UNDELETED
@@ -304,7 +295,7 @@ _UNDELETED: Final = (Action.DELETE, Status.FAILED)
 def _treatment(
     board: Board, kind: Kind, row: Row | None, properties: Mapping[str, Any]
 ) -> tuple[Do, Sequence[str]]:
-    """Return what becomes of a resource, and the properties that cause it.
+    """Decide whether to create, keep, update or replace a resource; also return what changed.
 
     Raises:
         StackValidationFailed: Heat or AWS would keep the resource, and we cannot update it.
@@ -320,7 +311,7 @@ def _treatment(
     if not is_same_type or not is_sound or not row.thing_id:
         return Do.RETIRE, ()
     changed, resolved = kind.changes(row.state.properties, properties), row.state.resolved or {}
-    if row.state.former:  # an update failed or was left, so nobody knows what it did
+    if row.state.former:  # an earlier update did not complete, so its properties are uncertain
         changed = [*changed, *kind.changes(row.state.former, resolved)]
     elif row.status == Status.COMPLETE:  # an id in place of its name is no change
         changed = [name for name in changed if name in kind.changes(resolved, properties)]
@@ -335,7 +326,7 @@ def _treatment(
 
 
 def _removal(board: Board, row: Row) -> Step:
-    """Return the step that removes a resource from the stack, as its policy says."""
+    """Return the step that deletes a resource, or only forgets it if its policy retains it."""
     is_new = row.action == Action.CREATE and row.revision == board.revision - 1
     is_exempt = (
         board.is_rollback and is_new and row.state.deletion_policy == RETAIN_EXCEPT_ON_CREATE
@@ -346,7 +337,7 @@ def _removal(board: Board, row: Row) -> Step:
 
 
 def _clear(board: Board, there: Mapping[str, Row]) -> Iterable[Step]:
-    """Yield the steps that remove what the template does not have, users first."""
+    """Yield the steps that remove replaced and dropped resources, dependents first."""
     wanted = {there[name].id for name in board.design.resources}
     left = [row for row in board.rows if row.id not in wanted]
     needed = {id_ for row in left for id_ in row.needs if id_ != row.id}
@@ -356,7 +347,7 @@ def _clear(board: Board, there: Mapping[str, Row]) -> Iterable[Step]:
 
 
 def is_over(board: Board) -> bool:
-    """Return whether all is as it is to be."""
+    """Return whether the action has reached the desired state."""
     if board.is_check:
         return all(board.is_now(row) or row.is_former or not row.thing_id for row in board.rows)
     wanted = board.design.resources
@@ -366,9 +357,9 @@ def is_over(board: Board) -> bool:
 
 
 def before_update(row: Row) -> dict[str, Any]:
-    """Return the properties that a thing has before an update.
+    """Return the physical resource's properties before an update.
 
-    What an earlier update was to change, and did not end well, is UNCERTAIN.
+    Properties that an incomplete earlier update was changing are UNCERTAIN.
     """
     resolved, former = dict(row.state.resolved or {}), row.state.former
     if not former:

@@ -36,7 +36,7 @@ class Policies:
 
     @property
     def retains(self) -> bool:
-        """Whether the resource outlives its place in the stack."""
+        """Whether the physical resource is kept when the resource is removed from the stack."""
         return self.deletion != DELETE
 
     def retains_replaced(self, *, was_retained: bool) -> bool:

@@ -1,8 +1,7 @@
-"""Forecasts what an action would do to a stack and its nested stacks, and refuses it early.
+"""Forecasts an action on a stack and its nested stacks, to reject it before anything changes.
 
-Nothing here changes anything. The forecast uses the engine's own decision, `planning.assess`.
-Attributes that only a service can tell are assumed to stay; the engine assesses each resource again
-when its turn comes.
+The forecast uses the engine's own `planner.assess`. It assumes that attributes which come from a
+service stay the same; the engine assesses each resource again when it reaches it.
 """
 
 from __future__ import annotations
@@ -53,7 +52,7 @@ class _Foreseen(Present):
     """The resources as they will be after the steps that were assessed so far."""
 
     def __init__(self, board: Board, volatile: Collection[str]) -> None:
-        """Take the stack, and the resources whose attributes may change."""
+        """Start from the stored resources; `volatile` names those whose attributes may change."""
         super().__init__(board)
         self._volatile = set(volatile)
 
@@ -67,7 +66,7 @@ class _Foreseen(Present):
             self._volatile.discard(step.name)
 
     def attribute(self, name: str, attribute: str) -> Any:
-        """Return an attribute of a resource, or all."""
+        """Return a resource's attribute; UNKNOWN if the update may change it."""
         return UNKNOWN if name in self._volatile else super().attribute(name, attribute)
 
 
@@ -89,17 +88,17 @@ class Preflight:
     """Makes forecasts with one user's rights."""
 
     def __init__(self, orchestration: Orchestration, asker: Asker) -> None:
-        """Take the stacks, and the rights."""
+        """Use `client` for lookups in other services."""
         self._state = orchestration
         self._asker = asker
         self._run = partial(orchestration.compute, asker.rights.project_id)
         self._region = orchestration.neighbours.region
 
     async def forecast(self, design: Design, stack: StackRow | None) -> Forecast:
-        """Return what it takes to reach a design, from a stack or from nothing.
+        """Return the steps from a stack's current state, or from no stack, to a definition.
 
         Raises:
-            StackValidationFailed: a part of that is not supported; the error names the place.
+            StackValidationFailed: a step is not supported; the error has the path.
             ExportInUse: it would change or remove an export that another stack imports.
         """
         rows = await self._rows(design, stack) if stack else []

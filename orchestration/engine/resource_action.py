@@ -1,10 +1,12 @@
-"""Makes, changes, looks at and deletes one resource, as its row says, and notes how that went.
+"""Creates, updates, checks or deletes one resource, and records the result.
 
-1. The properties are noted with ids in place of names.
-2. The thing is made. If the process died meanwhile, it is looked for by its mark first.
-3. Its id is noted.
-4. It is waited for, with a deadline.
-5. Its attributes are noted, and that it is complete.
+A creation has these steps:
+
+1. Store the properties, with names resolved to ids.
+2. Create the physical resource. After a crash, first search for it by its mark.
+3. Store its id.
+4. Poll until it is ready; the stack's timeout cancels this.
+5. Store its attributes and the status COMPLETE.
 """
 
 from __future__ import annotations
@@ -34,9 +36,9 @@ from orchestration.template.secrecy import redact
 from orchestration.template.values import has_secret
 
 PATIENCE_S: Final = 60.0
-"""How long a request is repeated that a service cannot answer now."""
+"""How long a request is retried while a service is unavailable."""
 LOOK_S, LOOK_S_MAX = 0.1, 2.0
-"""How soon a thing is looked at again; the pauses grow."""
+"""The first and the longest interval between two polls of a resource."""
 _LATER: Final = frozenset((429, 503))
 _INVALID, _CONFLICT, _GONE = 400, 409, 404
 
@@ -46,16 +48,16 @@ log = get_logger()
 
 
 class LostError(Exception):
-    """The stack is not ours to work on any more, or something else is to be done to it."""
+    """This process has lost the stack's lease, or a newer action has superseded this one."""
 
 
 class Maker:
-    """Works on the resources of one stack, for one action."""
+    """Performs the resource operations of one stack action."""
 
     def __init__(
         self, orchestration: Orchestration, holder: str, stack: StackRow, given: Given
     ) -> None:
-        """Take the stack as it was when the action began."""
+        """Bind to the stack's row as it was when the action started."""
         self._orchestration = orchestration
         self._holder = holder
         self._stack = stack
@@ -76,17 +78,17 @@ class Maker:
         return job_for(self._orchestration, self._stack, self._given, row, self.asker, self._store)
 
     async def work_on(self, row: Row, *, is_new: bool) -> None:
-        """Do what a row says, and note how it went.
+        """Perform the row's action, and record whether it succeeded.
 
-        On cancel: whoever comes next goes on from what is noted.
+        On cancel: the next attempt resumes from the stored state.
 
         Args:
-            row: with the status IN_PROGRESS.
-            is_new: whether nobody has begun with it.
+            row: a resource with the status IN_PROGRESS.
+            is_new: whether this is the first attempt.
 
         Raises:
-            LostError: the stack has something else to do.
-            DatabaseError: nobody can note how it went.
+            LeaseLostError: the action was superseded.
+            DatabaseError: the result could not be recorded.
         """
         verbs = {
             Action.CREATE: self._create,
@@ -98,15 +100,17 @@ class Maker:
             await verbs[Action(row.action)](row.kind, row, is_new)
         except Failure as failure:
             await self._fail(row, f"{_word(failure)}: resources.{row.name}: {failure}")
-        except (LostError, DatabaseError):  # it is not the resource that failed
+        except (LostError, DatabaseError):  # the resource itself has not failed
             raise
-        except Exception as error:  # a type of resources may be anybody's
+        except Exception as error:  # resource types may come from plug-ins
             properties = dict(row.state.properties)
-            chain = None if has_secret(properties) else error  # any link may quote a secret
+            chain = (
+                None if has_secret(properties) else error
+            )  # any exception in the chain may quote a secret
             reason = redact(f"{wire_name_of(error)}: {error}", properties)
             log.error("a resource failed", chain, type=row.type, resource=row.name, reason=reason)
             reason = f"{wire_name_of(error)}: resources.{row.name}: {error}"
-            await self._fail(row, f"{reason} (the log of the cloud has more)")
+            await self._fail(row, f"{reason} (see the cloud's log for details)")
 
     async def _create(self, kind: Kind, row: Row, is_new: bool) -> None:
         job = self.job(row)
@@ -120,7 +124,7 @@ class Maker:
         await self._complete(kind, job, row)
 
     async def _make(self, kind: Kind, job: ResourceJob, *, is_new: bool) -> str:
-        """Return the id of the thing; look for it before it is made a second time."""
+        """Create the physical resource and return its id. A retry first searches for it."""
         is_first = is_new
 
         async def make() -> str:
@@ -180,17 +184,17 @@ class Maker:
         return await self._persist(lambda: with_ids(schema, properties, self.asker.find_id), _LATER)
 
     async def _until(self, look: Callable[[], Awaitable[bool]], later: Any) -> None:
-        """Look at a thing until it is as it is to be."""
+        """Poll, with back-off, until a function returns true."""
         pause_s = LOOK_S
         while not await self._persist(look, later):
             await trio.sleep(pause_s)
             pause_s = min(pause_s * 1.5, LOOK_S_MAX)
 
     async def _persist(self, work: Callable[[], Awaitable[T]], later: Any) -> T:
-        """Return the result of requests, which are repeated while a service cannot answer.
+        """Call a function, retrying with back-off on the given HTTP statuses.
 
         Raises:
-            Failure: it refuses, or could not answer for too long.
+            Failure: the service rejected the request, or was unavailable for `PATIENCE_S`.
         """
         until_s, pause_s = trio.current_time() + PATIENCE_S, LOOK_S
         while True:
@@ -211,7 +215,7 @@ class Maker:
         await self._orchestration.write(run)
 
     async def _end(self, row: Row, **state: Any) -> None:
-        """Note that a resource is as it is to be."""
+        """Record that the resource's action is complete."""
 
         def run(transaction: Transaction) -> None:
             self._check_held(transaction)
@@ -231,10 +235,10 @@ class Maker:
         await self._orchestration.write(run)
 
     def _check_held(self, tx: Transaction) -> None:
-        """See that the stack is still ours, and has nothing else to do.
+        """Check that this process still holds the stack's lease, for the same action.
 
         Raises:
-            LostError: it is not, or it has.
+            LeaseLostError: the lease was lost, or the action was superseded.
         """
         stack = stacks.get(tx, self._stack["id"])
         if stack is None or (stack["holder"], stack["revision"]) != (
@@ -245,7 +249,7 @@ class Maker:
 
 
 def _word(failure: Failure) -> str:
-    """Return what Heat's clients know an error by."""
+    """Return the name that Heat uses for an error in a status reason."""
     if isinstance(failure, RefusedError):
         return _WORDS.get(failure.status, "Error")
     return "Property error" if isinstance(failure, StackValidationFailed) else wire_name_of(failure)

@@ -1,7 +1,7 @@
-"""Works on all stacks that have something to do, each in one process at a time.
+"""Runs the actions of all stacks that are in progress, each in one process at a time.
 
-A process holds a stack by a lease in the tables. When it dies, the next one goes on with what the
-tables say. Whoever begins a new action on a stack ends the work for the old one.
+A process holds a stack by a lease in the database. If it dies, another resumes from the stored
+state. Starting a new action on a stack supersedes the previous one.
 """
 
 from __future__ import annotations
@@ -29,22 +29,17 @@ from orchestration.service.trusts import give_back, read_rights
 from orchestration.template.design import Design
 
 LOOK_S: Final = 10.0
-"""How soon a stack is found whose process has died, once its lease is over."""
+"""Poll interval for stacks whose lease has expired, and the pause after an error."""
 _IS_IN_PROGRESS: Final = (table.c.status == Status.IN_PROGRESS) & (table.c.deleted_at == "")
 
 log = get_logger()
 
 
 class Runner:
-    """Works on stacks until it is cancelled. On cancel: others go on."""
+    """The engine's main loop. On cancel: another process, or a restart, resumes its stacks."""
 
     def __init__(self, orchestration: Orchestration, holder: str) -> None:
-        """Take the stacks.
-
-        Args:
-            orchestration: the stacks.
-            holder: identifies this process, and stays the same after a restart.
-        """
+        """Prepare the queue; `holder` identifies this process, and is stable across restarts."""
         self._orchestration = orchestration
         self._holder = holder
         self._leases = stack_leases(holder)
@@ -58,12 +53,12 @@ class Runner:
         )
 
     async def run(self) -> None:
-        """Work on every stack that has something to do."""
+        """Run stack actions until cancelled."""
         async with trio.open_nursery() as nursery:
             while True:
                 try:
                     await self._queue.resume(nursery)
-                except DatabaseError as error:  # perhaps it is busy; the next look is soon
+                except DatabaseError as error:  # perhaps it is busy; the next poll retries
                     log.warning("stacks wait for the database", reason=str(error))
                 for stack_id in await self._orchestration.next_stale(LOOK_S):
                     if act := self._acts.get(stack_id):
@@ -83,7 +78,7 @@ class Runner:
         return stack_id if await self._orchestration.write(acquire) else None
 
     async def _advance(self, stack_id: str) -> str | None:
-        """Do one action of a stack. After an error, pause: the queue takes it again at once."""
+        """Run one stack action. Pause after an error, since the queue would retry it at once."""
         try:
             return stack_id if await self._act(stack_id) else None
         except Failure as failure:
@@ -94,7 +89,7 @@ class Runner:
         return None
 
     async def _act(self, stack_id: str) -> bool:
-        """Do one action; return whether there may be another."""
+        """Run one stack action; return whether another may follow, such as a rollback."""
         stack = await self._orchestration.read(stacks.get, stack_id)
         if stack is None or stack["holder"] != self._holder:
             return False
@@ -114,7 +109,7 @@ class Runner:
         return True
 
     async def _design(self, stack: StackRow) -> Design | None:
-        """Return what a stack is to be; if that makes no sense, its action has failed."""
+        """Build the stack's definition. If it is invalid, fail the action and return None."""
 
         def fail(tx: Transaction, reason: str) -> None:
             fresh = stacks.get(tx, stack["id"])
@@ -129,7 +124,7 @@ class Runner:
 
 
 async def give_back_former(orchestration: Orchestration, stack: StackRow) -> None:
-    """Give back the rights that a stack had for earlier actions."""
+    """Delete the trusts that a stack used for earlier actions."""
     if not stack["former_rights"]:
         return
     for stored in stack["former_rights"]:

@@ -1,4 +1,4 @@
-"""Carries out one action on one stack: looks, decides, has resources worked on, and looks again."""
+"""Runs one stack action: plans steps, starts a task for each resource, and plans again."""
 
 from __future__ import annotations
 
@@ -31,19 +31,18 @@ from orchestration.template.secrecy import mark_echoes, redact
 HOLD_S: Final = 60.0
 RENEW_S: Final = 10.0
 GRACE_S: Final = 60.0
-"""How long other resources may still take when one has failed."""
+"""How long other resources may continue after one has failed."""
 
 log = get_logger()
 
 
 @dataclass(frozen=True, kw_only=True)
 class _Look:
-    """What came of a look at a stack.
+    """A stack's state after planned steps were recorded.
 
     Attributes:
-        board: the stack, with all steps taken.
-        fresh: ids of the resources whose steps were taken now.
-        is_late: whether the action has taken too long.
+        started: the row ids of the resources that these steps started.
+        is_late: whether the stack's timeout has passed.
     """
 
     board: Board
@@ -52,7 +51,7 @@ class _Look:
 
 
 class Act:
-    """One action on one stack."""
+    """One create, update, delete, rollback, check or adoption of a stack."""
 
     def __init__(
         self,
@@ -62,14 +61,12 @@ class Act:
         design: Design,
         news: trio.Event,
     ) -> None:
-        """Take the action.
+        """Prepare the action.
 
         Args:
-            orchestration: the stacks.
-            holder: identifies this process.
-            stack: as it was when the action began.
-            design: what it is to be.
-            news: set when there may be something else to do.
+            holder: identifies this process in the lease.
+            stack: the stack's row when the action started.
+            wake_up: set when the stack has changed and must be planned again.
         """
         self._orchestration = orchestration
         self._holder = holder
@@ -81,10 +78,10 @@ class Act:
         self.news = news
 
     async def run(self) -> None:
-        """Carry the action out, to a good end or a bad one.
+        """Run the action until it completes or fails.
 
         Raises:
-            LostError: something else is to be done to the stack, or another process does it.
+            LeaseLostError: the action was superseded, or another process took the stack over.
         """
         if self._stack["action"] == Action.UPDATE:
             await self._keep_survivors()
@@ -117,7 +114,7 @@ class Act:
                 if board.failures and not failing_s:
                     failing_s = now_s
                 if look.is_late:
-                    stop = f"Timed out: the stack was to be done within {self._minutes} min."
+                    stop = f"Timed out: the stack did not complete within {self._minutes} min."
                 elif failing_s and now_s - failing_s > GRACE_S:
                     stop = f"Stopped, because {board.failures[0].name} failed."
                 if stop:
@@ -196,7 +193,7 @@ class Act:
         )
 
     async def _end(self, board: Board, stop: str) -> None:
-        """Note how the action ended."""
+        """Record the action's success, with the stack's outputs, or its failure."""
         outputs = None
         if planner.is_over(board) and not board.failures:
             board = await self._refreshed(board)
@@ -215,9 +212,9 @@ class Act:
             completion.fail(tx, stack, completion.reason_of(stack, board, stop))
 
     async def _refreshed(self, board: Board) -> Board:
-        """Return the stack with new attributes wherever an output tells of them.
+        """Read the attributes of the resources that outputs refer to again.
 
-        What came later may have changed them, as a floating IP does a server's addresses.
+        A later resource may have changed them, as a floating IP changes a server's addresses.
         """
         asked = await self._compute(_asked_by_outputs, board.design)
         rows = []

@@ -1,1 +1,1 @@
-"""The types of resources: each makes things through the operations of the cloud's services."""
+"""The resource types. Each manages its physical resources through the APIs of other services."""

@@ -1,4 +1,4 @@
-"""AWS's types of servers and what belongs to them, made as Heat's own types are."""
+"""The AWS::EC2 resource types, most of them implemented by the matching OpenStack type."""
 
 from __future__ import annotations
 
@@ -34,20 +34,20 @@ _TAGS: Final = Property(
 
 
 def _tags(job: Job, told: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the name and the metadata that tags stand for."""
+    """Convert AWS tags to a name and metadata; the tag `Name` becomes the name."""
     metadata = {one["Key"]: one["Value"] for one in told.get("Tags", ())}
     name = metadata.pop("Name", None)
     return {"metadata": metadata, **({"name": name} if name else {})}
 
 
 class Translated(Kind):
-    """A type whose things another type makes.
+    """An AWS type that translates its properties and delegates to an OpenStack type.
 
     Attributes:
-        inner: the other type.
-        told: property here → property there, where that is all.
-        affects: any other property that can change in place → the properties there.
-        shown: attribute here → attribute there.
+        inner: the OpenStack type.
+        property_names: AWS property → inner property, for those that are only renamed.
+        affects: any other updatable AWS property → the inner properties that it determines.
+        attribute_names: AWS attribute → inner attribute.
     """
 
     inner: Kind
@@ -56,11 +56,11 @@ class Translated(Kind):
     shown: Mapping[str, str] = {}
 
     def translate(self, job: Job, told: Mapping[str, Any]) -> dict[str, Any]:
-        """Return the properties of the other type."""
+        """Translate AWS properties into the inner type's."""
         return {there: told[here] for here, there in self.told.items() if here in told}
 
     def job(self, job: Job) -> Job:
-        """Return the job for the other type."""
+        """Return a job with the inner type's properties."""
         properties = self._inner_properties(job, job.properties)
         if not job.former:
             return job.saying(properties, {})
@@ -80,23 +80,23 @@ class Translated(Kind):
         return job.saying(Translated.translate(self, job, job.properties), {})
 
     async def create(self, job: Job) -> str:
-        """Have the other type make the thing."""
+        """Create the resource through the inner type."""
         return await self.inner.create(self.job(job))
 
     async def find(self, job: Job) -> str:
-        """Have the other type look."""
+        """Search for the resource through the inner type."""
         return await self.inner.find(self._unchecked(job))
 
     async def settle(self, job: Job) -> bool:
-        """Ask the other type."""
+        """Poll the resource through the inner type."""
         return await self.inner.settle(self.job(job))
 
     async def update(self, job: Job) -> None:
-        """Have the other type change the thing."""
+        """Update the resource through the inner type."""
         await self.inner.update(self.job(job))
 
     async def show(self, job: Job) -> Mapping[str, Any]:
-        """Return the attributes by AWS's names."""
+        """Return the attributes under AWS's names."""
         found = await self.inner.show(self.job(job))
         return {here: found.get(there, "") for here, there in self.shown.items()}
 
@@ -105,7 +105,7 @@ class Translated(Kind):
         await self.inner.check_health(self._unchecked(job))
 
     async def delete(self, job: Job) -> bool:
-        """Have the other type delete the thing."""
+        """Delete the resource through the inner type."""
         return await self.inner.delete(self._unchecked(job))
 
 
@@ -132,16 +132,16 @@ class Instance(Translated):
         "InstanceType": Property(
             names="flavor", is_required=True, is_updatable=True, about="Id or name of a flavor."
         ),
-        "KeyName": Property(names="key", about="The key pair that may log in."),
+        "KeyName": Property(names="key", about="The key pair for logging in."),
         "SubnetId": Property(names="subnet", about="The subnet that it is in."),
         "SecurityGroupIds": Property(
             type=LIST, is_updatable=True, entries=Property(names="security_group")
         ),
         "SecurityGroups": Property(type=LIST, entries=Property(names="security_group")),
         "UserData": Property(
-            is_immutable=True, about="What the guest runs when it first starts, in base64."
+            is_immutable=True, about="User data, base64-encoded."
         ),
-        "AvailabilityZone": Property(about="Where it runs."),
+        "AvailabilityZone": Property(about="Its availability zone."),
         "Tags": _TAGS,
     }
     attributes: Mapping[str, str] = {
@@ -149,11 +149,11 @@ class Instance(Translated):
         "PublicIp": "Its floating IP, or else its first address.",
         "PrivateDnsName": "Its first address.",
         "PublicDnsName": "Its floating IP, or else its first address.",
-        "AvailabilityZone": "Where it runs.",
+        "AvailabilityZone": "Its availability zone.",
     }
 
     def translate(self, job: Job, told: Mapping[str, Any]) -> dict[str, Any]:
-        """Return the properties of a server."""
+        """Translate the properties into those of OS::Nova::Server."""
         groups = [*told.get("SecurityGroupIds", ()), *told.get("SecurityGroups", ())]
         found = super().translate(job, told) | _tags(job, told)
         if groups:
@@ -164,11 +164,11 @@ class Instance(Translated):
             try:
                 found["user_data"] = b64decode(told["UserData"], validate=True).decode()
             except (binascii.Error, ValueError) as error:
-                raise InvalidError("UserData is no text in base64; use Fn::Base64.") from error
+                raise InvalidError("UserData is not base64-encoded text; use Fn::Base64.") from error
         return found
 
     async def show(self, job: Job) -> Mapping[str, Any]:
-        """Return its addresses."""
+        """Return the instance's addresses and availability zone."""
         server = await self.inner.show(self.job(job))
         every = [one for some in server["addresses"].values() for one in some]
         private = [one["addr"] for one in every if one["OS-EXT-IPS:type"] == "fixed"] or [""]
@@ -196,23 +196,23 @@ class AwsVolume(Translated):
     }
     shown: Mapping[str, str] = {"VolumeId": "id"}
     properties: Mapping[str, Property] = {
-        "AvailabilityZone": Property(is_immutable=True, about="Where it lies."),
+        "AvailabilityZone": Property(is_immutable=True, about="Its availability zone."),
         "Size": Property(type=WHOLE, is_updatable=True, about="Its size in GiB, which can grow."),
         "SnapshotId": Property(
-            names="snapshot", is_immutable=True, about="The snapshot that it begins with."
+            names="snapshot", is_immutable=True, about="The source snapshot."
         ),
         "Tags": _TAGS,
     }
     attributes: Mapping[str, str] = {"VolumeId": "Its id."}
 
     def translate(self, job: Job, told: Mapping[str, Any]) -> dict[str, Any]:
-        """Return the properties of a volume."""
+        """Translate the properties into those of OS::Cinder::Volume."""
         return super().translate(job, told) | _tags(job, told)
 
     def check_update(
         self, names: Sequence[str], former: Mapping[str, Any], properties: Mapping[str, Any]
     ) -> None:
-        """Also refuse a smaller size."""
+        """Reject changes of immutable properties, and a smaller size."""
         super().check_update(names, former, properties)
         check_growth("Size", former, properties)
 
@@ -221,7 +221,7 @@ class AwsVolumeAttachment(Translated):
     """AWS::EC2::VolumeAttachment."""
 
     type = "AWS::EC2::VolumeAttachment"
-    about = "A volume in a server."
+    about = "Attaches a volume to a server."
     inner = VolumeAttachment()
     replaces_first = True
     told: Mapping[str, str] = {
@@ -232,7 +232,7 @@ class AwsVolumeAttachment(Translated):
     properties: Mapping[str, Property] = {
         "InstanceId": Property(names="server", is_required=True, about="The server."),
         "VolumeId": Property(names="volume", is_required=True, about="The volume."),
-        "Device": Property(about="Where the guest is to see it."),
+        "Device": Property(about="The device name."),
     }
 
 
@@ -261,7 +261,7 @@ class AwsSecurityGroup(Translated):
     """AWS::EC2::SecurityGroup."""
 
     type = "AWS::EC2::SecurityGroup"
-    about = "Rules about who may reach a server."
+    about = "A security group with its rules."
     inner = SecurityGroup()
     told: Mapping[str, str] = {"GroupName": "name", "GroupDescription": "description"}
     affects: Mapping[str, Sequence[str]] = {
@@ -271,15 +271,15 @@ class AwsSecurityGroup(Translated):
     shown: Mapping[str, str] = {"GroupId": "id"}
     properties: Mapping[str, Property] = {
         "GroupName": Property(about="Its name."),
-        "GroupDescription": Property(is_required=True, about="What it is for."),
-        "VpcId": Property(about="Groups hold in all networks of the project."),
+        "GroupDescription": Property(is_required=True, about="Its description."),
+        "VpcId": Property(about="Has no effect: a group applies in all networks."),
         "SecurityGroupIngress": _rule(is_ingress=True),
         "SecurityGroupEgress": _rule(is_ingress=False),
     }
     attributes: Mapping[str, str] = {"GroupId": "Its id."}
 
     def translate(self, job: Job, told: Mapping[str, Any]) -> dict[str, Any]:
-        """Return the properties of a security group."""
+        """Translate the properties into those of OS::Neutron::SecurityGroup."""
         rules = [_translate_rule("ingress", one) for one in told.get("SecurityGroupIngress", ())]
         rules += [_translate_rule("egress", one) for one in told.get("SecurityGroupEgress", ())]
         return {**super().translate(job, told), "rules": rules}
@@ -305,19 +305,19 @@ class Eip(Kind):
     """AWS::EC2::EIP: a floating IP of the first external network."""
 
     type = "AWS::EC2::EIP"
-    about = "An address that is reached from outside."
+    about = "An Elastic IP address, which is a floating IP."
     follows = ("OS::Neutron::RouterInterface", "OS::Neutron::Router")
     properties: Mapping[str, Property] = {
         "Domain": Property(
             choices=("vpc", "standard"), is_updatable=True, about="Both mean the same here."
         ),
-        "InstanceId": Property(names="server", is_updatable=True, about="The server to lead to."),
+        "InstanceId": Property(names="server", is_updatable=True, about="The instance to use."),
         "Tags": _TAGS,
     }
     attributes: Mapping[str, str] = {"AllocationId": "Its id.", "PublicIp": "The address."}
 
     async def create(self, job: Job) -> str:
-        """Take an address, with a tag by which it is found again."""
+        """Allocate a floating IP, tagged with the job's mark."""
         listed = await job.ask("network", "GET", "/v2.0/networks?router:external=true")
         if not listed["networks"]:
             raise ConflictError("There is no external network to take an address from.")
@@ -326,7 +326,7 @@ class Eip(Kind):
         return str(made["floatingip"]["id"])
 
     async def find(self, job: Job) -> str:
-        """Look for the tag."""
+        """Search for a floating IP that is tagged with the job's mark."""
         return await find_tagged(job, "floatingips", job.project_id)
 
     async def settle(self, job: Job) -> bool:
@@ -346,16 +346,16 @@ class Eip(Kind):
         return True
 
     async def show(self, job: Job) -> Mapping[str, Any]:
-        """Return the address."""
+        """Return the floating IP's id and address."""
         shown = (await job.ask("network", "GET", f"/v2.0/floatingips/{job.id}"))["floatingip"]
         return {"AllocationId": job.id, "PublicIp": shown["floating_ip_address"]}
 
     async def delete(self, job: Job) -> bool:
-        """Give the address back."""
+        """Release the floating IP."""
         return await gone(job, "network", f"/v2.0/floatingips/{job.id}")
 
     def reference(self, thing_id: str, attributes: Mapping[str, Any]) -> Any:
-        """Return the address, for which the resource stands."""
+        """Return the address, which is what `Ref` yields in AWS."""
         return attributes.get("PublicIp")
 
 

@@ -1,4 +1,4 @@
-"""Volumes, and the servers that have them."""
+"""Resource types for Cinder volumes and their attachments."""
 
 from __future__ import annotations
 
@@ -23,10 +23,10 @@ def volumes_of(job: Job) -> str:
 
 
 def check_growth(name: str, former: Mapping[str, Any], properties: Mapping[str, Any]) -> None:
-    """Check that the property that is a volume's size does not shrink.
+    """Check that the size in the property `name` does not decrease.
 
     Raises:
-        StackValidationFailed: it does.
+        StackValidationFailed: the volume would shrink.
     """
     old, new = former.get(name), properties.get(name)
     if isinstance(old, int) and isinstance(new, int) and new < old:
@@ -41,35 +41,35 @@ class Volume(Kind):
     survives_failed_creation = True
     properties: Mapping[str, Property] = {
         "name": Property(about="Its name.", is_updatable=True),
-        "description": Property(default="", about="What it is for.", is_updatable=True),
+        "description": Property(default="", about="Its description.", is_updatable=True),
         "size": Property(
             type=WHOLE,
             is_updatable=True,
             about="Its size in GiB, which can grow.",
         ),
-        "image": Property(names="image", about="The image that it begins with."),
-        "snapshot_id": Property(names="snapshot", about="The snapshot that it begins with."),
-        "source_volid": Property(names="volume", about="The volume that it begins with."),
+        "image": Property(names="image", about="The source image."),
+        "snapshot_id": Property(names="snapshot", about="The source snapshot."),
+        "source_volid": Property(names="volume", about="The source volume."),
         "volume_type": Property(about="Its type.", is_updatable=True),
-        "availability_zone": Property(about="Where it lies."),
-        "metadata": Property(type=MAP, default={}, about="For people.", is_updatable=True),
+        "availability_zone": Property(about="Its availability zone."),
+        "metadata": Property(type=MAP, default={}, about="Its metadata.", is_updatable=True),
     }
     attributes: Mapping[str, str] = {
         "name": "Its name.",
         "display_name": "Its name.",
         "size": "Its size in GiB.",
-        "status": "What it is doing.",
-        "bootable": "Whether servers can start from it.",
-        "availability_zone": "Where it lies.",
+        "status": "Its status.",
+        "bootable": "Whether servers can boot from it.",
+        "availability_zone": "Its availability zone.",
         "volume_type": "Its type.",
-        "created_at": "When it was made.",
-        "attachments": "The servers that have it.",
-        "attachments_list": "The same.",
+        "created_at": "Its creation time.",
+        "attachments": "Its attachments to servers.",
+        "attachments_list": "The same as attachments.",
         "metadata_values": "Its metadata.",
     }
 
     async def create(self, job: Job) -> str:
-        """Ask for the volume, with metadata by which it is found again."""
+        """Create the volume, with the job's mark in its metadata."""
         names = ("size", "snapshot_id", "source_volid", "volume_type", "availability_zone")
         asked = {name: job[name] for name in names if job[name] is not None}
         asked |= self._names(job)
@@ -79,14 +79,14 @@ class Volume(Kind):
         return str(made["volume"]["id"])
 
     async def find(self, job: Job) -> str:
-        """Look for the metadata."""
+        """Search for a volume with the job's mark in its metadata."""
         return await find_marked(job, _SERVICE, f"{volumes_of(job)}/detail", "volumes")
 
     async def settle(self, job: Job) -> bool:
-        """Return whether the volume can be used.
+        """Extend the volume if it is too small; return whether it is ready.
 
         Raises:
-            ConflictError: it never will; the error says why.
+            ConflictError: the volume is in an error state.
         """
         volume = await self._look(job)
         status = volume["status"]
@@ -102,7 +102,7 @@ class Volume(Kind):
         return status not in ("creating", "downloading", "extending", "detaching")
 
     async def _return(self, job: Job, status: str, servers: list[str]) -> bool:
-        """Give the volume back to the servers that had it; return whether they have it."""
+        """Reattach the volume to its servers; return False to be polled again."""
         if status == "available":
             for server in servers:
                 path = f"/v2.1/servers/{server}/os-volume_attachments"
@@ -115,15 +115,15 @@ class Volume(Kind):
     def check_update(
         self, names: Sequence[str], former: Mapping[str, Any], properties: Mapping[str, Any]
     ) -> None:
-        """Also refuse a smaller size."""
+        """Reject changes of immutable properties, and a smaller size."""
         super().check_update(names, former, properties)
         check_growth("size", former, properties)
 
     async def update(self, job: Job) -> None:
-        """Change type, names and metadata; `settle` extends the volume.
+        """Update the type, name, description and metadata; `settle` extends the volume.
 
         Raises:
-            InvalidError: it is to shrink.
+            InvalidError: the volume would shrink.
         """
         volume = await self._look(job)
         names, size = self.changes(job.former, job.properties), volume["size"]
@@ -150,7 +150,7 @@ class Volume(Kind):
             raise ConflictError(f"Volume {job.id} has status {status}.")
 
     async def show(self, job: Job) -> Mapping[str, Any]:
-        """Return what Cinder shows."""
+        """Return Cinder's view of the volume, without the mark."""
         shown = await self._look(job)
         metadata = {k: v for k, v in shown["metadata"].items() if k != MARK}
         return {
@@ -187,20 +187,20 @@ class Volume(Kind):
     async def _reason(self, job: Job) -> str:
         path = f"/v3/{job.project_id}/messages?resource_uuid={job.id}"
         told = (await job.ask(_SERVICE, "GET", path))["messages"]
-        return told[0]["user_message"] if told else "Cinder does not say why"
+        return told[0]["user_message"] if told else "Cinder reported no reason"
 
 
 class VolumeAttachment(Unmarked):
-    """OS::Cinder::VolumeAttachment: a server has a volume."""
+    """OS::Cinder::VolumeAttachment."""
 
     type = "OS::Cinder::VolumeAttachment"
-    about = "A volume in a server."
+    about = "Attaches a volume to a server."
     properties: Mapping[str, Property] = {
         "instance_uuid": Property(names="server", is_required=True, about="The server."),
         "volume_id": Property(names="volume", is_required=True, about="The volume."),
-        "mountpoint": Property(about="Where the guest is to see it, such as /dev/vdc."),
+        "mountpoint": Property(about="The device name, such as /dev/vdc."),
     }
-    attributes: Mapping[str, str] = {"device": "Where the guest sees it."}
+    attributes: Mapping[str, str] = {"device": "The device name in the guest."}
 
     async def add(self, job: Job) -> str:
         """Attach the volume."""
@@ -211,14 +211,14 @@ class VolumeAttachment(Unmarked):
         return str(job["volume_id"])
 
     async def existing(self, job: Job) -> str:
-        """Look whether the server has it."""
+        """Return the volume's id if it is attached to the server."""
         return str(job["volume_id"]) if await self._look(job) else ""
 
     async def settle(self, job: Job) -> bool:
-        """Return whether the guest has the volume.
+        """Return whether the volume is attached.
 
         Raises:
-            ConflictError: it never will.
+            ConflictError: the attachment failed.
         """
         shown = await job.ask(_SERVICE, "GET", f"{volumes_of(job)}/{job['volume_id']}")
         status = shown["volume"]["status"]
@@ -227,11 +227,11 @@ class VolumeAttachment(Unmarked):
         return bool(status == "in-use")
 
     async def show(self, job: Job) -> Mapping[str, Any]:
-        """Return what Nova shows."""
+        """Return Nova's view of the attachment."""
         return await self._look(job)
 
     async def delete(self, job: Job) -> bool:
-        """Detach the volume, and return whether it is free."""
+        """Detach the volume, and return whether the detachment has finished."""
         if not await self._look(job):
             shown = await job.ask(_SERVICE, "GET", f"{volumes_of(job)}/{job['volume_id']}")
             return shown["volume"]["status"] not in ("detaching", "in-use")

@@ -1,4 +1,4 @@
-"""Groups of equal resources, each a nested stack that can be created and updated in batches."""
+"""Groups of identical resources, each a nested stack that can be created and updated in batches."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from orchestration.template.design import Given
 from orchestration.template.evaluator import pick
 
 COUNT_MAX: Final = 1000
-"""Members of a group."""
+"""Maximum number of members in a group."""
 REMOVED_MAX: Final = 10_000
-"""Names that a group's removal policies have taken out of use."""
+"""Maximum number of member names that removal policies can take out of use."""
 _BATCHES: Final = {
-    "max_batch_size": Property(type=WHOLE, default=1, about="Members that change at once."),
+    "max_batch_size": Property(type=WHOLE, default=1, about="Members to update at once."),
     "pause_time": Property(type=NUMBER, default=0, about="Seconds between two batches."),
 }
 ROLLING: Final = Property(
@@ -27,9 +27,9 @@ ROLLING: Final = Property(
     is_updatable=True,
     members={
         **_BATCHES,
-        "min_in_service": Property(type=WHOLE, default=0, about="Members outside the batch."),
+        "min_in_service": Property(type=WHOLE, default=0, about="Members that stay in service."),
     },
-    about="Changes the members in batches.",
+    about="Updates the members in batches.",
 )
 
 
@@ -74,11 +74,11 @@ class ResourceGroup(StackWithin):
     """OS::Heat::ResourceGroup."""
 
     type = "OS::Heat::ResourceGroup"
-    about = "Resources that are alike."
+    about = "A group of identical resources."
     properties: Mapping[str, Property] = {
-        "count": Property(type=WHOLE, default=1, is_updatable=True, about="How many."),
+        "count": Property(type=WHOLE, default=1, is_updatable=True, about="The number of members."),
         "index_var": Property(
-            default="%index%", is_updatable=True, about="A word that becomes the number of each."
+            default="%index%", is_updatable=True, about="The placeholder for a member's index."
         ),
         "resource_def": Property(
             type=MAP,
@@ -89,7 +89,7 @@ class ResourceGroup(StackWithin):
                 "properties": Property(type=MAP, default={}),
                 "metadata": Property(type=MAP, default={}),
             },
-            about="What they are.",
+            about="The members' definition.",
         ),
         "removal_policies": Property(
             type=LIST,
@@ -112,13 +112,13 @@ class ResourceGroup(StackWithin):
         "batch_create": Property(type=MAP, members=_BATCHES),
     }
     attributes: Mapping[str, str] = {
-        "refs": "What stands for each.",
-        "refs_map": "The same, by their names.",
-        "attributes": "An attribute of each, by their names.",
+        "refs": "The members' references.",
+        "refs_map": "The members' references, by member name.",
+        "attributes": "An attribute of every member, by member name.",
     }
 
     async def membership(self, job: Job) -> dict[str, Any]:
-        """Return what to note about the members: their names as `members`, and what else counts."""
+        """Return the values for the job's memory, with the members' names under `members`."""
         if not 0 <= job["count"] <= COUNT_MAX:
             raise InvalidError(f"A group has from 0 to {COUNT_MAX} members.")
         policies = job["removal_policies"]
@@ -138,7 +138,7 @@ class ResourceGroup(StackWithin):
         return {"members": list(islice(free, job["count"])), "removed": removed}
 
     def stack_of(self, job: Job, names: list[str]) -> Given:
-        """Return a nested stack of members with the template's definition."""
+        """Return the inputs of a nested stack with the named members."""
         return group_of(job, names, job["resource_def"], job["index_var"])
 
     def rolling_policy(self, job: Job) -> Mapping[str, Any] | None:
@@ -146,11 +146,11 @@ class ResourceGroup(StackWithin):
         return job.update_policy.get("rolling_update")
 
     async def given_for(self, job: Job) -> Given:
-        """Return the nested stack as it is after the last batch."""
+        """Return the nested stack's inputs after the last batch."""
         return await job.compute(self.stack_of, job, (await self.membership(job))["members"])
 
     async def create(self, job: Job) -> str:
-        """Begin the nested stack, with the first batch or with all members."""
+        """Start creating the nested stack, with the first batch or with all members."""
         facts = await self.membership(job)
         policy = job.update_policy.get("batch_create")
         batches = _chunks(facts["members"], policy) if policy else []
@@ -161,7 +161,7 @@ class ResourceGroup(StackWithin):
         )
 
     async def update(self, job: Job) -> None:
-        """Begin the first batch, or the update of all members."""
+        """Start updating the first batch, or all members if there is no rolling update policy."""
         facts, policy = await self.membership(job), self.rolling_policy(job)
         wanted = await job.compute(self.stack_of, job, facts["members"])
         present = members_of(await job.children.given(job.id))
@@ -171,7 +171,7 @@ class ResourceGroup(StackWithin):
         await self._begin_batch(job, batches[0] if batches else [])
 
     async def settle(self, job: Job) -> bool:
-        """Begin the next batch once the last one and the pause are over."""
+        """Start the next batch after the pause; return whether all batches are done."""
         if not await super().settle(job):
             return False
         batches = job.memory.get("batches")
@@ -195,7 +195,7 @@ class ResourceGroup(StackWithin):
         await job.note(**facts, batches=batches, pause_s=pause_s, resume_s=None)
 
     async def _begin_batch(self, job: Job, names: list[str]) -> None:
-        """Give some members the new definition; without names, have exactly the wanted members."""
+        """Update the named members; with no names, apply the final list of members."""
         given = await job.compute(self.stack_of, job, names or job.memory["members"])
         if names and (present := await job.children.given(job.id)):
             members = {**members_of(present), **members_of(given)}
@@ -206,7 +206,7 @@ class ResourceGroup(StackWithin):
         await job.children.update(job.id, given)
 
     async def show(self, job: Job) -> Mapping[str, Any]:
-        """Return what stands for each member, and their attributes."""
+        """Return the members' references and attributes."""
         members = dict(sorted((await self._look(job)).resources.items(), key=_by_number))
         return {
             "refs": [reference for reference, _ in members.values()],
@@ -215,11 +215,11 @@ class ResourceGroup(StackWithin):
         }
 
     def has_attribute(self, _name: str) -> bool:
-        """Return that any may be asked for: those of the members."""
+        """Return True, because any attribute of the members may be requested."""
         return True
 
     def attribute(self, attributes: Mapping[str, Any], name: str) -> Any:
-        """Return an attribute of the group, of one member, or of each."""
+        """Return an attribute of the group, of one member (`resource.N.name`), or of all."""
         members = attributes.get("members", {})
         if name in ("refs", "refs_map"):
             return attributes.get(name)

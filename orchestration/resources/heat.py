@@ -1,4 +1,4 @@
-"""Values, and conditions to wait for."""
+"""Resource types without a physical resource: random strings, values and wait conditions."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ CLASSES: Final[Mapping[str, str]] = {
     "hexdigits": _DIGITS + "ABCDEF",
     "octdigits": _DIGITS[:8],
 }
-"""Name of a class of characters → these characters."""
+"""Name of a character class → its characters."""
 LENGTH_MAX: Final = 512
 SIGNALS_MAX: Final = 1000
 
@@ -35,10 +35,10 @@ class RandomString(Kind):
     """OS::Heat::RandomString."""
 
     type = "OS::Heat::RandomString"
-    about = "A random text, such as a password."
+    about = "A random string, such as a password."
     properties: Mapping[str, Property] = {
         "length": Property(type=WHOLE, default=32, about="Its length."),
-        "sequence": Property(choices=tuple(CLASSES), about="What it consists of."),
+        "sequence": Property(choices=tuple(CLASSES), about="Its character class."),
         "character_classes": Property(
             type=LIST,
             entries=Property(
@@ -59,14 +59,14 @@ class RandomString(Kind):
                     "min": Property(type=WHOLE, default=1),
                 },
             ),
-            about="The same with characters of one's own.",
+            about="Custom sets of characters, and how many of each there must be.",
         ),
-        "salt": Property(about="Another value makes another text."),
+        "salt": Property(about="Changing it generates a new string."),
     }
-    attributes: Mapping[str, str] = {"value": "The text."}
+    attributes: Mapping[str, str] = {"value": "The generated string."}
 
     async def create(self, job: Job) -> str:
-        """Draw the text."""
+        """Generate the string, and store it."""
         groups = [(CLASSES[one["class"]], one["min"]) for one in job["character_classes"] or ()]
         groups += [(one["sequence"], one["min"]) for one in job["character_sequences"] or ()]
         groups = groups or [(CLASSES[job["sequence"] or "lettersdigits"], 1)]
@@ -74,24 +74,24 @@ class RandomString(Kind):
         return job.full_name
 
     async def show(self, job: Job) -> Mapping[str, Any]:
-        """Return the text."""
+        """Return the generated string."""
         return {"value": job.memory["value"]}
 
     def reference(self, thing_id: str, attributes: Mapping[str, Any]) -> Any:
-        """Return the text, for which the resource stands."""
+        """Return the generated string, which `get_resource` yields instead of an id."""
         return attributes.get("value")
 
 
 def draw(random: Random, length: int, groups: Sequence[tuple[str, int]]) -> str:
-    """Return a random text with at least so many characters of each group.
+    """Generate a random string from `groups`, which are pairs of characters and a minimum count.
 
     Raises:
-        InvalidError: that cannot be.
+        InvalidError: the length is out of range, or too short for the minimum counts.
     """
     if not 1 <= length <= LENGTH_MAX or sum(least for _, least in groups) > length:
-        raise InvalidError(f"Length must be from 1 to {LENGTH_MAX}, and enough for all minima.")
+        raise InvalidError(f"Length must be from 1 to {LENGTH_MAX}, and at least the sum of all min values.")
     if not all(characters and least >= 0 for characters, least in groups):
-        raise InvalidError("Every group needs characters, and a minimum from 0 on.")
+        raise InvalidError("A character sequence must not be empty, and min must be at least 0.")
 
     def one_of(characters: str) -> str:
         return characters[random.randrange(len(characters))]
@@ -108,27 +108,27 @@ class Value(Kind):
     """OS::Heat::Value."""
 
     type = "OS::Heat::Value"
-    about = "A value that is computed once, and asked for by others."
+    about = "A value that is computed once, for use by other resources."
     properties: Mapping[str, Property] = {
         "value": Property(type=ANY, is_required=True, is_updatable=True, about="The value."),
         "type": Property(
             choices=tuple(HOT_TYPES),
             is_updatable=True,
-            about="What it is; by default what it was given as.",
+            about="The type to convert the value to.",
         ),
     }
     attributes: Mapping[str, str] = {"value": "The value."}
 
     async def create(self, job: Job) -> str:
-        """Do nothing: the value is the property."""
+        """Return an id; there is nothing to create."""
         return job.full_name
 
     async def show(self, job: Job) -> Mapping[str, Any]:
-        """Return the value, as the type that was asked for."""
+        """Return the value, converted to the type in the property `type`."""
         return self.predict(job.properties)
 
     def predict(self, properties: Mapping[str, Any]) -> Mapping[str, Any]:
-        """Return the value, as the type that was asked for."""
+        """Return the value, converted to the type in the property `type`."""
         value, type_ = properties.get("value"), properties.get("type")
         if type_ is None or has_unknown([value, type_]):
             return {"value": value}
@@ -139,23 +139,23 @@ class Nothing(Kind):
     """OS::Heat::None: takes any properties and does nothing."""
 
     type = "OS::Heat::None"
-    about = "Nothing, in place of a resource that is not wanted."
+    about = "A placeholder that accepts any properties and does nothing."
 
     async def create(self, job: Job) -> str:
-        """Do nothing."""
+        """Return an id; there is nothing to create."""
         return job.full_name
 
     def schema(self, given: Any) -> Properties:
-        """Return that any properties may be given."""
+        """Return a schema that accepts any property."""
         return _ANYTHING
 
     def has_attribute(self, _name: str) -> bool:
-        """Return that there are all attributes; none has a value."""
+        """Return True: every attribute exists, and is null."""
         return True
 
 
 class _Anything(dict[str, Property]):
-    """Properties of any name."""
+    """A schema that contains every property name."""
 
     def __contains__(self, _name: object) -> bool:
         return True
@@ -171,7 +171,7 @@ class WaitConditionHandle(Kind):
     """OS::Heat::WaitConditionHandle: takes signals for a wait condition."""
 
     type = "OS::Heat::WaitConditionHandle"
-    about = "Takes signals, for a wait condition."
+    about = "Receives signals for a wait condition."
     properties: Mapping[str, Property] = {
         "signal_transport": Property(
             default="TOKEN_SIGNAL",
@@ -180,18 +180,18 @@ class WaitConditionHandle(Kind):
         )
     }
     attributes: Mapping[str, str] = {
-        "endpoint": 'The URL to signal: POST {"status": "SUCCESS"}. Whoever knows it may.',
-        "token": "Nothing more is needed than the URL.",
+        "endpoint": 'The URL to signal: POST {"status": "SUCCESS"}. It needs no token.',
+        "token": "Empty, because the URL is signed.",
         "curl_cli": 'A command that signals; add --data-binary \'{"status": "SUCCESS"}\'.',
-        "signal": "What signals would need besides the URL.",
+        "signal": "The signal URL, as JSON.",
     }
 
     async def create(self, job: Job) -> str:
-        """Do nothing: signals are noted when they come."""
+        """Return an id; there is nothing to create."""
         return job.full_name
 
     async def show(self, job: Job) -> Mapping[str, Any]:
-        """Return where to send signals."""
+        """Return the signal URL, and a curl command for it."""
         url = job.signal_url()
         command = f"curl -i -X POST -H 'Content-Type: application/json' {url}"
         return {
@@ -202,7 +202,7 @@ class WaitConditionHandle(Kind):
         }
 
     async def signal(self, job: Job, told: Mapping[str, Any]) -> None:
-        """Note a signal; one with the id of an earlier one replaces it."""
+        """Store a signal, replacing an earlier one with the same id."""
         words = {name.lower(): value for name, value in told.items()}
         status = str(words.get("status", "SUCCESS")).upper()
         if status not in ("SUCCESS", "FAILURE"):
@@ -218,11 +218,13 @@ class WaitConditionHandle(Kind):
 
 
 _SIGNAL: Final = "signal "
-"""Each signal is noted under a name of its own, so that none is lost when several come at once."""
+"""Each signal has its own key in the memory, so that concurrent signals do not overwrite each
+other.
+"""
 
 
 def signals_in(memory: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the signals that a handle has noted, by their ids."""
+    """Return the signals in a handle's memory, by their ids."""
     found = memory.items()
     return {name.removeprefix(_SIGNAL): one for name, one in found if name.startswith(_SIGNAL)}
 
@@ -231,29 +233,29 @@ class WaitCondition(Kind):
     """OS::Heat::WaitCondition."""
 
     type = "OS::Heat::WaitCondition"
-    about = "Is there once enough signals have come."
+    about = "Completes when enough signals have arrived."
     properties: Mapping[str, Property] = {
-        "handle": Property(is_required=True, about="The handle that takes the signals."),
+        "handle": Property(is_required=True, about="The handle that receives the signals."),
         "timeout": Property(type=WHOLE, is_required=True, about="How many seconds to wait."),
         "count": Property(type=WHOLE, default=1, is_updatable=True, about="How many signals."),
     }
-    attributes: Mapping[str, str] = {"data": "What the signals said, as JSON, by their ids."}
+    attributes: Mapping[str, str] = {"data": "The signals' data as JSON, by signal id."}
     names: Mapping[str, str] = {"handle": "handle", "timeout": "timeout", "count": "count"}
 
     async def create(self, job: Job) -> str:
-        """Begin to wait."""
+        """Return an id; `settle` does the waiting."""
         return job.full_name
 
     async def settle(self, job: Job) -> bool:
-        """Return whether enough signals have come.
+        """Return whether enough signals have arrived.
 
         Raises:
-            ConflictError: one told of a failure, or the time is over.
+            ConflictError: a signal reported a failure, or the timeout has passed.
         """
         signals = await self._signals(job)
         failed = [one["reason"] for one in signals.values() if one["status"] == "FAILURE"]
         if failed:
-            raise ConflictError(f"A signal told of a failure: {'; '.join(failed)}")
+            raise ConflictError(f"A signal reported a failure: {'; '.join(failed)}")
         count, timeout_s = job[self.names["count"]], job[self.names["timeout"]]
         if len(signals) >= count:
             return True
@@ -262,7 +264,7 @@ class WaitCondition(Kind):
         return False
 
     async def show(self, job: Job) -> Mapping[str, Any]:
-        """Return what the signals said."""
+        """Return the signals' data as JSON, by signal id."""
         signals = await self._signals(job)
         return {"data": json.dumps({id_: one["data"] for id_, one in signals.items()})}
 
@@ -271,13 +273,13 @@ class WaitCondition(Kind):
 
 
 class AwsWaitConditionHandle(WaitConditionHandle):
-    """AWS::CloudFormation::WaitConditionHandle, which stands for its URL."""
+    """AWS::CloudFormation::WaitConditionHandle, whose `Ref` is its signal URL."""
 
     type = "AWS::CloudFormation::WaitConditionHandle"
     properties: Mapping[str, Property] = {}
 
     def reference(self, thing_id: str, attributes: Mapping[str, Any]) -> Any:
-        """Return the URL."""
+        """Return the signal URL."""
         return attributes.get("endpoint")
 
 
@@ -287,18 +289,18 @@ class AwsWaitCondition(WaitCondition):
     type = "AWS::CloudFormation::WaitCondition"
     properties: Mapping[str, Property] = {
         "Handle": Property(
-            is_required=True, is_immutable=True, about="The handle that takes the signals."
+            is_required=True, is_immutable=True, about="The handle that receives the signals."
         ),
         "Timeout": Property(
             type=WHOLE, is_required=True, is_immutable=True, about="How many seconds to wait."
         ),
         "Count": Property(type=WHOLE, default=1, is_updatable=True, about="How many signals."),
     }
-    attributes: Mapping[str, str] = {"Data": "What the signals said, as JSON, by their ids."}
+    attributes: Mapping[str, str] = {"Data": "The signals' data as JSON, by signal id."}
     names: Mapping[str, str] = {"handle": "Handle", "timeout": "Timeout", "count": "Count"}
 
     async def show(self, job: Job) -> Mapping[str, Any]:
-        """Return what the signals said."""
+        """Return the signals' data under AWS's attribute name."""
         return {"Data": pick(await super().show(job), ["data"])}
 
 

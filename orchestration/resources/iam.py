@@ -1,4 +1,4 @@
-"""IAM's users and their access keys."""
+"""Resource types for IAM users and their access keys."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _POLICY: Final = Property(
 
 
 def _listed(value: Any) -> list[Any]:
-    """Return the members of a list in IAM's answers."""
+    """Return the entries of a list in an IAM response."""
     found = value.get("member", []) if isinstance(value, Mapping) else []
     return found if isinstance(found, list) else [found]
 
@@ -30,7 +30,7 @@ class User(NamedThing):
     """AWS::IAM::User."""
 
     type = "AWS::IAM::User"
-    about = "A user of the store, with policies."
+    about = "An IAM user, with policies."
     unique = ("UserName",)
     properties: Mapping[str, Property] = {
         "UserName": Property(about="The user's name."),
@@ -46,7 +46,7 @@ class User(NamedThing):
         return str(job["UserName"] or job.full_name[-64:])
 
     async def look(self, job: Job, name: str) -> str:
-        """Return the name, if a user has it."""
+        """Return the name if such a user exists, or else an empty string."""
         try:
             await job.store.iam("GetUser", UserName=name)
         except RefusedError as error:
@@ -56,12 +56,12 @@ class User(NamedThing):
         return name
 
     async def make(self, job: Job, name: str) -> str:
-        """Make the user."""
+        """Create the user."""
         await job.store.iam("CreateUser", UserName=name, Path=job["Path"])
         return name
 
     async def update(self, job: Job) -> None:
-        """Change the path."""
+        """Update the user's path; `settle` updates policies and groups."""
         if "Path" in self.changes(job.former, job.properties):
             await job.store.iam("UpdateUser", UserName=job.id, NewPath=job["Path"])
 
@@ -100,11 +100,11 @@ class User(NamedThing):
         )
 
     async def show(self, job: Job) -> Mapping[str, Any]:
-        """Return the ARN."""
+        """Return the user's ARN."""
         return {"Arn": (await job.store.iam("GetUser", UserName=job.id))["User"]["Arn"]}
 
     async def delete(self, job: Job) -> bool:
-        """Delete the user, with policies and groups."""
+        """Remove the user's policies and group memberships, then delete the user."""
         policies, arns, groups = await self._attached(job)
         for name in policies:
             await job.store.iam("DeleteUserPolicy", UserName=job.id, PolicyName=name)
@@ -122,34 +122,35 @@ class AccessKey(Kind):
     type = "AWS::IAM::AccessKey"
     about = "An access key of a user."
     properties: Mapping[str, Property] = {
-        "UserName": Property(is_required=True, about="Whose it is."),
+        "UserName": Property(is_required=True, about="The user who owns it."),
         "Status": Property(default="Active", choices=("Active", "Inactive"), is_updatable=True),
-        "Serial": Property(about="Another value makes another key."),
+        "Serial": Property(about="Changing it rotates the key."),
     }
     attributes: Mapping[str, str] = {"SecretAccessKey": "The secret."}
 
     async def create(self, job: Job) -> str:
-        """Create a key.
+        """Create the access key, and store its secret.
 
-        Keys carry no mark, so one whose answer a crash lost cannot be told from a key that somebody
-        else created meanwhile. It stays; nobody knows its secret.
+        Keys carry no mark. If a crash loses the response, the key cannot be told from one that
+        somebody
+        else created meanwhile, so it is left behind; nobody knows its secret.
         """
         made = (await job.store.iam("CreateAccessKey", UserName=job["UserName"]))["AccessKey"]
         await job.note(secret=made["SecretAccessKey"], key=made["AccessKeyId"])
         return str(made["AccessKeyId"])
 
     async def find(self, job: Job) -> str:
-        """Return the key whose secret is known."""
+        """Return the id of the key whose secret was stored, if any."""
         return str(job.memory.get("key", ""))
 
     async def settle(self, job: Job) -> bool:
-        """Set the status."""
+        """Set the key's status."""
         who = {"UserName": job["UserName"], "AccessKeyId": job.id}
         await job.store.iam("UpdateAccessKey", **who, Status=job["Status"])
         return True
 
     async def show(self, job: Job) -> Mapping[str, Any]:
-        """Return the secret."""
+        """Return the secret access key."""
         return {"SecretAccessKey": job.memory["secret"]}
 
     async def delete(self, job: Job) -> bool:

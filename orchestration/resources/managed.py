@@ -15,7 +15,7 @@ from orchestration.resources.resource_type import Job
 
 
 def dropped_entries(job: Job, name: str) -> list[Any]:
-    """Return the entries of a list property (the keys of a map) that the template had and drops."""
+    """Return the entries of a list property, or the keys of a map, that the update removes."""
     return _without(_claimed(job, name), job[name] or ())
 
 

@@ -1,6 +1,6 @@
-"""Finds what an interrupted `create` made, by the mark that it carries.
+"""Finds the resource of an interrupted `create` by its mark.
 
-A mark is a tag or an item of metadata, so any tenant who sees one can copy it. It therefore counts
+A mark is a tag or a metadata item, so any tenant who sees one can copy it. It therefore counts
 only in the stack's own project, and only on the oldest resource that has it: copies come later.
 """
 

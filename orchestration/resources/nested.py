@@ -1,4 +1,4 @@
-"""Stacks within stacks: from a template of their own, or with many resources of one kind."""
+"""Resource types that are nested stacks, including user templates that serve as types."""
 
 from __future__ import annotations
 
@@ -24,35 +24,35 @@ from orchestration.template.substitution import members
 
 
 class StackWithin(Kind):
-    """What all kinds of stacks within stacks do alike.
+    """Base class of the resource types that are implemented by a nested stack.
 
     Attributes:
-        timeout: the property that limits the minutes of an action, if there is one.
+        timeout: the name of the property with the timeout in minutes, if the type has one.
     """
 
     timeout = ""
 
     async def given_for(self, job: Job) -> Given:
-        """Return what the inner stack is made from."""
+        """Return the nested stack's template and parameters."""
         raise NotImplementedError
 
     async def create(self, job: Job) -> str:
-        """Begin the inner stack."""
+        """Start creating the nested stack."""
         return await job.children.create(job.full_name, await self.given_for(job))
 
     async def find(self, job: Job) -> str:
-        """Look for the inner stack, which knows whose it is."""
+        """Return the id of the nested stack that belongs to this resource, if any."""
         return await job.children.find()
 
     async def update(self, job: Job) -> None:
-        """Begin to change the inner stack."""
+        """Start updating the nested stack."""
         await job.children.update(job.id, await self.given_for(job))
 
     async def settle(self, job: Job) -> bool:
-        """Return whether the inner stack is as it is to be.
+        """Return whether the nested stack's action is complete.
 
         Raises:
-            ConflictError: it failed; the error says why.
+            ConflictError: the action failed or timed out.
         """
         child = await self._look(job)
         if child.status == "FAILED":
@@ -63,10 +63,10 @@ class StackWithin(Kind):
         return child.status == "COMPLETE"
 
     async def delete(self, job: Job) -> bool:
-        """Delete the inner stack, and return whether it is gone.
+        """Delete the nested stack, and return whether it is gone.
 
         Raises:
-            ConflictError: something of it cannot be deleted; the error says why.
+            ConflictError: the deletion failed.
         """
         child = await job.children.look(job.id)
         if child is None:
@@ -81,7 +81,7 @@ class StackWithin(Kind):
     async def _look(self, job: Job) -> Child:
         child = await job.children.look(job.id)
         if child is None:
-            raise ConflictError("The inner stack is not there any more.")
+            raise ConflictError("The nested stack no longer exists.")
         return child
 
 
@@ -89,12 +89,12 @@ class Stack(StackWithin):
     """OS::Heat::Stack."""
 
     type = "OS::Heat::Stack"
-    about = "A stack within the stack."
+    about = "A nested stack."
     timeout = "timeout"
     properties: Mapping[str, Property] = {
         "template": Property(type=ANY, is_required=True, is_updatable=True, about="Its template."),
-        "parameters": Property(type=MAP, default={}, is_updatable=True, about="Their values."),
-        "timeout": Property(type=WHOLE, is_updatable=True, about="Minutes that it may take."),
+        "parameters": Property(type=MAP, default={}, is_updatable=True, about="Its parameters."),
+        "timeout": Property(type=WHOLE, is_updatable=True, about="Its timeout in minutes."),
     }
     attributes: Mapping[str, str] = {
         "outputs": "Its outputs.",
@@ -102,33 +102,33 @@ class Stack(StackWithin):
     }
 
     async def given_for(self, job: Job) -> Given:
-        """Return template and parameters."""
+        """Return the template and parameters from the properties."""
         return replace(
             job.given, template=job["template"], parameters=job["parameters"], defaults={}
         )
 
     async def show(self, job: Job) -> Mapping[str, Any]:
-        """Return its outputs."""
+        """Return the nested stack's outputs and name."""
         return {"outputs": dict((await self._look(job)).outputs), "stack_name": job.full_name}
 
 
 class AwsStack(StackWithin):
-    """AWS::CloudFormation::Stack, whose template lies in this cloud's store."""
+    """AWS::CloudFormation::Stack, whose template is in this cloud's object store."""
 
     type = "AWS::CloudFormation::Stack"
-    about = "A stack within the stack."
+    about = "A nested stack."
     timeout = "TimeoutInMinutes"
     properties: Mapping[str, Property] = {
         "TemplateURL": Property(
             is_required=True, is_updatable=True, about="An object of this cloud's store."
         ),
-        "Parameters": Property(type=MAP, default={}, is_updatable=True, about="Their values."),
+        "Parameters": Property(type=MAP, default={}, is_updatable=True, about="Its parameters."),
         "TimeoutInMinutes": Property(type=WHOLE, is_updatable=True),
         "Tags": Property(type=LIST, default=[], is_updatable=True),
     }
 
     async def given_for(self, job: Job) -> Given:
-        """Return template and parameters."""
+        """Download the template, and return it with the parameters."""
         if job["Tags"] and not job.given.is_lenient:
             raise InvalidError("Tags of a nested stack are not supported.")
         path = unquote(urlsplit(job["TemplateURL"]).path).lstrip("/")
@@ -139,12 +139,12 @@ class AwsStack(StackWithin):
         return replace(job.given, template=text, parameters=job["Parameters"], defaults={})
 
     async def show(self, job: Job) -> Mapping[str, Any]:
-        """Return its outputs."""
+        """Return the nested stack's outputs as `Outputs.NAME`."""
         outputs = (await self._look(job)).outputs
         return {f"Outputs.{name}": value for name, value in outputs.items()}
 
     def has_attribute(self, name: str) -> bool:
-        """Return whether it is the name of an output."""
+        """Return whether the name has the form `Outputs.NAME`."""
         return name.startswith("Outputs.")
 
 
@@ -152,18 +152,15 @@ _TYPES: Final = {STRING: "string", NUMBER: "number", BOOLEAN: "boolean", TEXTS: 
 
 
 class TemplateKind(StackWithin):
-    """A type that a template of the user's describes: parameters are properties.
-
-    Its outputs are attributes.
-    """
+    """A template as a resource type: parameters are its properties, and outputs its attributes."""
 
     def __init__(self, name: str) -> None:
-        """Take the template's name among the files."""
+        """Use the template with this name in the stack's files."""
         self.type = name
-        self.about = "What a template describes."
+        self.about = "A resource type that a template defines."
 
     def schema(self, given: Given) -> Properties:
-        """Return the template's parameters."""
+        """Return a property for each of the template's parameters."""
         template = given.template_in(self.type)
         return {
             name: Property(
@@ -176,15 +173,15 @@ class TemplateKind(StackWithin):
         }
 
     async def given_for(self, job: Job) -> Given:
-        """Return template and parameters."""
+        """Return the template, with the properties as its parameters."""
         return replace(job.given, template=job.given.files[self.type], parameters=job.properties)
 
     async def show(self, job: Job) -> Mapping[str, Any]:
-        """Return its outputs."""
+        """Return the nested stack's outputs."""
         return dict((await self._look(job)).outputs)
 
     def has_attribute(self, _name: str) -> bool:
-        """Return that any may be asked for; one that is no output has no value."""
+        """Return True: an attribute that is not an output is null."""
         return True
 
     def reference(self, thing_id: str, attributes: Mapping[str, Any]) -> Any:
@@ -192,16 +189,16 @@ class TemplateKind(StackWithin):
         return attributes.get("OS::stack_id") or thing_id
 
     def can_change(self, _names: Any) -> bool:
-        """Return that the inner stack decides what of it is replaced."""
+        """Return True: the nested stack itself is always updated in place."""
         return True
 
 
 def group_of(job: Job, names: list[str], definition: Mapping[str, Any], word: str) -> Given:
-    """Return what a stack of equal resources is made from.
+    """Return the inputs of a group's nested stack.
 
     Args:
-        definition: type, properties and metadata of each.
-        word: that becomes the name of each within its properties.
+        definition: the type, properties and metadata of every member.
+        word: the placeholder in the definition for the member's name, such as `%index%`.
     """
     resources = members(definition, word, names)
     template = {"heat_template_version": "2021-04-16", "resources": resources}

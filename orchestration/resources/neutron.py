@@ -1,4 +1,4 @@
-"""Networks and what belongs to them."""
+"""Neutron's resource types: networks, subnets, ports, routers, floating IPs and security groups."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from orchestration.resources.unmarked import Unmarked
 
 _SERVICE: Final = "network"
 _NAME: Final = Property(
-    about="Its name; by default one that no other stack gives.", is_updatable=True
+    about="Its name; by default a generated, unique one.", is_updatable=True
 )
-_ABOUT: Final = Property(about="What it is for.", is_updatable=True)
-_UP: Final = Property(type=TRUTH, default=True, about="Whether it works.", is_updatable=True)
+_ABOUT: Final = Property(about="Its description.", is_updatable=True)
+_UP: Final = Property(type=TRUTH, default=True, about="Its administrative state.", is_updatable=True)
 _MORE: Final = Property(
-    type=MAP, default={}, about="Further members of the request.", is_updatable=True
+    type=MAP, default={}, about="Extra fields for the request to Neutron.", is_updatable=True
 )
 _NETWORK: Final = Property(names="network", about="The network that it is in.")
 _SHARED: Final = ("name", "status", "tenant_id", "project_id", "created_at", "updated_at", "tags")
@@ -30,13 +30,13 @@ def _told(*more: str) -> dict[str, str]:
 
 
 class NeutronThing(Kind):
-    """A thing that a collection of Neutron's has.
+    """Base class of the types that map to one collection of Neutron's API.
 
     Attributes:
-        member: its name in JSON.
-        members: theirs.
-        renamed: property → member of the request, where they differ.
-        has_name: whether it has one.
+        member: the JSON key of one resource, such as "port".
+        members: the JSON key of the collection, such as "ports".
+        renamed: property → request field, where the names differ.
+        has_name: whether the resource has a `name` field.
     """
 
     member: str = ""
@@ -45,13 +45,13 @@ class NeutronThing(Kind):
     has_name: bool = True
 
     def body(self, job: Job, names: Mapping[str, Any]) -> dict[str, Any]:
-        """Return the members of a request that say some properties."""
+        """Convert properties into the fields of a request."""
         found = {self.renamed.get(name, name): value for name, value in names.items()}
         more: dict[str, Any] = found.pop("value_specs", {})
         return found | more
 
     def path(self, job: Job) -> str:
-        """Return the path of the thing."""
+        """Return the resource's URL path."""
         return f"{self._list}/{job.id}"
 
     @property
@@ -59,7 +59,7 @@ class NeutronThing(Kind):
         return f"/v2.0/{self.members.replace('_', '-')}"
 
     async def create(self, job: Job) -> str:
-        """Make the thing, with a tag by which it is found again."""
+        """Create the resource, tagged with the job's mark."""
         asked = self.body(job, job.properties)
         if self.has_name:
             asked.setdefault("name", job.full_name)
@@ -68,13 +68,13 @@ class NeutronThing(Kind):
         return str(made[self.member]["id"])
 
     async def find(self, job: Job) -> str:
-        """Look for the tag."""
+        """Search for a resource that is tagged with the job's mark."""
         specs = job["value_specs"] or {}  # administrators can name another project there
         project_id = specs.get("project_id") or specs.get("tenant_id") or job.project_id
         return await find_tagged(job, self.members, project_id)
 
     async def update(self, job: Job) -> None:
-        """Send what differs."""
+        """Send the changed properties."""
         names = self.changes(job.former, job.properties)
         changed = {name: job.properties.get(name) for name in names if name != "tags"}
         if "name" in changed and changed["name"] is None:
@@ -86,19 +86,19 @@ class NeutronThing(Kind):
             await job.ask(_SERVICE, "PUT", f"{self.path(job)}/tags", {"tags": tags})
 
     async def show(self, job: Job) -> Mapping[str, Any]:
-        """Return what Neutron shows."""
+        """Return Neutron's view of the resource, without the mark."""
         shown: dict[str, Any] = (await job.ask(_SERVICE, "GET", self.path(job)))[self.member]
         return {**shown, "tags": [one for one in shown.get("tags", ()) if one != job.mark]}
 
     async def delete(self, job: Job) -> bool:
-        """Delete the thing."""
+        """Delete the resource."""
         return await gone(job, _SERVICE, self.path(job))
 
 
 async def gone(
     job: Job, service: str, path: str, body: object = None, method: str = "DELETE"
 ) -> bool:
-    """Delete something by one request; it is no error if it is not there."""
+    """Send a request that deletes something, ignoring a 404; always return True."""
     try:
         await job.ask(service, method, path, body)
     except RefusedError as error:
@@ -116,8 +116,8 @@ class Net(NeutronThing):
     properties: Mapping[str, Property] = {
         "name": _NAME,
         "admin_state_up": _UP,
-        "shared": Property(type=TRUTH, default=False, about="For all projects.", is_updatable=True),
-        "port_security_enabled": Property(type=TRUTH, about="For its ports.", is_updatable=True),
+        "shared": Property(type=TRUTH, default=False, about="Whether all projects can use it.", is_updatable=True),
+        "port_security_enabled": Property(type=TRUTH, about="The default port security of its ports.", is_updatable=True),
         "tags": Property(type=LIST, default=[], is_updatable=True),
         "value_specs": _MORE,
     }
@@ -137,7 +137,7 @@ class Subnet(NeutronThing):
     """OS::Neutron::Subnet."""
 
     type = "OS::Neutron::Subnet"
-    about = "A range of addresses in a network."
+    about = "A subnet of a network."
     member, members = "subnet", "subnets"
     renamed: Mapping[str, str] = {"network": "network_id", "subnetpool": "subnetpool_id"}
     aliases: Mapping[str, str] = {"network_id": "network"}
@@ -145,15 +145,15 @@ class Subnet(NeutronThing):
         "network": _NETWORK,
         "network_id": _NETWORK,
         "name": _NAME,
-        "cidr": Property(about="The range, such as 10.0.0.0/24."),
+        "cidr": Property(about="The CIDR, such as 10.0.0.0/24."),
         "ip_version": Property(type=WHOLE, default=4, choices=(4, 6)),
-        "gateway_ip": Property(about="The address of the way out.", is_updatable=True),
+        "gateway_ip": Property(about="The gateway's address.", is_updatable=True),
         "enable_dhcp": Property(type=TRUTH, default=True, is_updatable=True),
         "allocation_pools": Property(type=LIST, entries=_POOL, is_updatable=True),
         "dns_nameservers": Property(type=LIST, default=[], is_updatable=True),
         "host_routes": Property(type=LIST, entries=_ROUTE, is_updatable=True),
-        "subnetpool": Property(about="The pool that gives the range."),
-        "prefixlen": Property(type=WHOLE, about="The size of a range from a pool."),
+        "subnetpool": Property(about="The subnet pool to allocate the CIDR from."),
+        "prefixlen": Property(type=WHOLE, about="The prefix length to allocate from the subnet pool."),
         "tags": Property(type=LIST, default=[], is_updatable=True),
         "value_specs": _MORE,
     }
@@ -184,7 +184,7 @@ _PAIR: Final = Property(
 
 
 def _fixed_ips(told: Any) -> list[dict[str, Any]]:
-    """Return fixed addresses as Neutron takes them."""
+    """Convert the property `fixed_ips` to Neutron's format."""
     found = []
     for one in told or ():
         entry = {
@@ -232,7 +232,7 @@ class Port(NeutronThing):
     )
 
     def body(self, job: Job, names: Mapping[str, Any]) -> dict[str, Any]:
-        """Return a request with addresses as Neutron takes them."""
+        """Convert properties into request fields, including `fixed_ips`."""
         found = super().body(job, names)
         if "fixed_ips" in found:
             found["fixed_ips"] = _fixed_ips(found["fixed_ips"])
@@ -266,7 +266,7 @@ class Router(NeutronThing):
     attributes = _told("admin_state_up", "external_gateway_info")
 
     def body(self, job: Job, names: Mapping[str, Any]) -> dict[str, Any]:
-        """Return a request with the gateway as Neutron takes it."""
+        """Convert properties into request fields, including `external_gateway_info`."""
         found = super().body(job, names)
         if gateway := found.get("external_gateway_info"):
             way = {"network_id": gateway["network"]}
@@ -279,29 +279,29 @@ class Router(NeutronThing):
 
 
 class RouterInterface(Unmarked):
-    """OS::Neutron::RouterInterface: the subnet or port that a router is in."""
+    """OS::Neutron::RouterInterface: connects a router to a subnet or port."""
 
     type = "OS::Neutron::RouterInterface"
-    about = "A subnet that a router is in."
+    about = "Connects a router to a subnet or port."
     aliases: Mapping[str, str] = {"router_id": "router", "subnet_id": "subnet", "port_id": "port"}
     properties: Mapping[str, Property] = {
         "router": Property(names="router", about="The router."),
         "router_id": Property(names="router", about="The router."),
         "subnet": Property(names="subnet", about="The subnet."),
         "subnet_id": Property(names="subnet", about="The subnet."),
-        "port": Property(names="port", about="A port that becomes the router's."),
-        "port_id": Property(names="port", about="A port that becomes the router's."),
+        "port": Property(names="port", about="The port to add to the router."),
+        "port_id": Property(names="port", about="The port to add to the router."),
     }
 
     async def add(self, job: Job) -> str:
-        """Plug the router in."""
+        """Add the interface to the router."""
         router, way = self._ends(job)
         await job.ask(_SERVICE, "PUT", f"/v2.0/routers/{router}/add_router_interface", way)
         ((name, value),) = way.items()
         return f"{router}:{name}={value}"
 
     async def existing(self, job: Job) -> str:
-        """Look for a port of the router's there."""
+        """Return the interface's id if the router is already connected to the subnet or port."""
         router, way = self._ends(job)
         ((name, value),) = way.items()
         query = f"id={value}" if name == "port_id" else f"fixed_ips=subnet_id%3D{value}"
@@ -311,7 +311,7 @@ class RouterInterface(Unmarked):
         return f"{router}:{name}={value}" if is_there else ""
 
     async def delete(self, job: Job) -> bool:
-        """Unplug the router."""
+        """Remove the interface from the router."""
         router, _, way = job.id.partition(":")
         name, _, value = way.partition("=")
         path = f"/v2.0/routers/{router}/remove_router_interface"
@@ -321,7 +321,7 @@ class RouterInterface(Unmarked):
         router, port = job["router"] or job["router_id"], job["port"] or job["port_id"]
         subnet = job["subnet"] or job["subnet_id"]
         if not router or not (port or subnet):
-            raise RefusedError(400, "It needs a router, and a subnet or a port.")
+            raise RefusedError(400, "A router interface needs a router, and a subnet or a port.")
         return router, {"port_id": port} if port else {"subnet_id": subnet}
 
 
@@ -329,7 +329,7 @@ class FloatingIp(NeutronThing):
     """OS::Neutron::FloatingIP."""
 
     type = "OS::Neutron::FloatingIP"
-    about = "An address of an external network."
+    about = "A floating IP."
     member, members = "floatingip", "floatingips"
     has_name = False
     renamed: Mapping[str, str] = {
@@ -341,10 +341,10 @@ class FloatingIp(NeutronThing):
     properties: Mapping[str, Property] = {
         "floating_network": Property(names="network", about="The external network."),
         "floating_network_id": Property(names="network", about="The external network."),
-        "floating_subnet": Property(names="subnet", about="The subnet to take it from."),
-        "floating_ip_address": Property(about="The address itself."),
-        "port_id": Property(names="port", about="Where it leads.", is_updatable=True),
-        "fixed_ip_address": Property(about="One of the port's.", is_updatable=True),
+        "floating_subnet": Property(names="subnet", about="The subnet to allocate it from."),
+        "floating_ip_address": Property(about="A specific address to allocate."),
+        "port_id": Property(names="port", about="The port to associate it with.", is_updatable=True),
+        "fixed_ip_address": Property(about="The port's fixed IP to associate it with.", is_updatable=True),
         "value_specs": _MORE,
     }
     attributes = _told(
@@ -357,25 +357,25 @@ class FloatingIp(NeutronThing):
 
 
 class FloatingIpAssociation(Kind):
-    """OS::Neutron::FloatingIPAssociation: where a floating IP leads."""
+    """OS::Neutron::FloatingIPAssociation."""
 
     type = "OS::Neutron::FloatingIPAssociation"
-    about = "The port that a floating IP leads to."
+    about = "Associates a floating IP with a port."
     follows = FloatingIp.follows
     replaces_first = True
     properties: Mapping[str, Property] = {
         "floatingip_id": Property(is_required=True, about="Id of the floating IP."),
         "port_id": Property(names="port", is_required=True, about="The port.", is_updatable=True),
-        "fixed_ip_address": Property(about="One of the port's.", is_updatable=True),
+        "fixed_ip_address": Property(about="The port's fixed IP to associate it with.", is_updatable=True),
     }
 
     async def create(self, job: Job) -> str:
-        """Have the address lead to the port."""
+        """Associate the floating IP with the port."""
         await self.update(job)
         return str(job["floatingip_id"])
 
     async def update(self, job: Job) -> None:
-        """Have the address lead to another port."""
+        """Associate the floating IP with the port that the properties now name."""
         way = {"port_id": job["port_id"], "fixed_ip_address": job["fixed_ip_address"]}
         path = f"/v2.0/floatingips/{job['floatingip_id']}"
         await job.ask(_SERVICE, "PUT", path, {"floatingip": way})
@@ -395,7 +395,7 @@ _RULE: Final[Properties] = {
     "protocol": Property(about="Such as tcp; by default any."),
     "port_range_min": Property(type=WHOLE),
     "port_range_max": Property(type=WHOLE),
-    "remote_ip_prefix": Property(about="Whom it admits."),
+    "remote_ip_prefix": Property(about="The remote CIDR that it matches."),
 }
 
 
@@ -403,7 +403,7 @@ class SecurityGroup(NeutronThing):
     """OS::Neutron::SecurityGroup, with its rules."""
 
     type = "OS::Neutron::SecurityGroup"
-    about = "Rules about who may reach a port."
+    about = "A security group with its rules."
     member, members = "security_group", "security_groups"
     properties: Mapping[str, Property] = {
         "name": _NAME,
@@ -416,7 +416,7 @@ class SecurityGroup(NeutronThing):
                 type=MAP,
                 members={
                     **_RULE,
-                    "description": Property(about="What it is for."),
+                    "description": Property(about="Its description."),
                     "remote_mode": Property(
                         default="remote_ip_prefix", choices=("remote_ip_prefix", "remote_group_id")
                     ),
@@ -428,7 +428,7 @@ class SecurityGroup(NeutronThing):
     attributes = _told("description", "security_group_rules")
 
     def body(self, job: Job, names: Mapping[str, Any]) -> dict[str, Any]:
-        """Return a request without the rules, which have their own."""
+        """Convert properties into request fields; `settle` creates the rules separately."""
         return {name: value for name, value in names.items() if name != "rules"}
 
     async def settle(self, job: Job) -> bool:
@@ -461,7 +461,7 @@ class SecurityGroup(NeutronThing):
 
 
 def _key(rule: Mapping[str, Any]) -> tuple[Any, ...]:
-    """Return what tells rules of a group apart."""
+    """Return the fields that identify a rule within its group."""
     protocol = str(rule.get("protocol") or "any").lower()
     prefix = rule.get("remote_ip_prefix")
     try:
@@ -481,7 +481,7 @@ def _key(rule: Mapping[str, Any]) -> tuple[Any, ...]:
 
 
 _EGRESS: Final = tuple({"direction": "egress", "ethertype": one} for one in ("IPv4", "IPv6"))
-"""The rules of a group whose template has none for egress."""
+"""The default egress rules, which apply if the template has no egress rule."""
 
 
 class SecurityGroupRule(Unmarked, NeutronThing):
@@ -496,27 +496,27 @@ class SecurityGroupRule(Unmarked, NeutronThing):
     }
     properties: Mapping[str, Property] = {
         "security_group": Property(names="security_group", is_required=True),
-        "remote_group": Property(names="security_group", about="Whose ports it admits."),
-        "description": Property(about="What it is for."),
+        "remote_group": Property(names="security_group", about="The remote security group that it matches."),
+        "description": Property(about="Its description."),
         **_RULE,
     }
     attributes = _told("direction", "protocol", "port_range_min", "port_range_max")
 
     async def add(self, job: Job) -> str:
-        """Make the rule; it has no tags."""
+        """Create the rule. Rules have no tags, so it gets no mark."""
         body = {self.member: self.body(job, job.properties)}
         made = await job.ask(_SERVICE, "POST", "/v2.0/security-group-rules", body)
         return str(made[self.member]["id"])
 
     async def existing(self, job: Job) -> str:
-        """Look for the same rule: a group has each one once."""
+        """Return the id of an equal rule in the group, if any; Neutron allows no duplicates."""
         wanted = self.body(job, job.properties)
         path = f"/v2.0/security-group-rules?security_group_id={wanted['security_group_id']}"
         there = (await job.ask(_SERVICE, "GET", path))["security_group_rules"]
         return str(next((one["id"] for one in there if _key(one) == _key(wanted)), ""))
 
     async def show(self, job: Job) -> Mapping[str, Any]:
-        """Return what Neutron shows."""
+        """Return Neutron's view of the rule."""
         shown: dict[str, Any] = (await job.ask(_SERVICE, "GET", self.path(job)))[self.member]
         return shown
 

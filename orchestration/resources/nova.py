@@ -1,4 +1,4 @@
-"""Servers and what they are made with."""
+"""Resource types for Nova: servers, key pairs and flavors."""
 
 from __future__ import annotations
 
@@ -30,11 +30,11 @@ _SERVERS: Final = "/v2.1/servers"
 _INTERFACE: Final = Property(
     type=MAP,
     members={
-        "network": Property(names="network", about="A network to be in."),
-        "uuid": Property(names="network", about="The same."),
-        "subnet": Property(names="subnet", about="A subnet of it."),
-        "port": Property(names="port", about="A port to have."),
-        "fixed_ip": Property(about="The address to have in the network."),
+        "network": Property(names="network", about="The network to connect to."),
+        "uuid": Property(names="network", about="The same as network."),
+        "subnet": Property(names="subnet", about="The subnet for its address."),
+        "port": Property(names="port", about="An existing port to attach."),
+        "fixed_ip": Property(about="A fixed IP in the network."),
     },
 )
 _DISK: Final = Property(
@@ -64,21 +64,21 @@ class Server(Kind):
     properties: Mapping[str, Property] = {
         "name": Property(about="Its name.", is_updatable=True),
         "image": Property(
-            names="image", is_updatable=True, about="The image that its disk is made from."
+            names="image", is_updatable=True, about="The image to boot from."
         ),
         "image_update_policy": Property(
             choices=("REBUILD", "REPLACE"),
             is_updatable=True,
             about="Another image rebuilds the root disk (the default), or replaces the server.",
         ),
-        "flavor": Property(names="flavor", is_required=True, is_updatable=True, about="Its size."),
+        "flavor": Property(names="flavor", is_required=True, is_updatable=True, about="Its flavor."),
         "flavor_update_policy": Property(
             default="RESIZE",
             choices=("RESIZE", "REPLACE"),
             is_updatable=True,
             about="Whether another flavor resizes the server or replaces it.",
         ),
-        "key_name": Property(names="key", about="The key pair that may log in."),
+        "key_name": Property(names="key", about="The key pair for logging in."),
         "networks": Property(
             type=LIST, entries=_INTERFACE, is_updatable=True, about="Its interfaces."
         ),
@@ -87,7 +87,7 @@ class Server(Kind):
         ),
         "block_device_mapping_v2": Property(type=LIST, entries=_DISK, about="Its disks."),
         "user_data": Property(
-            default="", is_updatable=True, about="What the guest runs when it first starts."
+            default="", is_updatable=True, about="User data, for example for cloud-init."
         ),
         "user_data_update_policy": Property(
             choices=("REPLACE", "IGNORE"),
@@ -101,27 +101,27 @@ class Server(Kind):
             about="Guests get the user data as it is written.",
         ),
         "metadata": Property(
-            type=MAP, default={}, about="For people and the guest.", is_updatable=True
+            type=MAP, default={}, about="Metadata, which the guest can also read.", is_updatable=True
         ),
-        "availability_zone": Property(about="Where it runs."),
+        "availability_zone": Property(about="Its availability zone."),
         "admin_pass": Property(
             is_immutable=True, about="The password of the guest's administrator."
         ),
         "config_drive": Property(type=TRUTH),
-        "scheduler_hints": Property(type=MAP, about="Which host it may have."),
+        "scheduler_hints": Property(type=MAP, about="Hints for the scheduler, such as a server group."),
     }
     attributes: Mapping[str, str] = {
         "name": "Its name.",
         "addresses": "Its addresses in each network, with those of its ports.",
         "networks": "Its addresses in each network.",
         "first_address": "Its first address.",
-        "accessIPv4": "The address that was given for access.",
-        "accessIPv6": "The same for IPv6.",
+        "accessIPv4": "Its IPv4 access address.",
+        "accessIPv6": "Its IPv6 access address.",
         "instance_name": "Its name on its host.",
     }
 
     async def create(self, job: Job) -> str:
-        """Ask for the server, with metadata by which it is found again."""
+        """Create the server, with the job's mark in its metadata."""
         server: dict[str, Any] = {
             "name": job["name"] or job.full_name,
             "flavorRef": job["flavor"],
@@ -150,7 +150,7 @@ class Server(Kind):
         return str(made["server"]["id"])
 
     async def find(self, job: Job) -> str:
-        """Look for the metadata."""
+        """Search for a server with the job's mark; if there is none, delete its leftover ports."""
         server_id = await find_marked(job, _SERVICE, f"{_SERVERS}/detail", "servers")
         if not server_id:
             await interfaces.delete_own_ports(job)
@@ -165,10 +165,10 @@ class Server(Kind):
             raise ConflictError(f"Server {job.id} is being deleted.")
 
     async def settle(self, job: Job) -> bool:
-        """Take the next step of an update; return whether the server is as the template says.
+        """Take the next step of an update; return whether the server matches the template.
 
         Raises:
-            ConflictError: it never will be; the error says why.
+            ConflictError: the server has status ERROR, or a resize or rebuild failed.
         """
         server = await self._look(job)
         if server["status"] == "ERROR":
@@ -202,7 +202,7 @@ class Server(Kind):
         return False
 
     async def _request(self, job: Job, server: Mapping[str, Any], action: str, body: Any) -> None:
-        """Request an action once. If it is needed again, Nova has undone it."""
+        """Request a server action once. If it is still needed afterwards, it has failed."""
         if job.memory.get("requested") == action:
             raise ConflictError(f"The server's {action} failed: {_fault(server)}")
         await job.ask(_SERVICE, "POST", f"{_SERVERS}/{job.id}/action", {action: body})
@@ -219,7 +219,7 @@ class Server(Kind):
     def check_update(
         self, names: Sequence[str], former: Mapping[str, Any], properties: Mapping[str, Any]
     ) -> None:
-        """Also refuse to add or remove `image` or `networks` as a whole."""
+        """Reject changes of immutable properties, and adding or removing `image` or `networks`."""
         super().check_update(names, former, properties)
         for name in ("image", "networks"):
             if name in names and not (former.get(name) and properties.get(name)):
@@ -229,7 +229,7 @@ class Server(Kind):
                 )
 
     async def update(self, job: Job) -> None:
-        """Change name and metadata; `settle` does what takes time."""
+        """Update the name and metadata; `settle` resizes, rebuilds and changes interfaces."""
         path, names = f"{_SERVERS}/{job.id}", self.changes(job.former, job.properties)
         await job.note(requested="")
         if "networks" in names:
@@ -241,7 +241,7 @@ class Server(Kind):
             await job.ask(_SERVICE, "PUT", f"{path}/metadata", {"metadata": _with_mark(job)})
 
     async def show(self, job: Job) -> Mapping[str, Any]:
-        """Return what Nova shows, and its addresses in the short forms of templates."""
+        """Return Nova's view of the server, plus Heat's attributes for its addresses."""
         server = await self._look(job)
         found = {name: [one["addr"] for one in some] for name, some in server["addresses"].items()}
         every = [address for some in found.values() for address in some]
@@ -276,11 +276,11 @@ def _with_mark(job: Job) -> dict[str, str]:
 
 
 def _fault(server: Mapping[str, Any]) -> str:
-    return str((server.get("fault") or {}).get("message") or "Nova does not say why")
+    return str((server.get("fault") or {}).get("message") or "Nova reported no reason")
 
 
 def _disk(told: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a disk as Nova takes it."""
+    """Convert an entry of `block_device_mapping_v2` to Nova's format."""
     names = ("device_name", "device_type", "disk_bus", "boot_index", "volume_size")
     found = {name: told[name] for name in names if name in told}
     found["delete_on_termination"] = told.get("delete_on_termination", False)
@@ -299,10 +299,10 @@ class KeyPair(NamedThing):
     """OS::Nova::KeyPair."""
 
     type = "OS::Nova::KeyPair"
-    about = "A key pair that may log in to servers."
+    about = "An SSH key pair."
     properties: Mapping[str, Property] = {
         "name": Property(is_required=True, about="Its name."),
-        "public_key": Property(about="The public key; without it, a pair is made."),
+        "public_key": Property(about="The public key; if omitted, a key pair is generated."),
         "save_private_key": Property(
             type=TRUTH, default=False, about="Whether a new private key is kept, as an attribute."
         ),
@@ -313,7 +313,7 @@ class KeyPair(NamedThing):
     }
 
     async def look(self, job: Job, name: str) -> str:
-        """Return the name, if a key pair has it."""
+        """Return the name if such a key pair exists, or else an empty string."""
         path = f"/v2.1/os-keypairs/{quote(name, safe='')}"
         try:
             await job.ask(_SERVICE, "GET", path)
@@ -324,7 +324,7 @@ class KeyPair(NamedThing):
         return name
 
     async def make(self, job: Job, name: str) -> str:
-        """Make the pair, and keep the private key if that is wanted."""
+        """Create the key pair, and store the private key if `save_private_key` is set."""
         asked = {"name": name, **({"public_key": job["public_key"]} if job["public_key"] else {})}
         made = (await job.ask(_SERVICE, "POST", "/v2.1/os-keypairs", {"keypair": asked}))["keypair"]
         if job["save_private_key"]:
@@ -332,7 +332,7 @@ class KeyPair(NamedThing):
         return name
 
     async def find(self, job: Job) -> str:
-        """Look for the name. A pair whose private key was lost with an answer is made anew."""
+        """Search by name. If a crash lost the private key, delete the pair to recreate it."""
         found = await super().find(job)
         is_lost = job["save_private_key"] and "private_key" not in job.memory
         if found and is_lost:
@@ -341,35 +341,35 @@ class KeyPair(NamedThing):
         return found
 
     async def show(self, job: Job) -> Mapping[str, Any]:
-        """Return both keys."""
+        """Return the public key, and the private key if it was saved."""
         shown = await job.ask(_SERVICE, "GET", f"/v2.1/os-keypairs/{quote(job.id, safe='')}")
         return {**shown["keypair"], "private_key": job.memory.get("private_key", "")}
 
     async def delete(self, job: Job) -> bool:
-        """Delete the pair."""
+        """Delete the key pair."""
         return await gone(job, _SERVICE, f"/v2.1/os-keypairs/{quote(job.id, safe='')}")
 
 
 class Flavor(NamedThing):
-    """OS::Nova::Flavor, which only administrators may make."""
+    """OS::Nova::Flavor, which only administrators may create."""
 
     type = "OS::Nova::Flavor"
-    about = "A size of servers. Only administrators may make one."
+    about = "A flavor. Only administrators may create one."
     unique = ("name", "flavorid")
     properties: Mapping[str, Property] = {
         "name": Property(about="Its name."),
         "ram": Property(type=WHOLE, is_required=True, about="Memory in MiB."),
-        "vcpus": Property(type=WHOLE, is_required=True, about="Processors."),
-        "disk": Property(type=WHOLE, default=0, about="Disk in GiB."),
-        "ephemeral": Property(type=WHOLE, default=0, about="A second disk in GiB."),
+        "vcpus": Property(type=WHOLE, is_required=True, about="Number of vCPUs."),
+        "disk": Property(type=WHOLE, default=0, about="Root disk in GiB."),
+        "ephemeral": Property(type=WHOLE, default=0, about="Ephemeral disk in GiB."),
         "swap": Property(type=WHOLE, default=0, about="Swap in MiB."),
         "rxtx_factor": Property(type=NUMBER, default=1.0),
         "is_public": Property(type=TRUTH, default=True, about="Whether all projects see it."),
         "flavorid": Property(about="Its id."),
-        "extra_specs": Property(type=MAP, default={}, is_updatable=True, about="Further facts."),
+        "extra_specs": Property(type=MAP, default={}, is_updatable=True, about="Its extra specs."),
     }
     attributes: Mapping[str, str] = {
-        "extra_specs": "Further facts.",
+        "extra_specs": "Its extra specs.",
         "is_public": "Whether all projects see it.",
     }
 
@@ -379,7 +379,7 @@ class Flavor(NamedThing):
         return str(next((one["id"] for one in listed["flavors"] if one["name"] == name), ""))
 
     async def make(self, job: Job, name: str) -> str:
-        """Make the flavor."""
+        """Create the flavor."""
         asked = {one: job[one] for one in ("ram", "vcpus", "disk", "swap", "rxtx_factor")}
         asked |= {
             "name": name,
@@ -401,7 +401,7 @@ class Flavor(NamedThing):
         return True
 
     async def show(self, job: Job) -> Mapping[str, Any]:
-        """Return what Nova shows."""
+        """Return Nova's view of the flavor."""
         shown = (await job.ask(_SERVICE, "GET", self._path(job)))["flavor"]
         is_public = shown["os-flavor-access:is_public"]
         return {**shown, "extra_specs": job["extra_specs"], "is_public": is_public}

@@ -1,4 +1,4 @@
-"""The properties of resources: what a type takes, and what a template says of them."""
+"""Property schemas of resource types, and the validation of property values against them."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from orchestration.template.secrecy import masked, redacting
 from orchestration.template.values import UNKNOWN, as_text, derived
 
 TEXT, WHOLE, NUMBER, TRUTH = "string", "integer", "number", "boolean"
+#ALIAS
 LIST, MAP, ANY = "list", "map", "any"
 UNCERTAIN: Final = "\0uncertain"
 """The former value of a property that a failed update may or may not have changed."""
@@ -21,19 +22,19 @@ UNCERTAIN: Final = "\0uncertain"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Property:
-    """A property of a type of resources.
+    """The schema of one property.
 
     Attributes:
-        type: one of the seven above.
-        about: what it is.
-        default: None is unset.
-        is_required: whether it must be given.
-        is_updatable: whether it can change in place; otherwise a change replaces the thing.
-        is_immutable: whether a change is refused instead, unless another one replaces the thing.
-        choices: the only values, if there are any.
-        unsupported: values that are valid in Heat or AWS, but refused for new resources here.
-        names: the kind of thing that its value names, by id or name; see `references`.
-        members: of a map; without them, it may have any.
+        type: TEXT, INTEGER, NUMBER, BOOLEAN, LIST, MAP or ANY.
+        about: its description.
+        default: None means that there is no default.
+        is_updatable: whether it can change in place; otherwise a change replaces the resource.
+        is_immutable: whether a change is rejected, unless another property replaces the resource.
+        choices: the allowed values; empty allows all.
+        unsupported: values that are valid in Heat or AWS, but rejected for new resources here.
+        names: the collection in which its value is a name or id, such as "image"; see `references`.
+        entries: the schema of a list's entries.
+        members: the schema of a map's keys; if empty, any key is allowed.
     """
 
     type: str = TEXT
@@ -53,10 +54,10 @@ Properties = Mapping[str, Property]
 
 
 def read_properties(properties: Properties, given: Mapping[str, Any]) -> dict[str, Any]:
-    """Return what a template says of all properties; unset ones are left out.
+    """Validate and convert property values, and apply defaults. Unset properties are omitted.
 
     Raises:
-        StackValidationFailed: one is missing, unknown or has no such value.
+        StackValidationFailed: a property is missing, unknown or invalid.
     """
     unknown = [name for name in given if name not in properties]
     if unknown:
@@ -99,21 +100,21 @@ def _read(property_: Property, value: Any) -> Any:
 
 def _read_text(value: Any) -> str:
     if isinstance(value, dict | list):
-        raise TypeError("no text")
+        raise TypeError("not a string")
     return as_text(value)
 
 
 def _read_whole(value: Any) -> int:
     number = read_number(value)
     if number != int(number):
-        raise ValueError("not whole")
+        raise ValueError("not an integer")
     return derived(int(number), number)
 
 
 def _read_map(value: Any) -> dict[str, Any]:
     found = read_json(value)
     if not isinstance(found, dict):
-        raise TypeError("no mapping")
+        raise TypeError("not a mapping")
     return found
 
 
@@ -127,7 +128,7 @@ _READERS: Final[Mapping[str, Callable[[Any], Any]]] = {
     ANY: lambda value: value,
 }
 _WORDS: Final = {
-    TEXT: "a text",
+    TEXT: "a string",
     WHOLE: "an integer",
     NUMBER: "a number",
     TRUTH: "true or false",
@@ -137,14 +138,14 @@ _WORDS: Final = {
 }
 
 Find = Callable[[str, str], Awaitable[str]]
-"""Returns the id of a thing, given its kind and its id or name."""
+"""Resolves a name or id to an id; the arguments are the collection and the name or id."""
 
 
 async def with_ids(properties: Properties, values: Mapping[str, Any], find: Find) -> dict[str, Any]:
-    """Return values of properties, with ids wherever a name or id of a thing was given.
+    """Return property values with the names of images, networks and so on resolved to ids.
 
     Raises:
-        StackValidationFailed: there is no such thing, or several have the name.
+        StackValidationFailed: a name is unknown or ambiguous.
     """
     found = {}
     for name, value in values.items():
@@ -172,7 +173,7 @@ async def _with_ids(property_: Property, value: Any, find: Find) -> Any:
 
 
 def schema_of(properties: Properties) -> dict[str, Any]:
-    """Return properties as Heat shows them."""
+    """Return a schema in the format of Heat's resource type API."""
     return {name: _schema(one) for name, one in properties.items()}
 
 

@@ -1,4 +1,4 @@
-"""Finds things that templates name, by id or by name."""
+"""Resolves the names of images, flavors, networks and other resources in a template to ids."""
 
 from __future__ import annotations
 
@@ -15,19 +15,18 @@ from orchestration.resources.resource_type import RefusedError
 _ID: Final = re.compile(r"[0-9a-fA-F]{8}(?:-?[0-9a-fA-F]{4}){3}-?[0-9a-fA-F]{12}")
 
 Ask = Callable[[str, str, str], Awaitable[Any]]
-"""Takes a service, a method and a path, and returns the JSON of the answer."""
+"""Sends a request, given the service, method and path, and returns the JSON body."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Collection:
-    """Where things of a kind are listed.
+    """An API collection in which names are looked up.
 
     Attributes:
-        word: what messages call one of them.
-        service: whose they are.
-        members: the list's name in JSON.
-        filters_names: whether `?name=` selects by name.
-        has_free_ids: whether ids may look like anything.
+        word: the resource's name in error messages.
+        members: the JSON key of the list.
+        filters_names: whether the API supports `?name=`.
+        has_free_ids: whether ids can be any string, not just UUIDs.
     """
 
     word: str
@@ -74,21 +73,18 @@ COLLECTIONS: Final[Mapping[str, Collection]] = MappingProxyType(
     }
 )
 KEY: Final = "key"
-"""Key pairs have no ids but their names."""
+"""The collection of key pairs, which are identified by name alone."""
 
 
 async def find_id(ask: Ask, project_id: str, kind: str, named: Any) -> str:
-    """Return the id of a thing.
+    """Resolve a name or id to an id.
 
     Args:
-        ask: asks the cloud's services.
-        project_id: whose things are looked at.
-        kind: one of `COLLECTIONS`, or `KEY`.
-        named: its id or name.
+        kind: a key of `COLLECTIONS`, or `KEY`.
 
     Raises:
-        StackValidationFailed: there is no such thing, or several have the name.
-        RefusedError: nobody can tell.
+        StackValidationFailed: the name is unknown or ambiguous.
+        RefusedError: the service rejected the lookup, or failed.
     """
     name = str(named)
     if kind == KEY:

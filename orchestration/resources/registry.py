@@ -1,4 +1,4 @@
-"""All types of resources: ours, and those that installed packages add."""
+"""The registry of resource types: built-in ones, and those from installed plug-ins."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from orchestration.resources.resource_type import Kind
 from orchestration.template.design import Given
 
 GROUP = "atoll.resources"
-"""The group of entry points by which packages add types."""
+"""The entry point group for plug-ins."""
 _OWN = (neutron, nova, cinder, swift, heat, nested, groups, scaling, aws, iam)
 
 log = get_logger()
@@ -33,7 +33,7 @@ log = get_logger()
 
 @cache
 def every_kind() -> Mapping[str, Kind]:
-    """Return all types by name. One that an installed package fails to load is left out."""
+    """Return all resource types by name. A plug-in that fails to load is skipped."""
     return {
         kind.type: kind for kind in (*_added(), *(one() for some in _OWN for one in some.KINDS))
     }
@@ -43,7 +43,7 @@ def _added() -> Iterator[Kind]:
     for point in entry_points(group=GROUP):
         try:
             kind = point.load()()
-        except Exception as error:  # the package is somebody else's
+        except Exception as error:  # a broken plug-in must not stop the service
             log.error("a type of resources cannot be loaded", error, type=point.name)
             continue
         kind.type = point.name
@@ -51,7 +51,7 @@ def _added() -> Iterator[Kind]:
 
 
 def resolve(type_: str, given: Given) -> str:
-    """Return the type or template file that stands for a type."""
+    """Apply the stack's `resource_registry`; return the final type name or template file."""
     name, seen = type_, set[str]()
     while name in given.types and name not in seen:
         seen.add(name)
@@ -60,14 +60,10 @@ def resolve(type_: str, given: Given) -> str:
 
 
 def kind_of(type_: str, given: Given) -> Kind:
-    """Return a type of resources.
-
-    Args:
-        type_: its name, or the name of a template among the files.
-        given: with the names that the user gave to types.
+    """Return the resource type for a name in a template, which may also name a template file.
 
     Raises:
-        EntityNotFound: there is none.
+        EntityNotFound: the type is unknown.
     """
     name = resolve(type_, given)
     if name not in given.files and name not in every_kind():
@@ -76,5 +72,5 @@ def kind_of(type_: str, given: Given) -> Kind:
 
 
 def kind_named(name: str) -> Kind:
-    """Return the type of resources that are there, by what `resolve` returned for them."""
+    """Return the type of a stored resource, by the name that `resolve` returned for it."""
     return every_kind().get(name) or TemplateKind(name)

@@ -1,21 +1,21 @@
-"""A type of resources: what somebody implements who adds one.
+"""The interface that resource types implement, both built-in ones and plug-ins.
 
-    class Bell(Kind):
+    class Bell(ResourceType):
         type = "Example::Bell"
         properties = {"tone": Property(default="a", is_updatable=True)}
         attributes = {"volume": "How loud it is."}
 
         async def create(self, job: Job) -> str:
-            asked = {"tone": job["tone"], "mark": job.mark}
-            return (await job.ask("bells", "POST", "/v1/bells", asked))["id"]
+            body = {"tone": job["tone"], "mark": job.mark}
+            return (await job.ask("bells", "POST", "/v1/bells", body))["id"]
 
-A package names its types as entry points of the group `atoll.resources`:
+A package registers its types as entry points of the group `atoll.resources`:
 
     [project.entry-points."atoll.resources"]
     "Example::Bell" = "example.bells:Bell"
 
-The process may die at any moment, so every method may be called again. Whatever `create` makes
-carries `job.mark`, by which `find` finds it when nobody remembers its id.
+The process may die at any moment, so every method may be called again. `create` should put
+`job.mark` on the physical resource, so that `find` can locate it if its id was not stored.
 """
 
 from __future__ import annotations
@@ -35,11 +35,7 @@ T = TypeVar("T")
 
 
 class RefusedError(Failure):
-    """A service refused a request, or failed.
-
-    Attributes:
-        status: of HTTP.
-    """
+    """A service rejected a request, or failed; `status` is the HTTP status."""
 
     wire_name = "RefusedError"
 
@@ -50,14 +46,12 @@ class RefusedError(Failure):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Child:
-    """A stack within a stack, as its parent sees it.
+    """A nested stack, as its parent sees it.
 
     Attributes:
-        action: the last one.
-        status: of that.
-        reason: of that.
+        action: the nested stack's last action, to which `status` and `reason` refer.
         outputs: name → value.
-        resources: name → (what stands for it, its attributes).
+        resources: name → (reference, attributes), for its complete resources.
     """
 
     id: str
@@ -69,22 +63,22 @@ class Child:
 
 
 class Children(Protocol):
-    """The stacks within a stack."""
+    """Operations on the nested stack of a resource."""
 
     async def create(self, name: str, given: Given) -> str:
-        """Begin the stack of a resource, unless it has one already; return its id."""
+        """Start creating the nested stack, unless it exists; return its id."""
 
     async def find(self) -> str:
-        """Return the id of the resource's stack; empty if it has none."""
+        """Return the id of the nested stack, or an empty string."""
 
     async def update(self, stack_id: str, given: Given) -> None:
-        """Begin to change a stack, unless it is to be so already."""
+        """Start updating the nested stack, if its inputs have changed or it has failed."""
 
     async def delete(self, stack_id: str) -> None:
-        """Begin to delete a stack."""
+        """Start deleting the nested stack."""
 
     async def look(self, stack_id: str) -> Child | None:
-        """Return a stack; None if there is none any more."""
+        """Return the nested stack's status, outputs and resources; None if it is deleted."""
 
     async def given(self, stack_id: str) -> Given | None:
         """Return a stack's desired state; None if there is no such stack."""
@@ -92,12 +86,11 @@ class Children(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class StoreAnswer:
-    """An answer of the object store.
+    """A response of the object store.
 
     Attributes:
-        status: of HTTP, below 400 or 404.
+        status: the HTTP status, which is 404 or below 400.
         headers: lower-case name → value.
-        body: the whole body.
     """
 
     status: int
@@ -106,14 +99,14 @@ class StoreAnswer:
 
 
 class Store(Protocol):
-    """The object store, as the user has it. Its methods raise RefusedError, but not for 404."""
+    """The object store, with the user's rights. Errors other than 404 raise RefusedError."""
 
     url: str
 
     async def swift(
         self, method: str, path: str, headers: Mapping[str, str] | None = None
     ) -> StoreAnswer:
-        """Ask by Swift's API; the path is encoded and begins with a container."""
+        """Send a Swift request. The path is percent-encoded, and starts with the container."""
 
     async def s3(
         self,
@@ -123,29 +116,28 @@ class Store(Protocol):
         body: bytes = b"",
         headers: Mapping[str, str] | None = None,
     ) -> StoreAnswer:
-        """Ask by S3's API; the path is not encoded and begins with a bucket, without a slash."""
+        """Send an S3 request. The path is `bucket` or `bucket/key`, not percent-encoded."""
 
     async def iam(self, action: str, **parameters: str) -> Mapping[str, Any]:
-        """Ask IAM, and return the members of its result: texts, mappings, and lists of these."""
+        """Call an IAM action, and return its result as nested strings, mappings and lists."""
 
 
 class Job(Protocol):
-    """What is to be done to one resource, and the means.
+    """The context of one operation on a resource: its properties, and clients for the services.
 
     Attributes:
-        name: the resource's name in its stack.
-        full_name: a name for the thing that no other stack gives.
-        mark: identifies the thing for good.
-        project_id: whose stack it is.
-        user_id: with whose rights it is done.
-        id: of the thing; empty before it is made.
-        properties: as they are to be.
-        former: as they were before an update; empty otherwise.
+        name: the resource's logical name in the template.
+        full_name: a unique default name for the physical resource.
+        mark: a unique string to put on the physical resource, so that `find` recognises it.
+        user_id: the user whose rights the requests use.
+        id: the physical resource's id; empty until it is created.
+        properties: the desired properties, with names resolved to ids.
+        former: the properties before an update; empty in other operations.
         update_policy: the resource's `update_policy` in the template.
-        given: what the user gave for the stack: files and other types for nested stacks.
-        children: the stacks within this one.
-        store: the object store.
-        random: random numbers, good enough for secrets.
+        given: the stack's inputs, including the files and types for nested stacks.
+        children: operations on the resource's nested stack.
+        store: a client for the object store.
+        random: a random source that is suitable for secrets.
     """
 
     name: str
@@ -164,13 +156,13 @@ class Job(Protocol):
 
     @property
     def memory(self) -> Mapping[str, Any]:
-        """What the type has noted about this resource."""
+        """The values that the resource type has stored with `note`."""
 
     def __getitem__(self, name: str) -> Any:
         """Return a property; None if it is not set."""
 
     def saying(self, properties: Mapping[str, Any], former: Mapping[str, Any]) -> Job:
-        """Return the same job with other properties."""
+        """Return a copy of the job with other properties."""
 
     async def ask(
         self,
@@ -180,46 +172,48 @@ class Job(Protocol):
         body: object = None,
         headers: Mapping[str, str] | None = None,
     ) -> Any:
-        """Return the JSON that a service answers, asked with the user's rights.
+        """Send a request to a service with the user's rights, and return the JSON body.
 
         Raises:
-            RefusedError: it refuses or fails.
+            RefusedError: the service rejected the request, or failed.
         """
 
     async def compute(self, function: Callable[..., T], *arguments: object) -> T:
-        """Return a function's result, computed off the event loop; for work that input can grow."""
+        """Run a function off the event loop; use it where the cost grows with the user's input."""
 
     async def note(self, **facts: Any) -> None:
-        """Remember facts about the resource, before this returns."""
+        """Store values in `memory`. They are committed before this returns."""
 
     async def recall(self, thing_id: str) -> Mapping[str, Any]:
-        """Return what was noted about the stack's resource whose thing has an id."""
+        """Return the `memory` of the resource in this stack that has the reference `thing_id`."""
 
     async def pass_on(self, thing_id: str, told: Mapping[str, Any]) -> None:
-        """Signal the stack's resource whose thing has an id."""
+        """Forward a signal to the resource in this stack that has the reference `thing_id`."""
 
     def now_s(self) -> float:
         """Return the time, in seconds since 1970."""
 
     def age_s(self) -> float:
-        """Return for how long the thing has been made or changed."""
+        """Return the seconds since the current operation on the resource started."""
 
     def signal_url(self) -> str:
-        """Return the URL at which anybody who has it can signal the resource."""
+        """Return the signed URL that signals the resource without a token."""
 
 
 class Kind:
-    """A type of resources.
+    """Base class of resource types.
 
     Attributes:
-        type: its name in templates.
-        about: what its things are.
-        properties: what templates may say.
-        attributes: what they may ask → what that is.
-        follows: types of resources that must be there before, where a template has them.
-        replaces_first: whether the old thing must be gone before a new one can be made.
-        update_policy: what templates may say under `update_policy`.
-        aliases: property → the property of which it is another spelling.
+        type: the name in templates, such as "OS::Nova::Server".
+        about: the type's description.
+        properties: name → schema.
+        attributes: name → description.
+        follows: types on whose resources in the same template this one implicitly depends.
+        replaces_first: whether a replacement must delete the old resource before creating the new.
+        survives_failed_creation: whether an update keeps a resource whose creation failed, if it
+            passes `check_health`.
+        update_policy: the schema of the resource's `update_policy`.
+        aliases: alternative property name → canonical name.
     """
 
     type: str = ""
@@ -233,32 +227,29 @@ class Kind:
     aliases: Mapping[str, str] = {}
 
     async def create(self, job: Job) -> str:
-        """Begin to make the thing, and return its id.
+        """Start creating the physical resource, and return its id.
 
         Raises:
-            Failure: there is none.
+            Failure: nothing was created.
         """
         raise NotImplementedError
 
     async def find(self, job: Job) -> str:
-        """Return the id of what an interrupted `create` made; empty if it made nothing."""
+        """Return the id of the resource from an interrupted `create`, or an empty string."""
         return ""
 
     async def settle(self, job: Job) -> bool:
-        """Make further what `create` or `update` began; return whether all is as it is to be.
-
-        It is called until it is.
-        """
+        """Continue what `create` or `update` started; polled until it returns True for "ready"."""
         return True
 
     async def update(self, job: Job) -> None:
-        """Begin to change the thing; only properties differ that can change in place."""
+        """Start an in-place update from `job.former` to `job.properties`."""
 
     async def show(self, job: Job) -> Mapping[str, Any]:
-        """Return the thing's attributes.
+        """Return the physical resource's attributes.
 
         Raises:
-            Failure: it is not there, or cannot be looked at.
+            Failure: the resource does not exist, or cannot be read.
         """
         return {}
 
@@ -271,39 +262,39 @@ class Kind:
         """
 
     async def delete(self, job: Job) -> bool:
-        """Delete the thing; return whether it is gone. It is called until it is.
+        """Delete the physical resource; polled until it returns True for "gone".
 
         Raises:
-            RefusedError: with 404, it is gone.
+            RefusedError: with status 404, this also counts as deleted.
         """
         return True
 
     async def signal(self, job: Job, told: Mapping[str, Any]) -> None:
-        """Take a signal that somebody sent to the resource.
+        """Handle a signal to the resource.
 
         Raises:
-            Failure: it makes no sense.
+            Failure: the signal is invalid, or the type accepts none.
         """
-        raise InvalidError(f"Resources of the type {self.type} take no signals.")
+        raise InvalidError(f"Resources of type {self.type} do not accept signals.")
 
     def reference(self, thing_id: str, attributes: Mapping[str, Any]) -> Any:
-        """Return what `get_resource` gives."""
+        """Return the value of `get_resource` and `Ref`; by default the physical resource's id."""
         return thing_id
 
     def attribute(self, attributes: Mapping[str, Any], name: str) -> Any:
-        """Return what `get_attr` gives."""
+        """Return the value of `get_attr` and `Fn::GetAtt`."""
         return pick(attributes, [name])
 
     def schema(self, given: Given) -> Properties:
-        """Return the properties, which may depend on what was given with the template."""
+        """Return the property schema, which may depend on the stack's files."""
         return self.properties
 
     def has_attribute(self, name: str) -> bool:
-        """Return whether templates may ask for an attribute."""
+        """Return whether the type has an attribute, for template validation."""
         return name in self.attributes or name == "show"
 
     def changes(self, former: Mapping[str, Any], properties: Mapping[str, Any]) -> Sequence[str]:
-        """Return the properties that differ."""
+        """Return the names of the properties that differ."""
         old, new = (
             {self.aliases.get(name, name): value for name, value in one.items()}
             for one in (former, properties)
@@ -311,12 +302,12 @@ class Kind:
         return [name for name in {**old, **new} if old.get(name) != new.get(name)]
 
     def can_change(self, names: Sequence[str]) -> bool:
-        """Return whether the thing stays when these properties change."""
+        """Return whether none of these properties replaces the resource when it changes."""
         marks = [self.properties.get(name) for name in names]
         return all(one and (one.is_updatable or one.is_immutable) for one in marks)
 
     def needs_replacement(self, names: Sequence[str], properties: Mapping[str, Any]) -> bool:
-        """Return whether a change of these properties to these values replaces the thing."""
+        """Return whether changing these properties to these values replaces the resource."""
         return not self.can_change(names)
 
     def check_update(
@@ -327,7 +318,7 @@ class Kind:
         A former value may be UNCERTAIN, and a new one UNKNOWN.
 
         Raises:
-            StackValidationFailed: it cannot.
+            StackValidationFailed: the change is not supported.
         """
         for name in names:
             if name in self.properties and self.properties[name].is_immutable:
@@ -338,7 +329,7 @@ class Kind:
                 )
 
     def collides(self, former: Mapping[str, Any], properties: Mapping[str, Any]) -> bool:
-        """Return whether a replaced thing must be deleted before its replacement is created."""
+        """Return whether a replaced resource must be deleted before its replacement is created."""
         return self.replaces_first
 
     def predict(self, properties: Mapping[str, Any]) -> Mapping[str, Any] | None:

@@ -1,4 +1,4 @@
-"""Groups of equal resources that grow and shrink by signals, such as those of alarms."""
+"""Auto scaling groups, and the policies that resize them on a signal such as an alarm's."""
 
 from __future__ import annotations
 
@@ -20,42 +20,44 @@ class AutoScalingGroup(ResourceGroup):
     """OS::Heat::AutoScalingGroup."""
 
     type = "OS::Heat::AutoScalingGroup"
-    about = "Resources that are alike, as many as signals ask for."
+    about = "A group of identical resources that scaling policies resize."
     properties: Mapping[str, Property] = {
-        "resource": Property(type=MAP, is_required=True, is_updatable=True, about="What they are."),
-        "min_size": Property(type=WHOLE, is_required=True, is_updatable=True, about="At least."),
-        "max_size": Property(type=WHOLE, is_required=True, is_updatable=True, about="At most."),
-        "desired_capacity": Property(type=WHOLE, is_updatable=True, about="How many at first."),
+        "resource": Property(type=MAP, is_required=True, is_updatable=True, about="The members' definition."),
+        "min_size": Property(type=WHOLE, is_required=True, is_updatable=True, about="Minimum size."),
+        "max_size": Property(type=WHOLE, is_required=True, is_updatable=True, about="Maximum size."),
+        "desired_capacity": Property(type=WHOLE, is_updatable=True, about="The initial size."),
         "cooldown": Property(
-            type=WHOLE, default=0, is_updatable=True, about="Seconds between two changes."
+            type=WHOLE, default=0, is_updatable=True, about="Minimum seconds between resizes."
         ),
         "rolling_updates": ROLLING,
     }
     update_policy: Mapping[str, Property] = {}
     attributes: Mapping[str, str] = {
-        "refs": "What stands for each.",
-        "refs_map": "The same, by their names.",
-        "outputs": "An attribute of each, by their names.",
-        "outputs_list": "An attribute of each.",
-        "current_size": "How many there are.",
+        "refs": "The members' references.",
+        "refs_map": "The members' references, by member name.",
+        "outputs": "An attribute of every member, by member name.",
+        "outputs_list": "An attribute of every member, as a list.",
+        "current_size": "The current number of members.",
     }
 
     def size(self, job: Job, present: int | None = None) -> int:
-        """Return how many members there are to be."""
+        """Return the desired number of members; `present` is the current number, if known."""
         asked, desired = job.memory.get("size", present), job["desired_capacity"]
         is_new = job.former and "desired_capacity" in self.changes(job.former, job.properties)
-        if desired is not None and (asked is None or is_new):  # it counts more than old signals
+        if desired is not None and (
+            asked is None or is_new
+        ):  # a new desired_capacity overrides earlier signals
             asked = desired
         return self.clamped(job, job["min_size"] if asked is None else int(asked))
 
     def clamped(self, job: Job, size: int) -> int:
-        """Return the size nearest to one that the group may have.
+        """Clamp a size to the range from `min_size` to `max_size`.
 
         Raises:
-            InvalidError: it may have none.
+            InvalidError: the range is invalid.
         """
         if not 0 <= job["min_size"] <= job["max_size"] <= COUNT_MAX:
-            raise InvalidError(f"Sizes must be in order, from 0 to {COUNT_MAX}.")
+            raise InvalidError(f"The sizes must satisfy 0 <= min_size <= max_size <= {COUNT_MAX}.")
         return int(max(job["min_size"], min(size, job["max_size"])))
 
     async def membership(self, job: Job) -> dict[str, Any]:
@@ -70,7 +72,7 @@ class AutoScalingGroup(ResourceGroup):
         return {"size": size, "members": [*names[max(0, len(names) - size) :], *added]}
 
     def stack_of(self, job: Job, names: list[str]) -> Given:
-        """Return a nested stack of members with the template's definition."""
+        """Return the inputs of a nested stack with the named members."""
         return group_of(job, names, job["resource"], "%index%")
 
     def rolling_policy(self, job: Job) -> Mapping[str, Any] | None:
@@ -79,10 +81,10 @@ class AutoScalingGroup(ResourceGroup):
         return None if written is None else read_properties(ROLLING.members, written)
 
     async def signal(self, job: Job, told: Mapping[str, Any]) -> None:
-        """Grow or shrink, unless that has just happened.
+        """Resize the group as a scaling policy requests, unless the cooldown is still running.
 
         Raises:
-            ConflictError: the group is still changing.
+            ConflictError: the group is still being updated.
         """
         now_s = job.now_s()
         if now_s - job.memory.get("changed_s", 0.0) < max(job["cooldown"], told.get("cooldown", 0)):
@@ -97,7 +99,7 @@ class AutoScalingGroup(ResourceGroup):
             await job.children.update(job.id, await self.given_for(job))
 
     def attribute(self, attributes: Mapping[str, Any], name: str) -> Any:
-        """Return an attribute of the group, of one member, or of each."""
+        """Return an attribute of the group, of one member, or of every member."""
         if name == "current_size":
             return len(attributes.get("refs", ()))
         if name == "outputs_list":
@@ -107,14 +109,14 @@ class AutoScalingGroup(ResourceGroup):
 
 
 def adjusted(size: int, told: Mapping[str, Any]) -> int:
-    """Return the size that a policy asks for, given the present one.
+    """Apply a scaling policy's adjustment to a group's size.
 
     Raises:
-        InvalidError: it asks for none.
+        InvalidError: the signal has no adjustment.
     """
     by = told.get("adjustment")
     if not isinstance(by, int | float):
-        raise InvalidError("A group is changed by the signals of its scaling policies.")
+        raise InvalidError("To resize a group, signal one of its scaling policies.")
     match told.get("adjustment_type", CHANGE):
         case "exact_capacity":
             return int(by)
@@ -130,36 +132,36 @@ class ScalingPolicy(Kind):
     """OS::Heat::ScalingPolicy."""
 
     type = "OS::Heat::ScalingPolicy"
-    about = "Lets a group grow or shrink when it is signalled."
+    about = "Resizes an auto scaling group when it is signalled."
     properties: Mapping[str, Property] = {
         "auto_scaling_group_id": Property(is_required=True, about="The group."),
         "adjustment_type": Property(
             is_required=True, is_updatable=True, choices=(CHANGE, EXACT, PERCENT)
         ),
         "scaling_adjustment": Property(
-            type=WHOLE, is_required=True, is_updatable=True, about="By how much."
+            type=WHOLE, is_required=True, is_updatable=True, about="The size of the adjustment."
         ),
-        "min_adjustment_step": Property(type=WHOLE, is_updatable=True, about="At least."),
+        "min_adjustment_step": Property(type=WHOLE, is_updatable=True, about="The smallest step."),
         "cooldown": Property(
-            type=WHOLE, default=0, is_updatable=True, about="Seconds between two changes."
+            type=WHOLE, default=0, is_updatable=True, about="Minimum seconds between resizes."
         ),
     }
     attributes: Mapping[str, str] = {
-        "alarm_url": "The URL to signal, for alarms. Whoever knows it may.",
-        "signal_url": "The same.",
+        "alarm_url": "The signed URL for alarm actions; it needs no token.",
+        "signal_url": "The same as alarm_url.",
     }
 
     async def create(self, job: Job) -> str:
-        """Do nothing: what it asks for is in its properties."""
+        """Return an id; there is nothing to create."""
         return job.full_name
 
     async def show(self, job: Job) -> Mapping[str, Any]:
-        """Return where to send signals."""
+        """Return the signal URL."""
         url = job.signal_url()
         return {"alarm_url": url, "signal_url": url}
 
     async def signal(self, job: Job, told: Mapping[str, Any]) -> None:
-        """Have the group change, unless an alarm tells that all is well."""
+        """Send the adjustment to the group, unless the signal has a state other than "alarm"."""
         if told.get("current", told.get("state", "alarm")) != "alarm":
             return
         adjustment = {

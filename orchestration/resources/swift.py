@@ -1,4 +1,4 @@
-"""Containers of the object store, as Swift and as S3 have them."""
+"""Resource types for the object store: Swift containers, S3 buckets and bucket policies."""
 
 from __future__ import annotations
 
@@ -26,11 +26,11 @@ class Container(NamedThing):
     about = "A container of the object store."
     properties: Mapping[str, Property] = {
         "name": Property(about="Its name."),
-        "X-Container-Read": Property(is_updatable=True, about="Who may read."),
-        "X-Container-Write": Property(is_updatable=True, about="Who may write."),
+        "X-Container-Read": Property(is_updatable=True, about="The read ACL."),
+        "X-Container-Write": Property(is_updatable=True, about="The write ACL."),
         "X-Container-Meta": Property(type=MAP, default={}, is_updatable=True, about="Metadata."),
         "PurgeOnDelete": Property(
-            type=TRUTH, default=False, is_updatable=True, about="Whether its objects go with it."
+            type=TRUTH, default=False, is_updatable=True, about="Whether to delete its objects with it."
         ),
     }
     attributes: Mapping[str, str] = {
@@ -38,22 +38,22 @@ class Container(NamedThing):
         "WebsiteURL": "Its URL.",
         "RootURL": "The URL of the account.",
         "ObjectCount": "How many objects it has.",
-        "BytesUsed": "How large they are.",
-        "HeadContainer": "All that the store tells of it.",
+        "BytesUsed": "Its total size in bytes.",
+        "HeadContainer": "Its HTTP headers.",
     }
 
     async def look(self, job: Job, name: str) -> str:
-        """Return the name, if a container has it."""
+        """Return the name if such a container exists, or else an empty string."""
         answer = await job.store.swift("HEAD", quote(name, safe=""))
         return "" if answer.status == 404 else name
 
     async def make(self, job: Job, name: str) -> str:
-        """Make the container."""
+        """Create the container."""
         await job.store.swift("PUT", quote(name, safe=""), self._headers(job))
         return name
 
     async def update(self, job: Job) -> None:
-        """Change who may read and write, and metadata."""
+        """Update the container's ACLs and metadata."""
         names = self.changes(job.former, job.properties)
         async with managing(job, "X-Container-Meta") as dropped:
             cleared = [name for name in _ACLS if name in names]
@@ -62,7 +62,7 @@ class Container(NamedThing):
             await job.store.swift("POST", quote(job.id, safe=""), headers)
 
     async def show(self, job: Job) -> Mapping[str, Any]:
-        """Return what the store tells."""
+        """Return the container's headers, usage and URLs."""
         answer = await job.store.swift("HEAD", quote(job.id, safe=""))
         if answer.status == 404:
             raise RefusedError(404, f"There is no container {job.id}.")
@@ -74,10 +74,10 @@ class Container(NamedThing):
         }
 
     async def delete(self, job: Job) -> bool:
-        """Delete the container, and its objects if that is wanted.
+        """Delete the container, after its objects if `PurgeOnDelete` is set.
 
         Raises:
-            ConflictError: it is not empty.
+            ConflictError: the container is not empty.
         """
         path = quote(job.id, safe="")
         if job["PurgeOnDelete"]:
@@ -116,7 +116,7 @@ _CONFIGURATIONS: Final = {
     "OwnershipControls": ("ownershipControls", "OwnershipControls"),
     "CorsConfiguration": ("cors", "CORSConfiguration"),
 }
-"""Property → (subresource of S3, name of its document)."""
+"""Property → (S3 subresource, root element of its XML document)."""
 _RENAMED: Final = {
     "ServerSideEncryptionConfiguration": "Rule",
     "ServerSideEncryptionByDefault": "ApplyServerSideEncryptionByDefault",
@@ -129,7 +129,7 @@ _RENAMED: Final = {
     "MaxAge": "MaxAgeSeconds",
     "Id": "ID",
 }
-"""Members of templates → elements of S3's documents, where they differ."""
+"""Key in a template → element in S3's XML, where the names differ."""
 
 
 class Bucket(NamedThing):
@@ -143,7 +143,7 @@ class Bucket(NamedThing):
         "AccessControl": Property(
             choices=("Private", "PublicRead", "PublicReadWrite", "AuthenticatedRead"),
             is_updatable=True,
-            about="Who may reach it besides its owner.",
+            about="Its canned ACL.",
         ),
         **{name: Property(type=MAP, is_updatable=True) for name in _CONFIGURATIONS},
         "Tags": Property(type=LIST, entries=_TAG, default=[], is_updatable=True),
@@ -151,16 +151,16 @@ class Bucket(NamedThing):
     attributes: Mapping[str, str] = {
         "Arn": "Its ARN.",
         "DomainName": "The host of the store.",
-        "RegionalDomainName": "The same.",
+        "RegionalDomainName": "The same as DomainName.",
         "WebsiteURL": "Its URL.",
     }
 
     def thing_name(self, job: Job) -> str:
-        """Return the bucket's name, which S3 wants short and in lower case."""
+        """Return the bucket's name; the default is lower-cased and shortened as S3 requires."""
         return str(job["BucketName"] or job.full_name.lower().replace("_", "-")[-63:].strip("-."))
 
     async def look(self, job: Job, name: str) -> str:
-        """Return the name, if one of our buckets has it. S3 refuses to create another's."""
+        """Return the name if the user has such a bucket. S3 refuses to create another's."""
         try:
             answer = await job.store.s3("HEAD", name)
         except RefusedError as error:
@@ -170,7 +170,7 @@ class Bucket(NamedThing):
         return "" if answer.status == 404 else name
 
     async def make(self, job: Job, name: str) -> str:
-        """Make the bucket."""
+        """Create the bucket."""
         await job.store.s3("PUT", name, headers=self._acl(job) if job["AccessControl"] else {})
         return name
 
@@ -185,7 +185,7 @@ class Bucket(NamedThing):
         return {"x-amz-acl": words.strip("-")}
 
     async def settle(self, job: Job) -> bool:
-        """Send all that is configured."""
+        """Put the bucket's configurations and tags, and delete those that the template dropped."""
         for name, (subresource, document) in _CONFIGURATIONS.items():
             wanted, is_dropped = job[name], job.former.get(name) is not None
             if wanted is None and is_dropped and name == "VersioningConfiguration":
@@ -203,7 +203,7 @@ class Bucket(NamedThing):
         return True
 
     async def show(self, job: Job) -> Mapping[str, Any]:
-        """Return names and addresses."""
+        """Return the bucket's ARN, host name and URL."""
         if (await job.store.s3("HEAD", job.id)).status == 404:
             raise RefusedError(404, f"There is no bucket {job.id}.")
         origin = "/".join(job.store.url.split("/")[:3])
@@ -231,7 +231,7 @@ class Bucket(NamedThing):
 
 
 def _as_xml(value: Any) -> str:
-    """Return members of a template as elements of S3's documents."""
+    """Convert a property's value to S3's XML elements."""
     if not isinstance(value, dict):
         return escape(as_text(value))
     found = []
@@ -248,7 +248,7 @@ class BucketPolicy(Unmarked):
     """AWS::S3::BucketPolicy."""
 
     type = "AWS::S3::BucketPolicy"
-    about = "Who may do what in a bucket."
+    about = "A bucket policy."
     had_no_record = False
     properties: Mapping[str, Property] = {
         "Bucket": Property(is_required=True, about="The bucket."),
@@ -263,18 +263,18 @@ class BucketPolicy(Unmarked):
         return "" if answer.status == 404 else str(job["Bucket"])
 
     async def add(self, job: Job) -> str:
-        """Set the policy."""
+        """Put the bucket policy."""
         await self.update(job)
         return str(job["Bucket"])
 
     async def update(self, job: Job) -> None:
-        """Set the policy."""
+        """Replace the bucket policy."""
         policy = job["PolicyDocument"]
         body = policy if isinstance(policy, str) else json.dumps(policy)
         await job.store.s3("PUT", job["Bucket"], {"policy": ""}, body.encode())
 
     async def delete(self, job: Job) -> bool:
-        """Take the policy away."""
+        """Delete the bucket policy."""
         await job.store.s3("DELETE", job.id, {"policy": ""})
         return True
 

@@ -12,11 +12,11 @@ from orchestration.resources.resource_type import Job, Kind, RefusedError
 class Unmarked(Kind):
     """A resource that is recognised by its properties.
 
-    Before it is created, we record that there is none. Only then is one that is found after a crash
-    ours; otherwise undoing a failed creation would delete somebody else's.
+    Before creating it, the type records that it does not exist. Only with that record does `find`
+    claim one after a crash; otherwise rolling back a failed creation would delete somebody else's.
 
     Attributes:
-        had_no_record: whether earlier releases looked for it after a crash without that record.
+        had_no_record: whether earlier releases searched for it after a crash without that record.
     """
 
     replaces_first = True
@@ -31,14 +31,14 @@ class Unmarked(Kind):
         raise NotImplementedError
 
     async def create(self, job: Job) -> str:
-        """Create the resource, unless it exists.
+        """Create the resource.
 
         Raises:
-            ConflictError: it exists.
+            ConflictError: it already exists.
         """
         if not job.memory.get("is_free"):
             if found := await self.existing(job):
-                raise ConflictError(f"The {self.type} {found} exists, and is not this stack's.")
+                raise ConflictError(f"The {self.type} {found} already exists outside this stack.")
             await job.note(is_free=True)
         try:
             return await self.add(job)
@@ -48,7 +48,7 @@ class Unmarked(Kind):
             raise
 
     async def find(self, job: Job) -> str:
-        """Look for the resource, if there was none before."""
+        """Search for the resource, if it did not exist before the interrupted `create`."""
         is_ours = job.memory.get("is_free", job.given.is_lenient and self.had_no_record)
         return await self.existing(job) if is_ours else ""
 
@@ -64,19 +64,19 @@ class NamedThing(Unmarked):
     unique: tuple[str, ...] = ("name",)
 
     def thing_name(self, job: Job) -> str:
-        """Return the thing's name."""
+        """Return the physical resource's name."""
         return str(job["name"] or job.full_name)
 
     async def look(self, job: Job, name: str) -> str:
-        """Return the id of the thing with a name; empty if there is none."""
+        """Return the id of the resource with this name, or an empty string."""
         raise NotImplementedError
 
     async def make(self, job: Job, name: str) -> str:
-        """Make the thing and return its id."""
+        """Create the resource with this name, and return its id."""
         raise NotImplementedError
 
     async def existing(self, job: Job) -> str:
-        """Look for the name."""
+        """Search for the resource by its name."""
         return await self.look(job, self.thing_name(job))
 
     async def add(self, job: Job) -> str:

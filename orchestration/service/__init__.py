@@ -1,1 +1,1 @@
-"""The stacks of a cloud in its tables, and the rights with which they are worked on."""
+"""Transaction functions for stacks, resources and events, and the trusts that stacks act with."""

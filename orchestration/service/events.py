@@ -1,4 +1,4 @@
-"""What happened to stacks and their resources."""
+"""The event log of stacks and their resources."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def record_stack(tx: Transaction, stack: StackRow) -> None:
 
 
 def prune(tx: Transaction, stack_id: str) -> None:
-    """Forget the oldest events of a stack."""
+    """Delete a stack's events except for the newest `KEPT_MAX`."""
     mine = select(events.c.number).where(events.c.stack_id == stack_id)
     last = tx.row(mine.order_by(events.c.number.desc()).offset(KEPT_MAX).limit(1))
     if last is not None:

@@ -17,10 +17,10 @@ from orchestration.template.design import Design, Facts, Later
 
 
 def check_delete(tx: Transaction, region: str, project_id: str, stack_id: str) -> None:
-    """Check that no other stack imports from a stack or from those nested in it.
+    """Check that no other stack imports from a stack or from its nested stacks.
 
     Raises:
-        ExportInUse: one does.
+        ExportInUse: another stack imports one of the exports.
     """
     mine = select(table.c.id, table.c.parent_id, table.c.exports).where(_is_live(project_id))
     every, tree = tx.rows(mine), {stack_id}
@@ -33,7 +33,7 @@ def check_delete(tx: Transaction, region: str, project_id: str, stack_id: str) -
 def check_update(
     tx: Transaction, region: str, project_id: str, stack: StackRow | None, wanted: Mapping[str, Any]
 ) -> None:
-    """Check that a stack, or a new one, may export just these names and values.
+    """Check that a stack, or a new stack, may change its exports to these names and values.
 
     Raises:
         StackValidationFailed: another stack exports one of the names.

@@ -1,4 +1,4 @@
-"""The resources of stacks in the tables."""
+"""Reads and writes the resources of stacks."""
 
 from __future__ import annotations
 
@@ -19,19 +19,19 @@ from orchestration.template.values import has_secret
 
 
 def of_stack(tx: Transaction, stack_id: str) -> list[Row]:
-    """Return the resources of a stack, the oldest first."""
+    """Return a stack's resources, oldest first."""
     mine = select(resources).where(resources.c.stack_id == stack_id)
     found = tx.rows(mine.order_by(resources.c.created_at, resources.c.id), ResourceRow)
     return [read(tx, row) for row in found]
 
 
 def find(tx: Transaction, resource_id: str) -> ResourceRow | None:
-    """Return a resource as it is kept; None if there is none."""
+    """Return a resource's row, or None."""
     return tx.find(resources, resource_id)
 
 
 def read(tx: Transaction, row: ResourceRow) -> Row:
-    """Return a resource as decisions need it."""
+    """Decrypt a resource's row."""
     state = State(**tx.open(row["sealed_state"], row["id"]))
     return Row(
         id=row["id"],
@@ -51,7 +51,7 @@ def read(tx: Transaction, row: ResourceRow) -> Row:
 
 
 def apply(tx: Transaction, stack: StackRow, design: Design, step: Step) -> None:
-    """Note that a step is taken."""
+    """Record a planned step: start the resource's action, or complete it if it needs no request."""
     begun: dict[str, Any] = {"revision": stack["revision"], "begun_ms": tx.now_ms, "reason": ""}
     wanted: dict[str, Any] = {"needs": sorted(step.needs), "extra_metadata": _shown(step.metadata)}
     wanted["is_kept"] = step.policies.retains
@@ -96,7 +96,7 @@ def _shown(metadata: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _retire(tx: Transaction, stack: StackRow, step: Step) -> None:
-    """Mark the step's present resource, if there is one, as replaced."""
+    """Mark the step's current resource, if it has one, as replaced."""
     named = (resources.c.stack_id == stack["id"]) & (resources.c.name == step.name)
     for row in tx.where(resources, named, ~resources.c.is_former):
         is_kept = step.policies.retains_replaced(was_retained=row["is_kept"])
@@ -141,14 +141,7 @@ def _create(
 
 
 def change(tx: Transaction, resource_id: str, changes: Mapping[str, Any], /, **state: Any) -> None:
-    """Change a resource, and note that it is in another state.
-
-    Args:
-        tx: the transaction.
-        resource_id: its id.
-        changes: columns.
-        state: changes of what else is remembered; see `State`.
-    """
+    """Update a resource's columns and its `ResourceState` fields, and record an event."""
     update_silently(tx, resource_id, {**changes, "updated_at": tx.now()}, **state)
     row = find(tx, resource_id)
     if row is not None:
@@ -158,7 +151,7 @@ def change(tx: Transaction, resource_id: str, changes: Mapping[str, Any], /, **s
 def update_silently(
     tx: Transaction, resource_id: str, changes: Mapping[str, Any], /, **state: Any
 ) -> None:
-    """Change what is kept of a resource, which is nobody's business."""
+    """Update a resource without recording an event. Secrets are redacted from the reason."""
     values = dict(changes)
     if state or values.get("reason"):
         row = find(tx, resource_id)
@@ -177,7 +170,7 @@ def update_silently(
 
 
 def remember(tx: Transaction, resource_id: str, facts: Mapping[str, Any]) -> dict[str, Any]:
-    """Add facts to what a resource's type has noted, and return all of it."""
+    """Merge values into a resource's memory, and return the whole memory."""
     row = find(tx, resource_id)
     if row is None:
         return dict(facts)
@@ -187,5 +180,5 @@ def remember(tx: Transaction, resource_id: str, facts: Mapping[str, Any]) -> dic
 
 
 def forget(tx: Transaction, resource_id: str) -> None:
-    """Forget a resource; its thing is gone, or stays by itself."""
+    """Delete a resource's row, after the physical resource was deleted or retained."""
     tx.connection.execute(delete(resources).where(resources.c.id == resource_id))

@@ -1,4 +1,4 @@
-"""Stacks in the tables: finding them, and beginning and ending what is done to them."""
+"""Reads and writes stacks, and starts and stops their actions."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from orchestration.template.design import NOTHING, Given
 from orchestration.template.secrecy import masked
 
 TIMEOUT_MIN: Final = 60
-"""How long an action may take, unless the user says else."""
+"""Default timeout of a stack action."""
 REVISION_HEADER: Final = "x-atoll-stack-revision"
 """With this header, an update is refused unless the stack still has that revision."""
 
@@ -29,26 +29,26 @@ InputsColumn: TypeAlias = Literal["sealed_wanted", "sealed_settled"]
 def given_of(
     tx: Transaction, stack: StackRow, column: InputsColumn = "sealed_wanted"
 ) -> Given | None:
-    """Return what was given for a stack: what it is to be, or (`sealed_settled`) last was."""
+    """Return a stack's desired inputs or, from `sealed_settled`, its last successful ones."""
     stored = tx.open(stack[column], stack["id"])
     return None if stored is None else Given(**{"is_lenient": True} | stored)
 
 
 def stored(given: Given) -> dict[str, Any]:
-    """Return what was given for a stack, as it is kept."""
+    """Return a stack's inputs in their stored form."""
     return asdict(given)
 
 
 def rights_of(stack: StackRow) -> Rights:
-    """Return the rights with which a stack is worked on."""
+    """Return the rights with which the engine acts for a stack."""
     return read_rights(stack["rights"])
 
 
 def find(tx: Transaction, project_id: str, identity: str) -> StackRow:
-    """Return a project's stack by its id, or by its name unless it is deleted.
+    """Return a project's stack by id or by name. Deleted stacks are found only by id.
 
     Raises:
-        EntityNotFound: there is none.
+        EntityNotFound: the project has no such stack.
     """
     mine = stacks.c.project_id == project_id
     found = tx.row(select(stacks).where(mine, stacks.c.id == identity), StackRow)
@@ -61,7 +61,7 @@ def find(tx: Transaction, project_id: str, identity: str) -> StackRow:
 
 
 def get(tx: Transaction, stack_id: str) -> StackRow | None:
-    """Return a stack by its id; None if there is none."""
+    """Return a stack by its id, or None."""
     return tx.find(stacks, stack_id)
 
 
@@ -75,19 +75,10 @@ def create(
     about: str = "",
     **facts: Any,
 ) -> StackRow:
-    """Note a new stack, which is then made.
-
-    Args:
-        tx: the transaction.
-        given: what it is to be.
-        rights: with which it is made.
-        stack_id: its new id.
-        name: its name.
-        about: what it is for.
-        facts: further columns.
+    """Insert a stack, and start its creation or adoption.
 
     Raises:
-        StackExists: another stack of the project has the name.
+        StackExists: another stack in the project has the name.
     """
     mine = (stacks.c.project_id == rights.project_id) & (stacks.c.deleted_at == "")
     if tx.row(select(stacks.c.id).where(mine, stacks.c.name == name)):
@@ -115,15 +106,11 @@ def begin(
     given: Given | None = None,
     **facts: Any,
 ) -> StackRow:
-    """Begin an action on a stack; what was done to it before ends.
+    """Start an action on a stack, superseding the one in progress.
 
     Args:
-        tx: the transaction.
-        stack: its row.
-        action: what is to be done.
-        rights: with which; by default those that it has.
-        given: what it is to be; by default what it was to be.
-        facts: further columns.
+        rights: replace the stack's rights, unless None.
+        inputs: replace the stack's desired inputs, unless None.
     """
     minutes = int(facts.get("timeout_min", stack["timeout_min"]))
     changes = {
@@ -149,7 +136,7 @@ def begin(
 
 
 def change(tx: Transaction, stack_id: str, changes: Mapping[str, Any]) -> StackRow:
-    """Change a stack, and note its new state."""
+    """Update a stack, record an event, and wake the engine for it and its parent."""
     tx.connection.execute(update(stacks).where(stacks.c.id == stack_id).values(changes))
     stack = _found(tx, stack_id)
     events.record_stack(tx, stack)
@@ -160,22 +147,22 @@ def change(tx: Transaction, stack_id: str, changes: Mapping[str, Any]) -> StackR
 
 
 def update_silently(tx: Transaction, stack_id: str, changes: Mapping[str, Any]) -> None:
-    """Change what is nobody's business."""
+    """Update a stack without recording an event."""
     tx.connection.execute(update(stacks).where(stacks.c.id == stack_id).values(changes))
 
 
 def check_idle(stack: StackRow) -> None:
-    """See that nothing is being done to a stack.
+    """Check that a stack has no action in progress.
 
     Raises:
-        ActionInProgress: something is.
+        ActionInProgress: an action is in progress.
     """
     if stack["status"] == Status.IN_PROGRESS:
         raise ActionInProgress(stack["name"], stack["action"])
 
 
 def remove(tx: Transaction, stack: StackRow, rights: Rights | None = None) -> StackRow:
-    """Stop all work in a stack's tree and begin to delete the stack, unless that has begun."""
+    """Stop the actions in a stack and its nested stacks, and start deleting it; idempotent."""
     if stack["deleted_at"]:
         return stack
     if stack["action"] == Action.DELETE and stack["status"] == Status.IN_PROGRESS:
@@ -185,26 +172,28 @@ def remove(tx: Transaction, stack: StackRow, rights: Rights | None = None) -> St
     for one in tx.rows(unfinished, StackSummaryRow):
         if one["action"] != Action.DELETE and one["status"] == Status.IN_PROGRESS:
             stop(tx, one, f"Stack {one['action']} was stopped to delete the parent stack")
-        elif one["action"] == Action.DELETE:  # an earlier attempt, whose rights end now
+        elif (
+            one["action"] == Action.DELETE
+        ):  # an earlier attempt, whose trust is about to be deleted
             lent = rights and replace(rights, is_own=False)
             begin(tx, _found(tx, one["id"]), Action.DELETE, lent)
     return begin(tx, stack, Action.DELETE, rights, NOTHING)
 
 
 def stop(tx: Transaction, stack: StackSummaryRow, reason: str) -> None:
-    """Fail the action that is in progress; with a new revision, whoever works on it gives up."""
+    """Fail the action in progress. The new revision makes the engine's tasks for it give up."""
     stopped = {"status": Status.FAILED, "reason": reason, "revision": stack["revision"] + 1}
     change(tx, stack["id"], stopped)
 
 
 def children(tx: Transaction, stack_id: str) -> list[StackSummaryRow]:
-    """Return the stacks within a stack."""
+    """Return a stack's direct nested stacks."""
     mine = (stacks.c.parent_id == stack_id) & (stacks.c.deleted_at == "")
     return tx.rows(select(*SUMMARY).where(mine), StackSummaryRow)
 
 
 def forget(tx: Transaction, condition: ColumnElement[bool]) -> int:
-    """Forget stacks for good, with all that was noted about them; return how many."""
+    """Delete the matching stacks' rows with their resources and events; return their number."""
     ids = [row["id"] for row in tx.rows(select(stacks.c.id).where(condition))]
     for table in (model.events, model.request_tokens, model.resources):
         tx.connection.execute(delete(table).where(table.c.stack_id.in_(ids)))
@@ -213,13 +202,13 @@ def forget(tx: Transaction, condition: ColumnElement[bool]) -> int:
 
 
 def purge(tx: Transaction, project_id: str) -> None:
-    """Forget all that a project has here; other services delete the things themselves."""
+    """Delete a project's stacks and change sets; other services purge the physical resources."""
     forget(tx, stacks.c.project_id == project_id)
     tx.connection.execute(delete(change_sets).where(change_sets.c.project_id == project_id))
 
 
 def exports(tx: Transaction, project_id: str) -> dict[str, Any]:
-    """Return what a project's stacks export: name → value."""
+    """Return a project's exports: name → value."""
     mine = (stacks.c.project_id == project_id) & (stacks.c.deleted_at == "")
     found: dict[str, Any] = {}
     live = select(stacks.c.id, stacks.c.exports).where(mine, stacks.c.action != Action.DELETE)
@@ -231,10 +220,10 @@ def exports(tx: Transaction, project_id: str) -> dict[str, Any]:
 
 
 def shown_outputs_of(tx: Transaction, stack: StackRow) -> tuple[dict[str, Any], dict[str, str]]:
-    """Return `outputs_of` for an answer.
+    """Return a stack's outputs and their errors for an API response.
 
-    The outputs of a top-level stack are how its author publishes a value, even a hidden one. Those
-    of a nested stack only hand values to the parent, and stay hidden.
+    A top-level stack's outputs are how a template publishes a value, even a hidden one. A nested
+    stack's outputs only pass values to its parent, so hidden ones are masked.
     """
     values, errors = outputs_of(tx, stack)
     if stack["parent_id"]:
@@ -243,7 +232,7 @@ def shown_outputs_of(tx: Transaction, stack: StackRow) -> tuple[dict[str, Any], 
 
 
 def outputs_of(tx: Transaction, stack: StackRow) -> tuple[dict[str, Any], dict[str, str]]:
-    """Return the values of a stack's outputs, and what is wrong with some of them."""
+    """Return the values of a stack's outputs, and the errors of those that failed to evaluate."""
     found = tx.open(stack["sealed_outputs"], stack["id"])
     return (found["values"], found["errors"]) if found else ({}, {})
 

@@ -14,7 +14,7 @@ SEALED_CONTEXT: Final = "atoll 2026 what users give to stacks"
 
 @dataclass(kw_only=True, eq=False)
 class Transaction(transaction.Transaction):
-    """A transaction.
+    """A transaction that can encrypt columns and wakes the engine on commit.
 
     Attributes:
         sealer: encrypts values that may contain secrets.
@@ -25,9 +25,9 @@ class Transaction(transaction.Transaction):
     stale: set[str] = field(default_factory=set)
 
     def seal(self, value: Any, about: str) -> bytes:
-        """Return a value sealed, for the row with an id."""
+        """Encrypt a value, bound to `about`, which is usually the id of its row."""
         return self.sealer.seal(pack(value), about.encode())
 
     def open(self, sealed: bytes | None, about: str) -> Any:
-        """Return a sealed value; None if there is none."""
+        """Decrypt a value from `seal`; a NULL column yields None."""
         return None if sealed is None else unpack(self.sealer.open(bytes(sealed), about.encode()))

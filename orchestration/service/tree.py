@@ -13,7 +13,8 @@ from orchestration.service.transaction import Transaction
 NESTING_MAX: Final = 5
 RESOURCES_MAX: Final = 2000
 SIZE_BYTES_MAX: Final = 64 * 2**20
-"""Of templates, files and properties. Each nested stack stores its own copy of the files."""
+"""Total size of a tree's templates, files and properties. Each nested stack stores its own files.
+"""
 
 
 class Ancestor(TypedDict):
@@ -25,10 +26,10 @@ class Ancestor(TypedDict):
 
 
 def check_limits(*, depth: int = 0, resource_count: int = 0, size_bytes: int = 0) -> None:
-    """Refuse a tree of this size.
+    """Check a stack tree's depth, resource count and size.
 
     Raises:
-        RequestLimitExceeded: it is too large.
+        RequestLimitExceeded: a limit is exceeded.
     """
     if depth > NESTING_MAX:
         raise RequestLimitExceeded(
@@ -46,7 +47,7 @@ def check_limits(*, depth: int = 0, resource_count: int = 0, size_bytes: int = 0
 
 
 def lineage(tx: Transaction, stack_id: str) -> list[Ancestor]:
-    """Return the id and action of a stack, then of each stack above it."""
+    """Return a stack and its ancestors, ending with the top-level stack."""
     found: list[Ancestor] = []
     columns = select(stacks.c.id, stacks.c.parent_id, stacks.c.action)
     while stack_id and (row := tx.row(columns.where(stacks.c.id == stack_id), Ancestor)):

@@ -1,9 +1,9 @@
-"""The rights with which a stack is worked on: those that its user had, for as long as they last.
+"""The delegated rights with which the engine acts for a stack's user.
 
-Whoever creates or changes a stack leaves it a trust: from themselves to themselves, with the roles
-of their token. The user sees it (`openstack trust list`) and can delete it, which stops the stack.
-Who acts with delegated rights cannot hand them on; then the stack uses the same delegation, and
-ends with it.
+Creating or updating a stack creates a trust from the user to the same user, with the roles of their
+token. The user sees it in `openstack trust list`, and deleting it stops the stack. A caller who
+already uses a trust or an application credential cannot delegate again. The stack then uses that
+delegation, and loses its rights when it ends.
 """
 
 from __future__ import annotations
@@ -21,15 +21,12 @@ from identity.protocol import AccessKey, Delegation
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Rights:
-    """Rights in a project.
+    """A user's delegated rights in a project. The field names are the stored format.
 
     Attributes:
-        user_id: whose they are.
-        project_id: where they hold.
-        trust_id: the trust that gives them, if any.
-        credential_id: the application credential that gives them, if any.
-        is_own: whether the trust was made for the stack, and goes with it.
-        is_withheld: whether the user has no administrator's rights where the request came in.
+        credential_id: the application credential that grants the rights, if any.
+        is_own: whether the trust was created for the stack, and is deleted with it.
+        is_withheld: whether administrator rights were withheld where the request came in.
     """
 
     user_id: str
@@ -40,29 +37,29 @@ class Rights:
     is_withheld: bool = False
 
     def stored(self) -> dict[str, Any]:
-        """Return the rights as they are kept."""
+        """Return the rights in their stored form."""
         return asdict(self)
 
     @property
     def delegation(self) -> Delegation:
-        """The rights as identity takes them."""
+        """The rights in the form of identity's facade."""
         return Delegation(self.user_id, self.project_id, self.trust_id, self.credential_id)
 
 
 def read_rights(stored: Mapping[str, Any]) -> Rights:
-    """Return rights that were kept."""
+    """Return rights from their stored form."""
     return Rights(**stored)
 
 
 def held_by(caller: Caller) -> Rights:
-    """Return the rights of a caller, for as long as a request lasts.
+    """Return the caller's rights, for use during the current request.
 
     Raises:
-        ForbiddenError: they are for nothing but the caller's own requests.
+        ForbiddenError: the caller is an OAuth consumer.
     """
     delegation = delegation_of(caller)
     if delegation is None:
-        raise ForbiddenError("Rights that an OAuth consumer has cannot be used for stacks.")
+        raise ForbiddenError("OAuth tokens cannot be used for stacks.")
     return Rights(
         user_id=delegation.user_id,
         project_id=caller.project_id,
@@ -73,10 +70,10 @@ def held_by(caller: Caller) -> Rights:
 
 
 async def hand_over(identity: Identity, caller: Caller) -> Rights:
-    """Return the rights of a caller, for a stack; see above.
+    """Return rights that outlast the request: a new trust, or the caller's existing delegation.
 
     Raises:
-        ForbiddenError: the caller cannot hand them on.
+        ForbiddenError: the caller is an OAuth consumer.
     """
     held = held_by(caller)
     if held.trust_id or held.credential_id:
@@ -86,23 +83,23 @@ async def hand_over(identity: Identity, caller: Caller) -> Rights:
 
 
 def token_of(identity: Identity, rights: Rights) -> str:
-    """Return a new token with some rights.
+    """Issue a token with the rights.
 
     Raises:
-        ForbiddenError: they are no more.
+        ForbiddenError: the rights were revoked.
     """
     try:
         return identity.issue_token(rights.delegation)
     except UnknownCallerError as error:
-        raise ForbiddenError(f"The stack's user has no rights any more: {error.reason}") from error
+        raise ForbiddenError(f"The stack's user is no longer authorized: {error.reason}") from error
 
 
 async def key_of(identity: Identity, rights: Rights) -> AccessKey:
-    """Return an access key with some rights, which is made when it is first needed."""
+    """Return an access key with the rights; it is created on first use."""
     return await identity.access_key(rights.delegation)
 
 
 async def give_back(identity: Identity, rights: Rights) -> None:
-    """Delete a stack's own trust, and its access keys; it is no error if they are gone."""
+    """Delete a stack's own trust and its access keys; idempotent."""
     if rights.is_own:
         await identity.delete_trust(rights.user_id, rights.trust_id)

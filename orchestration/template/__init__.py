@@ -1,1 +1,1 @@
-"""Templates: reading them, and computing what they say. No I/O."""
+"""Parsing and evaluation of HOT and CloudFormation templates. No I/O."""

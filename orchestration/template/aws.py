@@ -1,4 +1,4 @@
-"""The functions of AWS's templates.
+"""The intrinsic functions of CloudFormation templates.
 
 https://docs.aws.amazon.com/AWSCloudFormation/latest/TemplateReference/intrinsic-function-reference.html
 """
@@ -40,11 +40,11 @@ def _sub(evaluate: Evaluator, arguments: Any) -> Any:
     is_pair = isinstance(arguments, list) and len(arguments) == 2
     text, given = arguments if is_pair else (arguments, {})
     is_form = isinstance(text, str) and isinstance(given, dict)
-    expect(is_form, "it needs a text, and perhaps a mapping")
+    expect(is_form, "it needs a string, and optionally a mapping")
     values = evaluate(given)
     if values is UNKNOWN:
         return UNKNOWN
-    expect(isinstance(values, dict), "it needs a text, and perhaps a mapping")
+    expect(isinstance(values, dict), "it needs a string, and optionally a mapping")
     evaluate.budget.spend(text.count("${"))
 
     def value(name: str) -> Any:
@@ -56,7 +56,7 @@ def _sub(evaluate: Evaluator, arguments: Any) -> Any:
         is_attribute = bool(dot) and evaluate.scope.has_resource(resource)
         return _get_att(evaluate, name) if is_attribute else _ref(evaluate, name)
 
-    pieces = _PLACE.split(text)  # texts and names in turn
+    pieces = _PLACE.split(text)  # literal text and names, alternating
     pieces[1::2] = [evaluate.produced(value(name.strip())) for name in pieces[1::2]]
     return UNKNOWN if has_unknown(pieces) else derived(join("", pieces), text)
 
@@ -79,7 +79,7 @@ def _select(values: Any) -> Any:
 
 
 def _split(values: Any) -> list[str]:
-    expect(isinstance(values, list) and len(values) == 2, "it needs a delimiter and a text")
+    expect(isinstance(values, list) and len(values) == 2, "it needs a delimiter and a string")
     expect(bool(as_text(values[0])), "the delimiter is empty")
     return split(as_text(values[1]), as_text(values[0]))
 
@@ -102,7 +102,7 @@ def _find_in_map(evaluate: Evaluator, arguments: Any) -> Any:
 
 
 def _condition(evaluate: Evaluator, name: Any) -> Any:
-    if not isinstance(name, str):  # a statement of a policy may have such a member
+    if not isinstance(name, str):  # IAM policy statements also have a key "Condition"
         return {"Condition": evaluate(name)}
     return holding(evaluate, name)
 
@@ -130,7 +130,7 @@ def _length(value: Any) -> int:
 
 def _cidr(values: Any) -> list[str]:
     is_form = isinstance(values, list) and len(values) in (2, 3)
-    expect(is_form, "it needs a block, a count, and perhaps a number of bits")
+    expect(is_form, "it needs a block, a count, and optionally a number of bits")
     try:
         block, count, bits = ip_network(as_text(values[0])), int(values[1]), int([*values, 8][2])
     except (ValueError, TypeError) as error:
@@ -147,7 +147,7 @@ def _replace(evaluate: Evaluator, arguments: Any) -> Any:
     if has_unknown(values):
         return UNKNOWN
     is_form = isinstance(values, list) and len(values) == 2 and isinstance(values[0], dict)
-    expect(is_form, "it needs a mapping and a text")
+    expect(is_form, "it needs a mapping and a string")
     texts = {name: as_text(one) for name, one in values[0].items()}
     return replace(evaluate.budget, as_text(values[1]), texts)
 
@@ -179,4 +179,4 @@ FUNCTIONS: Final[Mapping[str, Function]] = MappingProxyType(
 TAGS: Final[Mapping[str, str]] = MappingProxyType(
     {name.removeprefix("Fn::"): name for name in FUNCTIONS}
 )
-"""Short form of each function in YAML, as in `!Sub`."""
+"""YAML tag → function name, as in `!Sub` → `Fn::Sub`."""

@@ -1,4 +1,4 @@
-"""Reads the declarations of parameters, in both kinds of templates."""
+"""Parses the parameter declarations of HOT and CloudFormation templates."""
 
 from __future__ import annotations
 
@@ -46,15 +46,15 @@ def check_counts(parameters: Mapping[str, Any]) -> None:
 def renamed(
     members: Mapping[str, Any], names: Mapping[str, str], silent: frozenset[str] = frozenset()
 ) -> dict[str, Any]:
-    """Return members by our names for them.
+    """Rename a mapping's keys to their internal names, dropping the `ignored` ones.
 
     Raises:
-        InvalidTemplateSection: there is one that nobody knows.
+        InvalidTemplateSection: a key is unknown.
     """
     unknown = [name for name in members if name not in names and name not in silent]
     if unknown:
         known = ", ".join(names)
-        raise InvalidTemplateSection(f'"{unknown[0]}" is not a valid keyword; there are {known}')
+        raise InvalidTemplateSection(f'"{unknown[0]}" is not a valid keyword; valid ones are {known}')
     return {names[name]: value for name, value in members.items() if name in names}
 
 
@@ -81,12 +81,12 @@ _HOT_PARAMETER: Final = {
 
 
 def hot_parameter(name: str, members: Mapping[str, Any]) -> Parameter:
-    """Return a parameter as Heat's templates declare it."""
+    """Parse a parameter of a HOT template."""
     found = renamed(members, _HOT_PARAMETER)
     type_ = as_text(found.get("type")).strip().lower()
     if type_ not in HOT_TYPES:
         known = ", ".join(HOT_TYPES)
-        raise StackValidationFailed(f"Invalid type ({found.get('type')}); there are {known}")
+        raise StackValidationFailed(f"Invalid type ({found.get('type')}); valid types are {known}")
     written = found.get("constraints") or []
     if not isinstance(written, list):
         raise StackValidationFailed("it must be a list", "constraints")
@@ -110,7 +110,7 @@ def hot_parameter(name: str, members: Mapping[str, Any]) -> Parameter:
 
 def _hot_constraint(written: Any) -> Constraint:
     if not isinstance(written, dict):
-        raise StackValidationFailed("it must be a mapping with names")
+        raise StackValidationFailed("it must be a mapping")
     members = dict(written)
     about = as_text(members.pop("description", ""))
     if len(members) != 1:
@@ -155,15 +155,15 @@ _AWS_PARAMETER: Final = {
 
 
 def aws_parameter(name: str, members: Mapping[str, Any]) -> Parameter:
-    """Return a parameter as AWS's templates declare it."""
+    """Parse a parameter of a CloudFormation template."""
     found = renamed(members, _AWS_PARAMETER)
     written = as_text(found.get("Type")).strip()
     type_ = LIST if written.startswith("List<") else _AWS_TYPES.get(written.lower())
     if written.startswith("AWS::") and not written.startswith("AWS::SSM::"):
-        type_ = STRING  # ids of things, such as AWS::EC2::Image::Id
+        type_ = STRING  # resource ids, such as AWS::EC2::Image::Id
     if type_ is None:
         raise StackValidationFailed(
-            f"Invalid type ({written}); there are {', '.join(_AWS_TYPES.values())}"
+            f"Invalid type ({written}); valid types are {', '.join(_AWS_TYPES.values())}"
         )
     pattern = found.get("AllowedPattern")
     choices = found.get("AllowedValues") or ()
@@ -209,5 +209,5 @@ def _pattern(text: str) -> Pattern:
     try:
         return Pattern(text)
     except InvalidError as error:
-        reason = f"{text[:100]!r} is no pattern that can be used here. {error}"
+        reason = f"{text[:100]!r} is not a supported pattern. {error}"
         raise StackValidationFailed(reason) from error

@@ -1,4 +1,4 @@
-"""What a stack is to be: a template with the values of its parameters, in the order to build it."""
+"""A stack's definition: its template with parameter values, conditions and dependencies."""
 
 from __future__ import annotations
 
@@ -19,20 +19,19 @@ from orchestration.template.template import Output, Resource, Template, parse
 from orchestration.template.values import ABSENT, UNKNOWN, conceal
 
 NESTED_CHARACTERS_MAX: Final = 2**20
-"""Of all the files that one template uses as resource types."""
+"""Total size of the files that one template uses as resource types."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class Given:
-    """What a user gives for a stack.
+    """What the user submits for a stack. The field names are the stored format.
 
     Attributes:
-        template: its text, or its members.
+        template: the template's text, or its parsed JSON.
         files: name → content, for `get_file` and nested templates.
-        parameters: values.
-        defaults: values for parameters of these names, where the template has them.
-        types: resource type → the type or template file that stands for it.
-        things: resource → what another stack has left for it: its id, and what its type noted.
+        defaults: the environment's `parameter_defaults`.
+        types: the environment's `resource_registry`: type → another type, or a template file.
+        things: resource name → the `id` and `memory` of a physical resource to adopt.
         is_lenient: whether an earlier release accepted it, ignoring what it did not support.
     """
 
@@ -49,10 +48,10 @@ class Given:
         return {}
 
     def template_in(self, name: str) -> Template:
-        """Return the template in one of the files, which is parsed only once.
+        """Return the template in one of the files; each is parsed only once.
 
         Raises:
-            StackValidationFailed: it is no template, or too much has been parsed.
+            StackValidationFailed: the file is not a template, or the size limit is exceeded.
         """
         if name not in self._parsed:
             if sum(len(self.files[one]) for one in (name, *self._parsed)) > NESTED_CHARACTERS_MAX:
@@ -63,7 +62,7 @@ class Given:
         return self._parsed[name]
 
     def concealing(self, template: Template) -> Given:
-        """Return the same with the values marked that a template declares as hidden."""
+        """Return a copy with the values of the template's hidden parameters marked secret."""
         hidden = {name for name, one in template.parameters.items() if one.is_hidden}
 
         def marked(values: Mapping[str, Any]) -> dict[str, Any]:
@@ -73,16 +72,12 @@ class Given:
 
 
 NOTHING = Given(template={"heat_template_version": "2021-04-16"})
-"""A stack without resources."""
+"""The inputs of an empty stack, to which a deletion converges."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class Facts:
-    """What templates can ask about their stack.
-
-    Attributes:
-        project_id: whose it is.
-    """
+    """The identity of a stack, from which the pseudo parameters are derived."""
 
     name: str
     id: str
@@ -91,43 +86,41 @@ class Facts:
 
     @property
     def arn(self) -> str:
-        """The stack's id as AWS's clients see it."""
+        """The stack's ARN, which is its id in CloudFormation's API."""
         return f"arn:openstack:heat::{self.project_id}:stacks/{self.name}/{self.id}"
 
 
 class Things(Protocol):
-    """The resources of a stack, as far as expressions ask."""
+    """Supplies the values of `get_resource` and `get_attr` to the evaluator."""
 
     def reference(self, name: str) -> Any:
-        """Return what stands for a resource; UNKNOWN before it is there."""
+        """Return a resource's reference, usually its id; UNKNOWN until it exists."""
 
     def attribute(self, name: str, attribute: str) -> Any:
-        """Return an attribute of a resource, or all; UNKNOWN before it is there."""
+        """Return one attribute of a resource, or all of them; UNKNOWN until it exists."""
 
 
 class Later:
-    """Resources of which none is there yet."""
+    """`ResourceValues` for evaluating a template before any resource exists."""
 
     def reference(self, _name: str) -> Any:
-        """Return that it is not known."""
+        """Return UNKNOWN."""
         return UNKNOWN
 
     def attribute(self, _name: str, _attribute: str) -> Any:
-        """Return that it is not known."""
+        """Return UNKNOWN."""
         return UNKNOWN
 
 
 class Design:
-    """A template with values.
+    """A parsed template with its parameter values, conditions and dependencies.
 
     Attributes:
-        given: what the user gave, with hidden values marked.
-        facts: about the stack.
-        budget: the work spent on evaluating the template.
-        template: the parsed template.
-        values: parameter → value.
-        resources: those whose conditions hold, by name.
-        before: resource → those that must be there before it.
+        inputs: the user's inputs, with hidden values marked.
+        budget: limits the cost of evaluating the template.
+        values: parameter name → value.
+        resources: the resources whose conditions are true.
+        dependencies: resource name → the resources that must be complete before it.
     """
 
     def __init__(
@@ -136,15 +129,10 @@ class Design:
         facts: Facts,
         imported: Callable[[str], Any] | None = None,
     ) -> None:
-        """Read a template.
-
-        Args:
-            given: what the user gave.
-            facts: about the stack.
-            imported: returns what another stack exports under a name.
+        """Parse and check the inputs; `imported` looks up another stack's export by name.
 
         Raises:
-            StackValidationFailed: something of it makes no sense.
+            StackValidationFailed: the template or a parameter is invalid.
         """
         self.template: Template = parse(given.template)
         self.given = given.concealing(self.template)
@@ -174,13 +162,12 @@ class Design:
             raise StackValidationFailed(f"Circular Dependency Found: {ring}") from error
 
     def follow(self, follows: Callable[[str], Sequence[str]]) -> None:
-        """Put resources after others that they do not name.
+        """Add implicit dependencies, such as a port's on subnets, unless they would form a cycle.
 
         Args:
-            follows: returns the types of resources after which one of a type comes, if any of
-                them is there and does not need it itself.
+            follows: returns the resource types that a type implicitly depends on.
         """
-        # One bit for each resource: what it needs in the end, itself included.
+        # Bit sets with one bit for each resource: its transitive dependencies, and itself.
         bits = {name: 1 << place for place, name in enumerate(self.resources)}
         reach = dict(bits)
         for name in self.order():
@@ -197,15 +184,15 @@ class Design:
                     reach[other] |= gained
 
     def order(self) -> list[str]:
-        """Return all resources, each after those that it needs."""
+        """Return the resource names in dependency order."""
         return list(TopologicalSorter(self.before).static_order())
 
     def properties(self, name: str, things: Things) -> dict[str, Any]:
-        """Return what the template says of a resource's properties."""
+        """Evaluate a resource's properties."""
         return self._mapping(name, "properties", _Scope(self, things))
 
     def metadata(self, name: str, things: Things) -> dict[str, Any]:
-        """Return a resource's metadata."""
+        """Evaluate a resource's metadata."""
         return self._mapping(name, "metadata", _Scope(self, things))
 
     def policy(self, name: str, word: str, expression: Any) -> Any:
@@ -215,7 +202,7 @@ class Design:
         return None if value is ABSENT else value
 
     def outputs(self) -> dict[str, Output]:
-        """Return the outputs whose conditions hold."""
+        """Return the outputs whose conditions are true."""
         return self._outputs
 
     def output(self, name: str, things: Things) -> Any:
@@ -233,14 +220,14 @@ class Design:
             return str(evaluate(written))
 
     def asked(self, output: str) -> set[str]:
-        """Return the resources that an output tells of."""
+        """Return the names of the resources that an output refers to."""
         scope = _Scope(self, Later())
         with self._evaluating(scope, "outputs", output, "value") as evaluate:
             evaluate(self.template.outputs[output].value)
         return scope.asked
 
     def pseudo_parameters(self) -> dict[str, Any]:
-        """Return the parameters that every template has."""
+        """Return the pseudo parameters, such as `OS::stack_name` or `AWS::Region`."""
         facts = self.facts
         if self.template.is_hot:
             return {
@@ -260,17 +247,17 @@ class Design:
         }
 
     def imported(self, name: str) -> Any:
-        """Return what another stack exports under a name."""
+        """Return the value of another stack's export."""
         if self._imported is None:
             raise StackValidationFailed(f"No export named {name} found.")
         return self._imported(name)
 
     def condition(self, name: str) -> bool:
-        """Return whether a named condition holds."""
+        """Evaluate a named condition."""
         if name not in self.template.conditions:
             raise StackValidationFailed(f'Invalid condition "{name}"')
         if name not in self._conditions:
-            self._conditions[name] = False  # for one that asks for itself
+            self._conditions[name] = False  # ends the recursion if the condition refers to itself
             with self.budget, self._evaluating(None, "conditions", name) as evaluate:
                 self._conditions[name] = holding(evaluate, self.template.conditions[name])
         return self._conditions[name]
@@ -283,7 +270,7 @@ class Design:
 
     @contextmanager
     def _evaluating(self, things: Things | _Scope | None, *place: str) -> Iterator[Evaluator]:
-        """Evaluate one part of the template; errors name its place and quote no secret."""
+        """Evaluate one part of the template; errors get its path, and have secrets redacted."""
         scope = things if isinstance(things, _Scope) else _Scope(self, things)
         evaluate = Evaluator(self.template.functions, scope, self.budget)
         with self.budget.part(place), at(*place), redacting(evaluate.results, self.values):
@@ -294,11 +281,11 @@ class Design:
         word = part if self.template.is_hot else part.capitalize()
         with self._evaluating(scope, "resources", name, word) as evaluate:
             found = check(evaluate(getattr(self.resources[name], part)))
-            expect(isinstance(found, dict), "it must be a mapping with names")
+            expect(isinstance(found, dict), "it must be a mapping")
         return dict(found)
 
     def _needs(self, resource: Resource) -> set[str]:
-        """Return the resources that one names, in its expressions or by `depends_on`."""
+        """Return a resource's explicit dependencies, from its expressions and `depends_on`."""
         scope = _Scope(self, Later())
         self._mapping(resource.name, "properties", scope)
         self._mapping(resource.name, "metadata", scope)
@@ -311,10 +298,10 @@ class Design:
 
 
 class _Scope:
-    """See `orchestration.template.evaluator.Scope`; it remembers the resources asked for."""
+    """Implements `evaluator.Scope`, and records which resources an expression refers to."""
 
     def __init__(self, design: Design, things: Things | None) -> None:
-        """Take the resources; conditions have none."""
+        """Resolve resources through `values`, which is None in conditions."""
         self._design = design
         self._things = things
         self.asked: set[str] = set()
@@ -355,10 +342,10 @@ class _Scope:
 
     def _found(self, name: str) -> Things:
         if self._things is None:
-            raise StackValidationFailed("Conditions cannot ask for resources")
+            raise StackValidationFailed("Conditions cannot refer to resources")
         if name not in self._design.template.resources:
             raise StackValidationFailed(f'The specified reference "{name}" is incorrect.')
         if name not in self._design.resources:
-            raise StackValidationFailed(f'"{name}" is not there, because its condition is false')
+            raise StackValidationFailed(f'"{name}" does not exist, because its condition is false')
         self.asked.add(name)
         return self._things

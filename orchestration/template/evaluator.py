@@ -1,4 +1,4 @@
-"""Computes what expressions in a template say: values with calls of functions among them."""
+"""Evaluates template expressions: JSON values that may contain calls of intrinsic functions."""
 
 from __future__ import annotations
 
@@ -15,28 +15,28 @@ INDEX: Final = re.compile(r"-?[0-9]{1,18}")
 
 
 class Scope(Protocol):
-    """What expressions ask of the stack that they stand in.
+    """The parameters, resources and files that expressions can refer to.
 
-    Every method raises StackValidationFailed if there is no such thing.
+    Every method raises StackValidationFailed for an unknown name.
     """
 
     def parameter(self, name: str) -> Any:
         """Return the value of a parameter."""
 
     def reference(self, name: str) -> Any:
-        """Return what stands for a resource, mostly its id; UNKNOWN if it is not there yet."""
+        """Return a resource's reference, usually its id; UNKNOWN until it exists."""
 
     def attribute(self, name: str, attribute: str) -> Any:
-        """Return an attribute of a resource, or all if none is named; UNKNOWN likewise."""
+        """Return a resource's attribute, or all if none is named; UNKNOWN until it exists."""
 
     def has_resource(self, name: str) -> bool:
         """Return whether the template has such a resource."""
 
     def condition(self, name: str) -> bool:
-        """Return whether a condition holds."""
+        """Evaluate a named condition."""
 
     def mapping(self, name: str) -> Mapping[str, Any]:
-        """Return a mapping of the template."""
+        """Return an entry of the template's `Mappings` section."""
 
     def file(self, name: str) -> str:
         """Return a file that was sent with the template."""
@@ -47,12 +47,10 @@ class Scope(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Evaluator:
-    """Computes expressions.
+    """Evaluates expressions within a budget.
 
     Attributes:
-        functions: by name.
-        budget: limits the work.
-        results: of all function calls so far; an error message must not quote their secrets.
+        results: the results of all calls so far, whose secrets are redacted from error messages.
     """
 
     functions: Mapping[str, Function]
@@ -61,16 +59,16 @@ class Evaluator:
     results: list[Any] = field(default_factory=list)
 
     def __call__(self, expression: Any) -> Any:
-        """Return what an expression says.
+        """Evaluate an expression.
 
         Raises:
-            StackValidationFailed: it makes no sense; the error names the place.
+            StackValidationFailed: the expression is invalid; the error has the path.
         """
         with self.budget:
             return self._evaluate(expression)
 
     def produced(self, value: Any) -> Any:
-        """Return the result of a function, once its size is counted."""
+        """Charge a function's result to the budget, and return it."""
         self.budget.spend(*measure(value))
         self.results.append(value)
         return value
@@ -100,16 +98,15 @@ class Evaluator:
 
 
 Function: TypeAlias = Callable[[Evaluator, Any], Any]
-"""Takes its arguments as they are written, so that it can choose which to compute."""
+"""An intrinsic function. It gets its arguments unevaluated, so that `if` can skip a branch."""
 
 
 def eager(work: Callable[[Any], Any], *, selects: bool = False) -> Function:
-    """Return a function that needs all its arguments, and is not known before they are.
+    """Wrap a function that takes evaluated arguments. The result is UNKNOWN if any argument is.
 
     Args:
-        work: computes the result.
         selects: whether the result only rearranges parts of the arguments, which keep their own
-            marks. Otherwise all of it is secret if any argument is.
+            marks. Otherwise the whole result is secret if any argument is.
     """
 
     def function(evaluator: Evaluator, arguments: Any) -> Any:
@@ -122,7 +119,7 @@ def eager(work: Callable[[Any], Any], *, selects: bool = False) -> Function:
 
 
 def pick(value: Any, path: list[Any]) -> Any:
-    """Return what lies in a value below names and numbers; None if nothing does."""
+    """Follow a path of keys and indexes into a value; return None if it leads nowhere."""
     for step in path:
         if isinstance(value, dict):
             value = value.get(as_text(step))
@@ -135,6 +132,6 @@ def pick(value: Any, path: list[Any]) -> Any:
 
 
 def expect(is_so: bool, sentence: str) -> None:
-    """Refuse arguments of a function that are not as they must be."""
+    """Raise a validation error unless a condition on a function's arguments is true."""
     if not is_so:
         raise StackValidationFailed(sentence)

@@ -1,4 +1,4 @@
-"""The functions of HOT, Heat's own kind of template.
+"""The intrinsic functions of HOT (Heat Orchestration Template).
 
 https://docs.openstack.org/heat/latest/template_guide/hot_spec.html
 """
@@ -20,7 +20,7 @@ from orchestration.template.substitution import fill, join, replace, split
 from orchestration.template.values import ABSENT, UNKNOWN, as_text, has_unknown
 
 COPIES_MAX: Final = 10_000
-"""Copies that one `repeat` makes."""
+"""Maximum number of copies from one `repeat`."""
 _DIGESTS: Final = ("md5", "sha1", "sha224", "sha256", "sha384", "sha512")
 
 
@@ -130,7 +130,7 @@ def _map_replace(values: Any) -> dict[str, Any]:
 
 
 def choose(evaluate: Evaluator, arguments: Any) -> Any:
-    """Return the second or the third argument, as the condition that the first names holds."""
+    """Implement `if`: return the second argument if the condition is true, or else the third."""
     is_form = isinstance(arguments, list) and len(arguments) in (2, 3)
     expect(is_form, 'it must be of the form ["condition", value, other value]')
     condition, *ways = arguments
@@ -139,7 +139,7 @@ def choose(evaluate: Evaluator, arguments: Any) -> Any:
 
 
 def holding(evaluate: Evaluator, condition: Any) -> bool:
-    """Return whether a condition holds, which is written out or named."""
+    """Evaluate a condition, given as an expression or by its name."""
     value = (
         evaluate.scope.condition(condition) if isinstance(condition, str) else evaluate(condition)
     )
@@ -156,19 +156,19 @@ def equals(values: Any) -> bool:
 
 
 def negate(evaluate: Evaluator, arguments: Any) -> bool:
-    """Return whether a condition does not hold."""
+    """Implement `not`."""
     is_one = isinstance(arguments, list) and len(arguments) == 1
     return not holding(evaluate, arguments[0] if is_one else arguments)
 
 
 def all_hold(evaluate: Evaluator, arguments: Any) -> bool:
-    """Return whether all conditions hold."""
+    """Implement `and`."""
     expect(isinstance(arguments, list) and len(arguments) > 1, "it needs two conditions or more")
     return all(holding(evaluate, one) for one in arguments)
 
 
 def any_holds(evaluate: Evaluator, arguments: Any) -> bool:
-    """Return whether one of several conditions holds."""
+    """Implement `or`."""
     expect(isinstance(arguments, list) and len(arguments) > 1, "it needs two conditions or more")
     return any(holding(evaluate, one) for one in arguments)
 
@@ -187,7 +187,7 @@ def _filter(values: Any) -> list[Any]:
 
 
 def _key(value: Any) -> str:
-    """Return what equal values share, so that a set can compare them in linear time."""
+    """Return a hashable key that equal values share, so that lists compare in linear time."""
     is_whole = isinstance(value, float) and value.is_integer()
     return json.dumps(int(value) if is_whole else value, sort_keys=True)
 
@@ -228,7 +228,7 @@ def _make_url(values: Any) -> str:
 
 
 def _yaql(_evaluate: Evaluator, _arguments: Any) -> Any:
-    raise StackValidationFailed("YAQL is not there; map_replace, filter and repeat may do")
+    raise StackValidationFailed("yaql is not supported; use map_replace, filter or repeat instead")
 
 
 FUNCTIONS: Final[Mapping[str, Function]] = MappingProxyType(
@@ -262,26 +262,26 @@ FUNCTIONS: Final[Mapping[str, Function]] = MappingProxyType(
 ABOUT: Final[Mapping[str, str]] = MappingProxyType(
     {
         "get_param": "The value of a parameter.",
-        "get_resource": "What stands for a resource, mostly its id.",
+        "get_resource": "A resource's reference, usually its id.",
         "get_attr": "An attribute of a resource.",
         "get_file": "The content of a file that was sent with the template.",
-        "str_replace": "A text with values in place of words.",
-        "str_replace_strict": "The same, if all words are there.",
-        "str_replace_vstrict": "The same, if all words are there and have values.",
-        "str_split": "The parts of a text between delimiters.",
-        "list_join": "The entries of lists as one text.",
+        "str_replace": "A string with placeholders replaced by values.",
+        "str_replace_strict": "Like str_replace; every placeholder must occur.",
+        "str_replace_vstrict": "Like str_replace_strict; no value may be empty.",
+        "str_split": "A string split at a delimiter.",
+        "list_join": "The entries of lists joined into one string.",
         "list_concat": "Several lists as one.",
         "list_concat_unique": "Several lists as one, with each entry once.",
         "repeat": "A part of the template for each entry of a list.",
         "map_merge": "Several mappings as one.",
-        "map_replace": "A mapping with other names and values.",
-        "if": "One of two values, as a condition holds.",
+        "map_replace": "A mapping with keys and values replaced.",
+        "if": "One of two values, chosen by a condition.",
         "equals": "Whether two values are equal.",
         "not": "Whether a condition does not hold.",
         "and": "Whether all conditions hold.",
         "or": "Whether one of several conditions holds.",
-        "contains": "Whether a list or text has something in it.",
-        "digest": "The hash of a text.",
+        "contains": "Whether a list or string contains a value.",
+        "digest": "The hash of a string.",
         "filter": "A list without some values.",
         "make_url": "A URL from its parts.",
     }

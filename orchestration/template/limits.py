@@ -1,6 +1,6 @@
-"""Limits on the size of values, and on the work of evaluating a template.
+"""Limits on the size of values, and on the cost of evaluating a template.
 
-Work is counted, not timed, so a template that was accepted once is also accepted on a busy host.
+Cost is counted, not timed, so a template that was accepted once is also accepted on a busy host.
 docs/reference/orchestration.md lists the limits.
 """
 
@@ -17,10 +17,10 @@ from orchestration.template.values import Written
 DEPTH_MAX: Final = 100
 VALUES_MAX: Final = 100_000
 CHARACTERS_MAX: Final = 8 * 2**20
-"""Of one value, including everything nested in it."""
+"""Size of one value, including everything nested in it."""
 STEPS_MAX: Final = 250_000
 PRODUCED_CHARACTERS_MAX: Final = 32 * 2**20
-"""Of all function results of one template together."""
+"""Total size of all function results of one template."""
 CHARACTERS_PER_STEP: Final = 2048
 """Searching this much text takes about as long as evaluating one value."""
 
@@ -77,7 +77,7 @@ def check(value: T) -> T:
 
 
 class Budget:
-    """The work spent on one template. Every method raises RequestLimitExceeded past a limit.
+    """The cost of evaluating one template. Every method raises RequestLimitExceeded past a limit.
 
     Attributes:
         steps: values visited or produced.
@@ -90,7 +90,7 @@ class Budget:
         self._costs: dict[Hashable, tuple[int, int]] = {}
 
     def spend(self, steps: int, characters: int = 0) -> None:
-        """Count work; where its amount is known, do so before it is done."""
+        """Charge steps and characters; where the cost is known beforehand, call this first."""
         self.steps += steps
         self.characters += characters
         if self.steps > STEPS_MAX:
@@ -114,9 +114,9 @@ class Budget:
 
     @contextmanager
     def part(self, key: Hashable) -> Iterator[None]:
-        """Count the block in place of the last one with the same key.
+        """Charge the block in place of the previous block with the same key.
 
-        The engine evaluates a part again whenever it knows more, which must not add up.
+        The engine evaluates a part again as resources complete, and those costs must not add up.
         """
         steps, characters = self._costs.pop(key, (0, 0))
         self.steps -= steps

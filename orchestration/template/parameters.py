@@ -1,4 +1,4 @@
-"""Parameters of templates: what they may be, and the values that they get."""
+"""Template parameters: their types and constraints, and the conversion of their values."""
 
 from __future__ import annotations
 
@@ -38,21 +38,20 @@ STRING, NUMBER, LIST, JSON, BOOLEAN = (
     "Boolean",
 )
 _MATCH_STEPS_MAX: Final = 10_000
-"""What the slowest match of a pattern counts as."""
+"""The most steps that one pattern match is charged."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class Constraint:
-    """One condition that a value must meet.
+    """A constraint on a parameter's value. Fields with their defaults do not constrain it.
 
     Attributes:
-        choices: the only values, if there are any.
-        pattern: that texts match, if there is one.
-        length: the fewest and the most characters or entries.
-        range: the smallest and the greatest number.
-        step: numbers are this far apart, from `offset` on; 0 is no condition.
-        offset: see `step`.
-        about: what to tell who breaks it.
+        choices: the allowed values.
+        length: the minimum and maximum number of characters or entries.
+        range: the minimum and maximum of a number.
+        step: a number minus `offset` must be a multiple of this.
+        custom: the name of a `custom_constraint`.
+        about: the error message that replaces the default one.
     """
 
     choices: Sequence[Any] = ()
@@ -65,7 +64,7 @@ class Constraint:
     about: str = ""
 
     def complaint(self, value: Any) -> str:
-        """Return what is wrong with a value; empty if nothing is."""
+        """Return the error message for a value that violates the constraint, or an empty string."""
         try:
             found = self._complaint(value)
         except InvalidError as error:  # the value is too long for the pattern
@@ -96,19 +95,13 @@ class Constraint:
 
 @dataclass(frozen=True, kw_only=True)
 class Parameter:
-    """A parameter as a template declares it.
+    """The declaration of a template parameter.
 
     Attributes:
-        name: its name.
-        type: one of the five above.
-        default: None if it has none.
-        has_default: whether it has one.
-        about: what it is for.
-        label: its name for people.
-        is_hidden: whether its value is shown to nobody.
-        is_fixed: whether it cannot change in an update.
-        constraints: all of which its value must meet.
-        tags: of Heat's, for people.
+        type: STRING, NUMBER, LIST, JSON or BOOLEAN.
+        about: its description.
+        is_hidden: whether its value is masked in responses.
+        is_fixed: whether it is immutable in updates.
     """
 
     name: str
@@ -123,10 +116,10 @@ class Parameter:
     tags: Sequence[str] = ()
 
     def read(self, given: Any) -> Any:
-        """Return a given value as what it is to be.
+        """Convert a value to the parameter's type, and check the constraints.
 
         Raises:
-            StackValidationFailed: it is not, or a constraint forbids it.
+            StackValidationFailed: the value has the wrong type, or violates a constraint.
         """
         is_secret = self.is_hidden or has_secret(given)
         value = self._typed(conceal(given) if self.is_hidden else given)
@@ -139,7 +132,7 @@ class Parameter:
         return value
 
     def shown(self, value: Any) -> Any:
-        """Return a value as it may be shown."""
+        """Return a value for display, masked if it is secret."""
         return HIDDEN if self.is_hidden or has_secret(value) else value
 
     def _typed(self, given: Any) -> Any:
@@ -148,7 +141,7 @@ class Parameter:
         except (ValueError, TypeError) as error:
             what = "" if self.is_hidden or has_secret(given) else f" {as_text(given)[:100]!r}"
             raise StackValidationFailed(
-                f"Parameter '{self.name}' is invalid: the value{what} is no {self.type}"
+                f"Parameter '{self.name}' is invalid: the value{what} is not a valid {self.type}"
             ) from error
 
 
@@ -161,10 +154,7 @@ def values_of(
     """Return the value of every parameter.
 
     Args:
-        parameters: those of a template.
-        given: values for this template.
-        fallback: defaults that replace the template's own, for parameters of these names.
-        budget: limits the work of checking constraints.
+        fallback: the environment's `parameter_defaults`, which override the template's defaults.
 
     Raises:
         StackValidationFailed: a value is missing, unknown or not allowed.
@@ -194,7 +184,7 @@ def _read(parameter: Parameter, given: Any, budget: Budget) -> Any:
     if has_unknown(given):  # a nested stack is checked before its parent's resources exist
         return given
     values, characters = measure(given)
-    if parameter.type != STRING:  # a text may become many values
+    if parameter.type != STRING:  # a string may be parsed into many values
         values += characters // 8
     budget.spend(values)
     for constraint in parameter.constraints:
@@ -204,10 +194,10 @@ def _read(parameter: Parameter, given: Any, budget: Budget) -> Any:
 
 
 def read_truth(given: Any) -> bool:
-    """Return the truth that a value says.
+    """Convert a value to a boolean.
 
     Raises:
-        ValueError: it says none.
+        ValueError: it is not a boolean.
     """
     if (value := parse_boolean(str(given).strip())) is None:
         raise ValueError("neither true nor false")
@@ -215,13 +205,13 @@ def read_truth(given: Any) -> bool:
 
 
 def read_number(given: Any) -> Any:
-    """Return the number that a value says, whole if it is.
+    """Convert a value to an integer if possible, or else to a decimal number.
 
     Raises:
-        ValueError: it says none.
+        ValueError: it is not a finite number.
     """
     if isinstance(given, bool):
-        raise ValueError("a truth is no number")
+        raise ValueError("a boolean is not a number")
     if isinstance(given, int | Written):
         return given
     text = str(given).strip()
@@ -230,28 +220,28 @@ def read_number(given: Any) -> Any:
     except ValueError:
         number = Written(text)
         if number != number or number in (float("inf"), float("-inf")):
-            raise ValueError("no number that JSON has") from None
+            raise ValueError("not a finite number") from None
         return derived(number, given)
 
 
 def read_list(given: Any) -> list[Any]:
-    """Return a list, or the parts of a text between commas.
+    """Return a list as it is, or split a comma-separated string.
 
     Raises:
-        ValueError: it is neither.
+        ValueError: the value is neither a list nor a string.
     """
     if isinstance(given, list):
         return given
     if not isinstance(given, str):
-        raise ValueError("no list")
+        raise ValueError("not a list")
     return derived([part.strip() for part in split(given, ",")], given) if given.strip() else []
 
 
 def read_json(given: Any) -> Any:
-    """Return a mapping or list, or what a text says in JSON.
+    """Return a mapping or list as it is, or parse one from a JSON string.
 
     Raises:
-        ValueError: it is neither.
+        ValueError: the value is not a mapping or list.
     """
     value = given or {}
     if isinstance(given, str) and given.strip():
@@ -267,7 +257,7 @@ def read_json(given: Any) -> Any:
 
 def _read_text(given: Any) -> str:
     if isinstance(given, dict | list):
-        raise ValueError("no text")
+        raise ValueError("not a string")
     return as_text(given)
 
 

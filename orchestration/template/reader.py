@@ -1,8 +1,8 @@
-"""Reads the text of a template, in YAML or JSON, as people's editors save it.
+"""Parses a template's YAML or JSON text, tolerating byte order marks and any line ending.
 
-Only `true` and `false` are truths, and only plain numbers are numbers. All else stays the text that
-was written: `yes`, `022`, `2021-04-16`, `12:30`. YAML 1.1 would make something else of each.
-Where a truth is needed, `yes` is one.
+Only `true` and `false` are booleans, and only plain numbers are numbers. `yes`, `022`,
+`2021-04-16` and `12:30` stay strings, although YAML 1.1 would convert each. A boolean parameter
+or property still accepts `yes`.
 """
 
 from __future__ import annotations
@@ -23,9 +23,9 @@ from orchestration.template.limits import DEPTH_MAX, check
 from orchestration.template.values import Written
 
 SIZE_MAX: Final = 512 * 1024
-"""Characters of a template: Heat's limit."""
+"""Maximum characters of a template, as in Heat."""
 VALUES_MAX: Final = 50_000
-"""Values of a template, each counted as often as an alias repeats it."""
+"""Maximum values in a template, counting each use of an alias."""
 
 _TRUTHS: Final = {"true": True, "True": True, "TRUE": True} | dict.fromkeys(
     ("false", "False", "FALSE"), False
@@ -40,15 +40,14 @@ _KNOWN_TAGS: Final = frozenset(
 
 
 def read(text: str, tags: Mapping[str, str]) -> Any:
-    """Return what a text says, as JSON's values.
+    """Parse YAML or JSON into JSON values.
 
     Args:
-        text: YAML or JSON.
-        tags: short form of a function → its name, such as "Sub" → "Fn::Sub".
+        tags: YAML tag → function name, such as "Sub" → "Fn::Sub".
 
     Raises:
-        StackValidationFailed: the text is neither; it names the line.
-        RequestLimitExceeded: it is too large.
+        StackValidationFailed: the text has a syntax error; the message has its line.
+        RequestLimitExceeded: the text is too large or too deeply nested.
     """
     text = text.removeprefix("\ufeff").replace("\r\n", "\n").replace("\r", "\n")
     if len(text) > SIZE_MAX:
@@ -63,7 +62,7 @@ def read(text: str, tags: Mapping[str, str]) -> Any:
         except StackValidationFailed:
             raise
         except (ValueError, InvalidError, TooLargeError):
-            pass  # perhaps it is YAML, which may begin so too; otherwise its reader says where
+            pass  # YAML may also start with a brace; if this is not YAML, its parser names the line
         else:
             return check(value)
     try:
@@ -77,7 +76,7 @@ def read(text: str, tags: Mapping[str, str]) -> Any:
         if mark is not None and text[mark.index : mark.index + 1] == "\t":
             reason = "a tab cannot indent; use spaces"
         raise StackValidationFailed(f"Error parsing template{where}: {reason}") from error
-    except (yaml.YAMLError, UnicodeError) as error:  # such as a character that YAML does not have
+    except (yaml.YAMLError, UnicodeError) as error:  # such as a character that YAML does not allow
         reason = str(error).partition("\n")[0]
         raise StackValidationFailed(f"Error parsing template: {reason}") from error
 
@@ -112,7 +111,7 @@ def _unique(pairs: Sequence[tuple[str, Any]]) -> dict[str, Any]:
     found = dict(pairs)
     if len(found) < len(pairs):
         ((twice, _),) = Counter(name for name, _ in pairs).most_common(1)
-        raise StackValidationFailed(f"Error parsing template: {twice!r} stands there twice.")
+        raise StackValidationFailed(f"Error parsing template: {twice!r} appears twice.")
     return found
 
 
@@ -147,7 +146,7 @@ class _Reading:
             raise _too_many(node)
 
     def _tagged(self, node: yaml.Node) -> Any:
-        """Return the value of a node, within the function that its tag names, if any."""
+        """Return a node's value, wrapped in a function call if it has a tag such as `!Ref`."""
         if node.tag in _KNOWN_TAGS:
             return self._plain(node)
         name = self._tags.get(node.tag.removeprefix("!")) if node.tag.startswith("!") else None
@@ -173,7 +172,7 @@ class _Reading:
         merged: dict[str, Any] = {}
         for key, inner in node.value:
             if not isinstance(key, yaml.ScalarNode):
-                raise _refusal(key, "a name must be a text")
+                raise _refusal(key, "a key must be a string")
             value = self.value(inner)
             if key.tag == f"{_YAML}merge":
                 for one in value if isinstance(value, list) else [value]:
@@ -181,14 +180,14 @@ class _Reading:
                         raise _refusal(key, "only mappings can be merged")
                     merged |= {name: one[name] for name in one if name not in merged}
             elif key.value in found:
-                raise _refusal(key, f"{key.value!r} stands there twice")
+                raise _refusal(key, f"{key.value!r} appears twice")
             else:
                 found[str(key.value)] = value
         return {**merged, **found}
 
 
 def _scalar(text: str) -> Any:
-    """Return the value of a text without quotes."""
+    """Convert an unquoted scalar."""
     if text in _TRUTHS:
         return _TRUTHS[text]
     if text in _NOTHING:

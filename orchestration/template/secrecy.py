@@ -1,4 +1,4 @@
-"""Keeps secret values (see `values.Secret`) out of answers, and their marks through storage."""
+"""Masks secret values (see `values.Secret`) in responses, and preserves their marks in storage."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ HIDDEN: Final = "******"
 """What is shown in place of a secret."""
 MESSAGE_LENGTH_MAX: Final = 2000
 _SEARCHED_MAX: Final = 128 * 1024
-"""Characters of secrets that a text is compared with. Beyond that it counts as secret."""
+"""Most characters of secrets that a message is searched for; with more, all of it is hidden."""
 _FRAGMENT: Final = 8
 """Messages truncate what they quote, so any run of this many characters of a secret is removed."""
 _MARKED: Final = b"secrets1"
-"""Starts stored data with secrets. No JSON starts so; data without secrets are plain JSON."""
+"""Prefix of stored data that contains secrets. Other data is plain JSON, which never starts so."""
 
 Path = list[str | int]
 
@@ -35,7 +35,7 @@ def _is_secret(value: Any) -> bool:
 
 
 def masked(value: Any) -> Any:
-    """Return a value as it may be shown."""
+    """Return a copy of a value with each secret replaced by `HIDDEN`."""
     if _is_secret(value):
         return HIDDEN
     if isinstance(value, dict):
@@ -44,7 +44,7 @@ def masked(value: Any) -> Any:
 
 
 def secrets_in(value: Any, *path: str | int) -> Iterator[tuple[Path, Any]]:
-    """Yield the parts of a value that `masked` replaces, each after its path."""
+    """Yield the path and the value of each part that `masked` would replace."""
     if _is_secret(value):
         yield list(path), value
     elif isinstance(value, dict | list | tuple):
@@ -54,13 +54,13 @@ def secrets_in(value: Any, *path: str | int) -> Iterator[tuple[Path, Any]]:
 
 
 def pack(value: Any) -> bytes:
-    """Return a value as bytes, which still contain its secrets and must be encrypted."""
+    """Serialize a value with its marks. The bytes contain the secrets, and must be encrypted."""
     paths = [path for path, _ in secrets_in([value])]
     return _MARKED + to_json([[value], paths]) if paths else to_json(value)
 
 
 def unpack(data: bytes) -> Any:
-    """Return the value that `pack` was given, with its secrets marked."""
+    """Deserialize the result of `pack`, with its secrets marked again."""
     if not data.startswith(_MARKED):
         return from_json(data)
     root, paths = from_json(data.removeprefix(_MARKED))
@@ -82,7 +82,7 @@ def _texts(value: Any) -> Iterator[str]:
 
 
 def redact(message: str, *values: Any) -> str:
-    """Return a message without the secrets in some values.
+    """Remove the secrets that `values` contain from a message.
 
     This is for text that lost its marks, such as the error message of another service.
     """
@@ -111,7 +111,7 @@ def redact(message: str, *values: Any) -> str:
 
 @contextmanager
 def redacting(*values: Any) -> Iterator[None]:
-    """Remove the secrets in some values from the validation errors of a block."""
+    """Redact the secrets that `values` contain from any validation error of the block."""
     try:
         yield
     except StackValidationFailed as failure:

@@ -1,4 +1,4 @@
-"""Builds text from other text. Sizes are checked beforehand, and secrets stay marked."""
+"""String joining, splitting and substitution. Sizes are checked first, and secrets stay marked."""
 
 from __future__ import annotations
 
@@ -10,21 +10,21 @@ from orchestration.template.values import as_text, derived
 
 
 def join(delimiter: str, values: Iterable[Any]) -> str:
-    """Return values as one text."""
+    """Join values into one string."""
     texts = [as_text(one) for one in values]
     check_size(characters=sum(map(len, texts)) + len(delimiter) * (len(texts) - 1))
     return derived(delimiter.join(texts), delimiter, texts)
 
 
 def split(text: str, delimiter: str) -> list[str]:
-    """Return the parts of a text between delimiters."""
+    """Split a string at a delimiter."""
     check_size(values=text.count(delimiter))
     return derived(text.split(delimiter), text, delimiter)
 
 
 def replace(budget: Budget, text: str, texts: Mapping[str, str]) -> str:
-    """Replace words, longer ones first; what was put in is not searched again."""
-    pieces, used = [text], []  # the original text and replacements in turn
+    """Replace placeholders, longer ones first. Inserted text is not searched again."""
+    pieces, used = [text], []  # original text and replacements, alternating
     budget.spend(len(texts) * (1 + len(text) // CHARACTERS_PER_STEP))
     for word in sorted(filter(None, texts), key=len, reverse=True):
         if word not in text:
@@ -44,7 +44,7 @@ def replace(budget: Budget, text: str, texts: Mapping[str, str]) -> str:
 
 
 def fill(budget: Budget, template: Any, values: Mapping[str, Any]) -> Any:
-    """Return a part of a template with values in place of their names."""
+    """Replace placeholders in all keys and strings of a template fragment."""
     texts = {name: as_text(value) for name, value in values.items()}
     for name, text in texts.items():
         budget.spend(1 + len(text) // 16 if isinstance(values[name], dict | list) else 1)
@@ -68,7 +68,7 @@ def fill(budget: Budget, template: Any, values: Mapping[str, Any]) -> Any:
 
 
 def members(definition: Mapping[str, Any], word: str, names: Iterable[str]) -> dict[str, Any]:
-    """Return the resources of a group: a definition for each name, with the name for a word.
+    """Return a group's resources: a copy of the definition for each name, which replaces `word`.
 
     Raises:
         RequestLimitExceeded: together they are too large for a template.

@@ -1,4 +1,4 @@
-"""The parts of a template, whichever kind it is: Heat's own (HOT) or AWS's."""
+"""Parses HOT and CloudFormation templates into one structure."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ HOT_VERSIONS: Final = (
     "2021-04-16",
 )
 HOT_NAMES: Final = ("newton", "ocata", "pike", "queens", "rocky", "wallaby")
-"""Names of the last versions."""
+"""Release names that are aliases of the latest versions."""
 AWS_VERSIONS: Final = MappingProxyType(
     {"AWSTemplateFormatVersion": "2010-09-09", "HeatTemplateFormatVersion": "2012-12-12"}
 )
@@ -40,20 +40,13 @@ AWS_VERSIONS: Final = MappingProxyType(
 
 @dataclass(frozen=True, kw_only=True)
 class Resource:
-    """A resource as a template describes it; values are expressions.
+    """The declaration of a resource. Its values are unevaluated expressions.
 
     Attributes:
-        name: within its stack.
-        type: such as "OS::Nova::Server".
-        properties: by name.
-        metadata: that guests and people can read.
-        depends_on: resources that must be there before.
-        condition: under which it is there; None is always.
-        deletion: what happens to the thing when the resource goes: "delete" or "retain".
-        replacement: the same for the old thing when it is replaced; None if not given.
-        update_policy: how the resource is updated.
-        creation_policy: what its creation waits for.
-        about: what it is for.
+        condition: decides whether the resource exists; None means always.
+        deletion: the deletion policy, such as "delete" or "retain".
+        replacement: the `UpdateReplacePolicy`, or None.
+        about: its description.
     """
 
     name: str
@@ -71,14 +64,12 @@ class Resource:
 
 @dataclass(frozen=True, kw_only=True)
 class Output:
-    """An output of a template; values are expressions.
+    """The declaration of an output. Its values are unevaluated expressions.
 
     Attributes:
-        name: its name.
-        value: what it tells.
-        about: what that is.
-        condition: under which it is there; None is always.
-        export: the name under which other stacks import it; None if they do not.
+        about: its description.
+        condition: decides whether the output exists; None means always.
+        export: the name under which other stacks can import it, or None.
     """
 
     name: str
@@ -90,18 +81,13 @@ class Output:
 
 @dataclass(frozen=True, kw_only=True)
 class Template:
-    """A template.
+    """A parsed template.
 
     Attributes:
-        is_hot: whether it is Heat's own kind.
-        about: what it is for.
-        parameters: by name.
-        groups: how people are to see the parameters.
-        mappings: constants by two keys.
-        conditions: expressions by name.
-        resources: by name.
-        outputs: by name.
-        functions: that expressions may call.
+        is_hot: whether it is a HOT template rather than a CloudFormation one.
+        about: its description.
+        groups: the section `parameter_groups`.
+        functions: the intrinsic functions of its format.
     """
 
     is_hot: bool
@@ -116,25 +102,22 @@ class Template:
 
 
 def read_tree(written: str | Mapping[str, Any]) -> dict[str, Any]:
-    """Return a template's members as they are written.
+    """Return a template as plain JSON values, parsing it if it is text.
 
     Raises:
-        StackValidationFailed: it is no template.
+        StackValidationFailed: it has a syntax error, or is not a mapping.
     """
     tree = read(written, aws.TAGS) if isinstance(written, str) else check(written)
     if not isinstance(tree, dict):
-        raise StackValidationFailed("Template format error: it is not a mapping with names.")
+        raise StackValidationFailed("Template format error: the template is not a mapping.")
     return derived(tree, written) if isinstance(written, str) else tree
 
 
 def parse(written: str | Mapping[str, Any]) -> Template:
-    """Return a template.
-
-    Args:
-        written: its text, or its members.
+    """Parse a template from its text or its JSON values.
 
     Raises:
-        StackValidationFailed: it is no template; the error names the place.
+        StackValidationFailed: the template is invalid; the error has the path.
     """
     with redacting(written):
         return _parse_tree(read_tree(written))
@@ -151,7 +134,7 @@ def _parse_tree(tree: Mapping[str, Any]) -> Template:
             if as_text(tree[name]) != known:
                 raise _unknown_version(name, as_text(tree[name]), (known,))
             return _parse(_with_texts(tree), _AWS)
-    if "Resources" in tree:  # AWS's templates need not say what they are
+    if "Resources" in tree:  # the version is optional in CloudFormation
         return _parse(_with_texts(tree), _AWS)
     raise InvalidTemplateVersion("Template format version not found.")
 
@@ -164,7 +147,7 @@ def _unknown_version(name: str, version: str, known: Sequence[str]) -> InvalidTe
 
 
 def _with_texts(value: Any) -> Any:
-    """Return a part of AWS's templates, where truths are the texts "true" and "false"."""
+    """Convert booleans to the strings "true" and "false", as CloudFormation does."""
     if isinstance(value, dict):
         return {name: _with_texts(one) for name, one in value.items()}
     if isinstance(value, list):
@@ -174,7 +157,7 @@ def _with_texts(value: Any) -> Any:
 
 @dataclass(frozen=True, kw_only=True)
 class _Words:
-    """The words of a kind of template, where the two kinds differ."""
+    """The keywords and functions of a template format, HOT or CloudFormation."""
 
     functions: Mapping[str, Function]
     sections: Mapping[str, str]
@@ -269,7 +252,7 @@ def _each(members: Mapping[str, Any], section: str, work: Any) -> dict[str, Any]
     for name, member in members.items():
         with at(section, name):
             if not isinstance(member, dict):
-                raise StackValidationFailed("it must be a mapping with names")
+                raise StackValidationFailed("it must be a mapping")
             found[name] = work(name, member)
     return found
 
@@ -277,7 +260,7 @@ def _each(members: Mapping[str, Any], section: str, work: Any) -> dict[str, Any]
 def _mapping(found: Mapping[str, Any], name: str) -> dict[str, Any]:
     value = found.get(name) or {}
     if not isinstance(value, dict):
-        raise StackValidationFailed("it must be a mapping with names", name)
+        raise StackValidationFailed("it must be a mapping", name)
     return value
 
 
@@ -309,7 +292,7 @@ def _resource(words: _Words, name: str, members: Mapping[str, Any]) -> Resource:
 
 
 def words_of(words: _Words, name: str) -> str:
-    """Return how a kind of template calls a member of a resource."""
+    """Return a format's spelling of a resource keyword, such as `DependsOn` for `depends_on`."""
     return next(written for written, ours in words.resource.items() if ours == name)
 
 

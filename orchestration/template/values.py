@@ -1,4 +1,4 @@
-"""Values in templates that JSON has no word for."""
+"""Template values beyond JSON: secrets, unknown values, and decimals that keep their spelling."""
 
 from __future__ import annotations
 
@@ -9,16 +9,12 @@ T = TypeVar("T")
 
 
 class Written(float):
-    """A number that remembers how it was written: as text, 1.30 is not 1.3.
-
-    Attributes:
-        text: as it was written.
-    """
+    """A decimal number that keeps its spelling, because as a string 1.30 differs from 1.3."""
 
     text: str
 
     def __new__(cls, text: str) -> Written:
-        """Return the number that a text says."""
+        """Parse a decimal number."""
         number = super().__new__(cls, text)
         number.text = text
         return number
@@ -76,7 +72,7 @@ def derived(result: T, *sources: object) -> T:
 
 
 class _Special:
-    """A value of which there is one."""
+    """A named sentinel value."""
 
     def __init__(self, name: str) -> None:
         self._name = name
@@ -86,9 +82,9 @@ class _Special:
 
 
 UNKNOWN: Final = _Special("(known later)")
-"""What depends on a resource that is not there yet."""
+"""A value that depends on a resource that does not exist yet."""
 ABSENT: Final = _Special("(absent)")
-"""What AWS calls `AWS::NoValue`: as if the member were not written."""
+"""`AWS::NoValue`: the key or list entry is omitted."""
 
 
 def has_unknown(value: object) -> bool:
@@ -101,7 +97,7 @@ def has_unknown(value: object) -> bool:
 
 
 def as_text(value: object) -> str:
-    """Return a value as it stands within a text."""
+    """Convert a value to a string for substitution; lists and mappings become JSON."""
     if isinstance(value, str):
         return value
     if isinstance(value, Written):
@@ -112,7 +108,7 @@ def as_text(value: object) -> str:
 
 
 def as_json(value: Any) -> Any:
-    """Return a value with words in place of what JSON cannot say."""
+    """Replace UNKNOWN and ABSENT by placeholder strings, so that a value can be serialized."""
     if isinstance(value, dict):
         return {name: as_json(one) for name, one in value.items()}
     if isinstance(value, list):
