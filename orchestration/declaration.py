@@ -32,8 +32,8 @@ from identity.bootstrap import region
 from identity.facade import Identity
 from orchestration.api import abandon, events, resources, stacks, templates
 from orchestration.api.calls import QUERY_STYLE
-from orchestration.engine.runner import Runner, give_back_former
-from orchestration.facade import Neighbours, Orchestration
+from orchestration.engine.runner import Runner, release_former
+from orchestration.facade import Clients, Orchestration
 from orchestration.model import SCHEMA
 from orchestration.model import stacks as table
 from orchestration.service import stacks as kept
@@ -101,7 +101,7 @@ def stacks_of(context: ServiceContext) -> Orchestration:
     public_url = context.config[ControlSettings].public_url
     return Orchestration(
         context.database,
-        Neighbours(
+        Clients(
             identity=context.service(Identity),
             operations=context.operations,
             store_url=context.urls["storage"],
@@ -133,7 +133,7 @@ async def purge(state: Orchestration, project_id: str) -> None:
 async def forget_deleted(state: Orchestration) -> Report:
     """Purge stacks that were deleted more than `DELETED_KEPT_S` ago."""
     for stack in await state.read(lambda tx: tx.where(table, table.c.deleted_at != "")):
-        await give_back_former(state, stack)  # in case a crash left a trust behind
+        await release_former(state, stack)  # in case a crash left a trust behind
     before = format_time_ms(wall_ms(state.world.clock) - DELETED_KEPT_S * 1000)
     is_old = and_(table.c.deleted_at != "", table.c.deleted_at < before)
     return {"forgotten": await state.write(kept.forget, is_old)}

@@ -23,23 +23,23 @@ class StackValidationFailed(InvalidError):
 
     wire_name = "StackValidationFailed"
 
-    def __init__(self, reason: str, *place: str | int) -> None:
+    def __init__(self, reason: str, *path: str | int) -> None:
         self.reason = reason
-        self.place: tuple[str | int, ...] = place
+        self.path: tuple[str | int, ...] = path
         super().__init__(reason)
 
     def __str__(self) -> str:
         """Return the path and the reason."""
-        return f"{'.'.join(map(str, self.place))}: {self.reason}" if self.place else self.reason
+        return f"{'.'.join(map(str, self.path))}: {self.reason}" if self.path else self.reason
 
 
 @contextmanager
-def at(*place: str | int) -> Iterator[None]:
+def at(*path: str | int) -> Iterator[None]:
     """Prefix the path of any validation error that the block raises."""
     try:
         yield
     except StackValidationFailed as failure:
-        failure.place = (*place, *failure.place)
+        failure.path = (*path, *failure.path)
         raise
 
 

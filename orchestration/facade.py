@@ -30,7 +30,7 @@ T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Neighbours:
+class Clients:
     """Access to the other services, in which stacks create their resources.
 
     Attributes:
@@ -76,21 +76,21 @@ class Orchestration:
     def __init__(
         self,
         database: Database,
-        neighbours: Neighbours,
+        clients: Clients,
         world: World,
         config: Config,
         secret: bytes,
         url: str,
     ) -> None:
         """Derive the keys for encrypted columns and signal URLs from the cluster's `secret`."""
-        self.neighbours = neighbours
+        self.clients = clients
         self.world = world
         self.config = config
         self.url = url
         self._runner = _Runner(database, world, secret, self.wake)
         self._signal_key = blake3(secret, derive_key_context=_SIGNAL_CONTEXT).digest()
         self._stale: set[str] = set()
-        self._wanted = trio.Event()
+        self._wake_up = trio.Event()
         # More threads would only compete with the event loop for the GIL.
         self._threads = world.threads.limited(1)
         self._turns: WeakValueDictionary[str, trio.Lock] = WeakValueDictionary()
@@ -127,13 +127,13 @@ class Orchestration:
     def wake(self, *stack_ids: str) -> None:
         """Wake the engine, so that it plans these stacks again."""
         self._stale.update(stack_ids)
-        self._wanted.set()
+        self._wake_up.set()
 
-    async def next_stale(self, patience_s: float) -> set[str]:
+    async def next_stale(self, timeout_s: float) -> set[str]:
         """Wait for `wake`, and return the ids of the woken stacks; empty after the timeout."""
-        with trio.move_on_after(patience_s):
-            await self._wanted.wait()
-        stale, self._stale, self._wanted = self._stale, set(), trio.Event()
+        with trio.move_on_after(timeout_s):
+            await self._wake_up.wait()
+        stale, self._stale, self._wake_up = self._stale, set(), trio.Event()
         return stale
 
     def signal_url(self, resource_id: str) -> str:

@@ -14,14 +14,14 @@ from atoll.sealer import UnsealError
 from atoll.web import Call, ResponseBody, Route
 from orchestration.api.bodies import NewStack
 from orchestration.api.calls import ONE, concealed, find_stack, stack_of
-from orchestration.engine.planner import Row
+from orchestration.engine.planner import StackResource
 from orchestration.errors import EntityNotFound, StackValidationFailed
 from orchestration.facade import Orchestration
 from orchestration.model import StackRow
 from orchestration.model import stacks as table
 from orchestration.service import exports, resources, stacks
 from orchestration.service.transaction import Transaction
-from orchestration.service.trusts import give_back
+from orchestration.service.trusts import release
 from orchestration.template.evaluator import pick
 from orchestration.template.reader import read
 from orchestration.template.secrecy import HIDDEN, masked, secrets_in
@@ -32,12 +32,12 @@ _SEALED: Final = "hidden_values"
 
 def _export(tx: Transaction, stack: StackRow) -> Json:
     """Return the data that another stack needs to adopt this stack's resources."""
-    given = stacks.given_of(tx, stack)
-    if given is None:
+    inputs = stacks.inputs_of(tx, stack)
+    if inputs is None:
         raise EntityNotFound("Stack", stack["name"])
     rows = [row for row in resources.of_stack(tx, stack["id"]) if not row.is_former]
-    given = concealed(given)
-    told = {
+    inputs = concealed(inputs)
+    data = {
         "name": stack["name"],
         "id": stack["id"],
         "action": stack["action"],
@@ -45,39 +45,39 @@ def _export(tx: Transaction, stack: StackRow) -> Json:
         "project_id": stack["project_id"],
         "stack_user_project_id": stack["project_id"],
         "tags": stack["tags"],
-        "template": given.template,
-        "files": given.files,
+        "template": inputs.template,
+        "files": inputs.files,
         "environment": {
-            "parameters": given.parameters,
-            "parameter_defaults": given.defaults,
-            "resource_registry": {**given.types, "resources": {}},
+            "parameters": inputs.parameters,
+            "parameter_defaults": inputs.defaults,
+            "resource_registry": {**inputs.types, "resources": {}},
         },
-        "resources": {row.name: _told(row) for row in rows},
+        "resources": {row.name: _resource_data(row) for row in rows},
     }
-    if not (secrets := list(secrets_in(told))):
-        return told
+    if not (secrets := list(secrets_in(data))):
+        return data
     sealed = tx.seal(secrets, f"{_SEALED} {stack['project_id']}")
-    return {**masked(told), _SEALED: b64encode(sealed).decode()}
+    return {**masked(data), _SEALED: b64encode(sealed).decode()}
 
 
-def _unmask(tx: Transaction, project_id: str, told: Json) -> None:
+def _unmask(tx: Transaction, project_id: str, data: Json) -> None:
     """Restore the hidden values in exported data, wherever they are still masked.
 
     Raises:
         StackValidationFailed: the data was not exported from this project.
     """
     try:
-        secrets = tx.open(b64decode(told[_SEALED]), f"{_SEALED} {project_id}")
+        secrets = tx.open(b64decode(data[_SEALED]), f"{_SEALED} {project_id}")
     except (ValueError, TypeError, UnsealError) as error:
         reason = "they are not from this project; remove them and give the hidden parameters again"
         raise StackValidationFailed(reason, "adopt_stack_data", _SEALED) from error
     for (*above, key), value in secrets:
-        parent = pick(told, above)
+        parent = pick(data, above)
         if pick(parent, [key]) == HIDDEN:
             parent[int(key) if isinstance(parent, list) else str(key)] = value
 
 
-def _told(row: Row) -> Json:
+def _resource_data(row: StackResource) -> Json:
     return {
         "name": row.name,
         "type": row.type,
@@ -101,21 +101,21 @@ async def abandon_stack(state: Orchestration, call: Call[None]) -> ResponseBody:
     def run(transaction: Transaction) -> Json:
         fresh = stack_of(transaction, call)
         stacks.check_idle(fresh)
-        exports.check_delete(transaction, state.neighbours.region, fresh["project_id"], fresh["id"])
-        told = _export(transaction, fresh)
+        exports.check_delete(transaction, state.clients.region, fresh["project_id"], fresh["id"])
+        data = _export(transaction, fresh)
         stacks.forget(transaction, table.c.id == fresh["id"])
-        return told
+        return data
 
-    told = await state.write(run)
+    data = await state.write(run)
     with trio.CancelScope(shield=True, deadline=trio.current_time() + 5):
-        await give_back(state.neighbours.identity, stacks.rights_of(stack))
-    return told
+        await release(state.clients.identity, stacks.rights_of(stack))
+    return data
 
 
-def _check_unmasked(told: Json, parameters: Mapping[str, Any]) -> None:
+def _check_unmasked(data: Json, parameters: Mapping[str, Any]) -> None:
     """Reject adoption data in which a hidden parameter is still masked."""
     for section in ("parameters", "parameter_defaults"):
-        values = pick(told, ["environment", section])
+        values = pick(data, ["environment", section])
         for name, value in values.items() if isinstance(values, dict) else ():
             if value == HIDDEN and name not in parameters:
                 reason = f"the hidden parameter {name} is masked; give its value again"
@@ -133,28 +133,30 @@ def adopted(
     written = body.adopt_stack_data
     if not written:
         return body, {}
-    told = read(written, {}) if isinstance(written, str) else written
-    if not isinstance(told, dict) or not isinstance(told.get("resources"), dict):
-        raise StackValidationFailed("it must be the output of a stack export or abandon", "adopt_stack_data")
-    if _SEALED in told:
-        _unmask(tx, project_id, told)
+    data = read(written, {}) if isinstance(written, str) else written
+    if not isinstance(data, dict) or not isinstance(data.get("resources"), dict):
+        raise StackValidationFailed(
+            "it must be the output of a stack export or abandon", "adopt_stack_data"
+        )
+    if _SEALED in data:
+        _unmask(tx, project_id, data)
     things: dict[str, Mapping[str, Any]] = {}
-    for name, one in told["resources"].items():
-        if not isinstance(one, dict):
+    for name, entry in data["resources"].items():
+        if not isinstance(entry, dict):
             raise StackValidationFailed("it must be a mapping", "adopt_stack_data", name)
-        if one.get("resource_id"):
-            memory = one.get("resource_data") or {}
+        if entry.get("resource_id"):
+            memory = entry.get("resource_data") or {}
             if not isinstance(memory, dict):
                 raise StackValidationFailed(
                     "resource_data must be a mapping", "adopt_stack_data", name
                 )
-            things[name] = {"id": str(one["resource_id"]), "memory": memory}
+            things[name] = {"id": str(entry["resource_id"]), "memory": memory}
     if not body.environment:
-        _check_unmasked(told, body.parameters or {})
+        _check_unmasked(data, body.parameters or {})
     changes = {
-        "template": body.template or told.get("template"),
-        "files": body.files or told.get("files"),
-        "environment": body.environment or told.get("environment"),
+        "template": body.template or data.get("template"),
+        "files": body.files or data.get("files"),
+        "environment": body.environment or data.get("environment"),
         "disable_rollback": True,  # a rollback would delete the adopted resources
     }
     try:

@@ -55,7 +55,7 @@ class StackChanges(StackBody):
     converge: Literal[False] = False
 
 
-class Asked(StackBody):
+class ValidateBody(StackBody):
     """A template to validate."""
 
 

@@ -14,7 +14,7 @@ from orchestration.facade import Orchestration
 from orchestration.model import StackRow
 from orchestration.service import stacks
 from orchestration.service.transaction import Transaction
-from orchestration.template.design import Given
+from orchestration.template.design import StackInputs
 from orchestration.template.limits import check
 from orchestration.template.reader import SIZE_MAX, read
 from orchestration.template.template import parse
@@ -66,7 +66,7 @@ async def compute(
     return await state.compute(call.path["project_id"], function, *arguments)
 
 
-def given_by(body: StackBody, former: Given | None = None) -> Given:
+def inputs_from(body: StackBody, former: StackInputs | None = None) -> StackInputs:
     """Return the template, files and environment of a request.
 
     Args:
@@ -93,16 +93,16 @@ def given_by(body: StackBody, former: Given | None = None) -> Given:
     parameters = dict(former.parameters) if former else {}
     defaults = dict(former.defaults) if former else {}
     types = dict(former.types) if former else {}
-    for one in environments:
-        parameters |= one.get("parameters") or {}
-        defaults |= one.get("parameter_defaults") or {}
-        types |= _types(one.get("resource_registry") or {})
+    for environment in environments:
+        parameters |= environment.get("parameters") or {}
+        defaults |= environment.get("parameter_defaults") or {}
+        types |= _types(environment.get("resource_registry") or {})
     if max(len(files), len(types)) > ENTRIES_MAX:
         raise RequestLimitExceeded(
             f"A stack has at most {ENTRIES_MAX} files and {ENTRIES_MAX} registry entries."
         )
     template = body.template if body.template is not None else former and former.template
-    return Given(
+    return StackInputs(
         template=template or "",
         files=check(files),
         parameters=check({**parameters, **(body.parameters or {})}),
@@ -111,24 +111,24 @@ def given_by(body: StackBody, former: Given | None = None) -> Given:
     )
 
 
-def concealed(given: Given) -> Given:
+def concealed(inputs: StackInputs) -> StackInputs:
     """Return a stack's inputs with all hidden values marked, so that `masked` can hide them."""
     try:
-        found = given.concealing(parse(given.template))
+        marked = inputs.concealing(parse(inputs.template))
     except StackValidationFailed:  # without the template, any parameter may be hidden
-        parameters = _all_concealed(given.parameters)
-        return replace(given, parameters=parameters, defaults=_all_concealed(given.defaults))
-    defaults = found.defaults
-    for name, text in given.files.items() if defaults else ():  # these also reach nested templates
+        parameters = _all_concealed(inputs.parameters)
+        return replace(inputs, parameters=parameters, defaults=_all_concealed(inputs.defaults))
+    defaults = marked.defaults
+    for name, text in inputs.files.items() if defaults else ():  # these also reach nested templates
         if "hidden" in text or "NoEcho" in text:
             try:
-                nested = given.template_in(name)
+                nested = inputs.template_in(name)
             except RequestLimitExceeded:
-                return replace(found, defaults=_all_concealed(defaults))
+                return replace(marked, defaults=_all_concealed(defaults))
             except StackValidationFailed:  # the file is not a template
                 continue
-            defaults = replace(found, defaults=defaults).concealing(nested).defaults
-    return replace(found, defaults=defaults)
+            defaults = replace(marked, defaults=defaults).concealing(nested).defaults
+    return replace(marked, defaults=defaults)
 
 
 def _all_concealed(values: Mapping[str, Any]) -> dict[str, Any]:
@@ -141,21 +141,21 @@ def _environment(written: Mapping[str, Any] | str) -> Mapping[str, Any]:
     Raises:
         StackValidationFailed: the environment is malformed.
     """
-    found = read(written, {}) if isinstance(written, str) else written
-    if found is None:
+    sections = read(written, {}) if isinstance(written, str) else written
+    if sections is None:
         return {}
-    if not isinstance(found, dict):
+    if not isinstance(sections, dict):
         raise StackValidationFailed("The environment is not a valid YAML mapping")
-    unknown = sorted(found.keys() - _ENVIRONMENT)
+    unknown = sorted(sections.keys() - _ENVIRONMENT)
     if unknown:
         raise StackValidationFailed(f'environment has wrong section "{unknown[0]}"')
     for name in ("event_sinks", "parameter_merge_strategies"):
-        if found.get(name):
+        if sections.get(name):
             raise NotSupported(f"The environment section {name} is not supported.")
     for name in ("parameters", "parameter_defaults", "resource_registry"):
-        if not isinstance(found.get(name) or {}, dict):
+        if not isinstance(sections.get(name) or {}, dict):
             raise StackValidationFailed("it must be a mapping", name)
-    return found
+    return sections
 
 
 def _types(registry: Mapping[str, Any]) -> dict[str, str]:

@@ -64,19 +64,19 @@ def _listed(
     family: dict[str, StackSummaryRow] = {stack["id"]: stack}
     level = [stack["id"]]
     for _ in range(min(call.query.number("nested_depth"), _DEPTH_MAX)):
-        found = [child for id_ in level for child in stacks.children(tx, id_)]
-        family |= {child["id"]: child for child in found}
-        level = [child["id"] for child in found]
-    asked = select(table).where(table.c.stack_id.in_(list(family)), *conditions)
+        nested = [child for id_ in level for child in stacks.children(tx, id_)]
+        family |= {child["id"]: child for child in nested}
+        level = [child["id"] for child in nested]
+    query = select(table).where(table.c.stack_id.in_(list(family)), *conditions)
     descends = any(is_down for _, is_down in call.page.sort)
     if call.page.marker:
         last = tx.row(select(table.c.number).where(table.c.id == call.page.marker))
         if last is None:
             raise EntityNotFound("Event", call.page.marker)
         number = last["number"]
-        asked = asked.where(table.c.number < number if descends else table.c.number > number)
+        query = query.where(table.c.number < number if descends else table.c.number > number)
     order = table.c.number.desc() if descends else table.c.number
-    rows = tx.rows(asked.order_by(order).limit(call.page.limit), EventRow)
+    rows = tx.rows(query.order_by(order).limit(call.page.limit), EventRow)
     return [views.event(call, family[row["stack_id"]], row) for row in rows]
 
 

@@ -15,8 +15,8 @@ from atoll.web.app import read_body
 from orchestration.api import views
 from orchestration.api.bodies import Mark
 from orchestration.api.calls import ONE, find_stack
-from orchestration.engine.planner import Action, Row, Status
-from orchestration.engine.resource_action import Maker
+from orchestration.engine.planner import Action, StackResource, Status
+from orchestration.engine.resource_action import ResourceWorker
 from orchestration.errors import NotFound, ResourceNotFound
 from orchestration.facade import Orchestration
 from orchestration.model import StackRow, StackSummaryRow
@@ -43,7 +43,7 @@ def _times(tx: Transaction, stack_id: str) -> dict[str, views.Timestamps]:
 def _listed(tx: Transaction, call: Call[Any], stack: StackSummaryRow, depth: int) -> list[Json]:
     """Return the resources of a stack, including nested stacks down to `depth`."""
     rows, times = resources.of_stack(tx, stack["id"]), _times(tx, stack["id"])
-    found = [
+    entries = [
         {**views.resource(call, stack, row, rows, times[row.id]), "stack_name": stack["name"]}
         for row in rows
         if not row.is_former
@@ -52,15 +52,15 @@ def _listed(tx: Transaction, call: Call[Any], stack: StackSummaryRow, depth: int
         for child in stacks.children(tx, stack["id"]):
             outer = next((row.name for row in rows if row.id == child["parent_resource_id"]), "")
             inner = _listed(tx, call, child, depth - 1)
-            found += [{"parent_resource": outer, **one} for one in inner]
-    return found
+            entries += [{"parent_resource": outer, **one} for one in inner]
+    return entries
 
 
 async def list_resources(state: Orchestration, call: Call[None]) -> ResponseBody:
     """List the resources of a stack."""
     stack, query = await find_stack(state, call), call.query
     depth = min(query.number("nested_depth"), _DEPTH_MAX)
-    found = await state.read(_listed, call, stack, depth)
+    entries = await state.read(_listed, call, stack, depth)
     members = {
         "type": "resource_type",
         "name": "resource_name",
@@ -69,12 +69,14 @@ async def list_resources(state: Orchestration, call: Call[None]) -> ResponseBody
     }
     for name, member in members.items():
         if name in query:
-            wanted = query.getlist(name)
-            found = [one for one in found if one[member] in wanted]
-    return {"resources": found}
+            values = query.getlist(name)
+            entries = [one for one in entries if one[member] in values]
+    return {"resources": entries}
 
 
-def _found(tx: Transaction, stack: StackRow, name: str) -> tuple[Row, list[Row]]:
+def _find_resource(
+    tx: Transaction, stack: StackRow, name: str
+) -> tuple[StackResource, list[StackResource]]:
     rows = [row for row in resources.of_stack(tx, stack["id"]) if not row.is_former]
     for row in rows:
         if name in (row.name, row.thing_id):
@@ -87,9 +89,9 @@ async def get_resource(state: Orchestration, call: Call[None]) -> ResponseBody:
     stack, name = await find_stack(state, call), call.path["resource_name"]
 
     def run(transaction: Transaction) -> Json:
-        row, rows = _found(transaction, stack, name)
-        shown = views.resource(call, stack, row, rows, _times(transaction, stack["id"])[row.id])
-        return {**shown, "description": "", "attributes": masked(row.state.attributes)}
+        row, rows = _find_resource(transaction, stack, name)
+        view = views.resource(call, stack, row, rows, _times(transaction, stack["id"])[row.id])
+        return {**view, "description": "", "attributes": masked(row.state.attributes)}
 
     return {"resource": await state.read(run)}
 
@@ -99,7 +101,7 @@ async def get_metadata(state: Orchestration, call: Call[None]) -> ResponseBody:
     stack, name = await find_stack(state, call), call.path["resource_name"]
 
     def run(transaction: Transaction) -> Mapping[str, Any]:
-        row = resources.find(transaction, _found(transaction, stack, name)[0].id)
+        row = resources.find(transaction, _find_resource(transaction, stack, name)[0].id)
         return row["extra_metadata"] if row else {}
 
     return {"metadata": await state.read(run)}
@@ -111,11 +113,11 @@ async def mark_resource(state: Orchestration, call: Call[Mark]) -> None:
 
     def run(transaction: Transaction) -> None:
         stacks.check_idle(stack)
-        row, _ = _found(transaction, stack, name)
+        row, _ = _find_resource(transaction, stack, name)
         status = Status.FAILED if call.body.mark_unhealthy else Status.COMPLETE
         reason = call.body.resource_status_reason
-        told = {"action": Action.CHECK, "status": status, "reason": reason}
-        resources.change(transaction, row.id, told)
+        columns = {"action": Action.CHECK, "status": status, "reason": reason}
+        resources.change(transaction, row.id, columns)
 
     await state.write(run)
 
@@ -123,7 +125,7 @@ async def mark_resource(state: Orchestration, call: Call[Mark]) -> None:
 async def signal_resource(state: Orchestration, call: Call[None]) -> None:
     """Signal a resource."""
     stack, name = await find_stack(state, call), call.path["resource_name"]
-    row, _ = await state.read(_found, stack, name)
+    row, _ = await state.read(_find_resource, stack, name)
     await _signal(state, call, stack, row)
 
 
@@ -134,27 +136,29 @@ async def take_signal(state: Orchestration, call: Call[None]) -> None:
     if not state.is_signal_code(resource_id, call.path["code"]):
         raise missing
 
-    def run(transaction: Transaction) -> tuple[StackRow, Row] | None:
+    def run(transaction: Transaction) -> tuple[StackRow, StackResource] | None:
         kept = resources.find(transaction, resource_id)
         stack = stacks.get(transaction, kept["stack_id"]) if kept else None
         return (stack, resources.read(transaction, kept)) if kept and stack else None
 
-    found = await state.read(run)
-    if found is None:
+    target = await state.read(run)
+    if target is None:
         raise missing
-    await _signal(state, call, *found)
+    await _signal(state, call, *target)
 
 
-async def _signal(state: Orchestration, call: Call[None], stack: StackRow, row: Row) -> None:
+async def _signal(
+    state: Orchestration, call: Call[None], stack: StackRow, row: StackResource
+) -> None:
     data = await read_body(call.request, SIGNAL_SIZE_BYTES_MAX)
-    told = check(parse_json(data, "The signal")) if data.strip() else {}
-    if not isinstance(told, dict):
+    body = check(parse_json(data, "The signal")) if data.strip() else {}
+    if not isinstance(body, dict):
         raise InvalidError('A signal is a JSON object, such as {"status": "SUCCESS"}.')
-    given = await state.read(stacks.given_of, stack)
-    if given is None:
+    inputs = await state.read(stacks.inputs_of, stack)
+    if inputs is None:
         raise ResourceNotFound(row.name, stack["name"])
-    job = Maker(state, stack["holder"], stack, given).job(row)
-    await row.kind.signal(job, told)
+    job = ResourceWorker(state, stack["holder"], stack, inputs).job(row)
+    await row.resource_type.signal(job, body)
     state.wake(stack["id"])
 
 

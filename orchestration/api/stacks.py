@@ -23,12 +23,12 @@ from orchestration.api.calls import (
     STACKS,
     compute,
     find_stack,
-    given_by,
+    inputs_from,
     stack_of,
 )
 from orchestration.engine import completion
-from orchestration.engine.blueprint import build, check, check_references, design_or_none
-from orchestration.engine.client import Asker
+from orchestration.engine.blueprint import build, check, check_references, definition_or_none
+from orchestration.engine.client import ServiceClient
 from orchestration.engine.constraints import check_custom_constraints
 from orchestration.engine.nesting import check_nesting
 from orchestration.engine.planner import Action, Status
@@ -46,8 +46,8 @@ from orchestration.model import stacks as table
 from orchestration.service import exports, stacks
 from orchestration.service.stacks import REVISION_HEADER
 from orchestration.service.transaction import Transaction
-from orchestration.service.trusts import Rights, give_back, hand_over
-from orchestration.template.design import Design, Facts, Given
+from orchestration.service.trusts import Rights, delegate, release
+from orchestration.template.design import StackDefinition, StackIdentity, StackInputs
 
 STACKS_QUOTA: Final = "stacks"
 UNDO_S: Final = 5.0
@@ -72,96 +72,96 @@ _LISTING: Final = Listing(
 async def list_stacks(state: Orchestration, call: Call[None]) -> ResponseBody:
     """List stacks."""
     project_id, query = call.project_in_path(), call.query
-    found = select(*SUMMARY).where(table.c.project_id == project_id)
+    statement = select(*SUMMARY).where(table.c.project_id == project_id)
     if not call.query.flag("show_deleted"):
-        found = found.where(table.c.deleted_at == "")
+        statement = statement.where(table.c.deleted_at == "")
     if not call.query.flag("show_nested"):
-        found = found.where(table.c.parent_id == "")
+        statement = statement.where(table.c.parent_id == "")
     if "stack_name" in query:
-        found = found.where(table.c.name.in_(query.getlist("stack_name")))
+        statement = statement.where(table.c.name.in_(query.getlist("stack_name")))
 
     def run(transaction: Transaction) -> list[StackSummaryRow]:
-        page = narrowed(transaction.connection, found, table, call.page).limit(call.page.limit)
+        page = narrowed(transaction.connection, statement, table, call.page).limit(call.page.limit)
         return transaction.rows(page, StackSummaryRow)
 
     rows = await state.read(run)
     for tag_filter in query.tag_filters():
         rows = [row for row in rows if tag_filter.matches(row["tags"])]
-    shown = [views.summary(call, row) for row in rows]
+    summaries = [views.summary(call, row) for row in rows]
     count = {"count": len(rows)} if call.query.flag("with_count") else {}
-    return {"stacks": shown, **count}
+    return {"stacks": summaries, **count}
 
 
 async def _checked(
-    state: Orchestration, call: Call[Any], given: Given, name: str, stack_id: str
-) -> tuple[Design, Forecast]:
+    state: Orchestration, call: Call[Any], inputs: StackInputs, name: str, stack_id: str
+) -> tuple[StackDefinition, Forecast]:
     """Validate a request; return the stack's definition and the forecast of its changes."""
-    project_id, neighbours = call.path["project_id"], state.neighbours
+    project_id, clients = call.path["project_id"], state.clients
     imports = await state.read(stacks.exports, project_id)
-    facts = Facts(name=name, id=stack_id, project_id=project_id, region=neighbours.region)
-    design = await compute(state, call, build, given, facts, imports)
-    properties = await compute(state, call, check, design)
-    await compute(state, call, check_nesting, design)
+    options = StackIdentity(name=name, id=stack_id, project_id=project_id, region=clients.region)
+    definition = await compute(state, call, build, inputs, options, imports)
+    properties = await compute(state, call, check, definition)
+    await compute(state, call, check_nesting, definition)
     rights = Rights(
         user_id=call.caller.user_id, project_id=project_id, is_withheld=call.caller.is_withheld
     )
     token = call.request.headers["x-auth-token"]
-    asker = Asker(neighbours.identity, neighbours.operations, rights, token)
-    await check_custom_constraints(design, asker.find_id)
-    await check_references(design, properties, asker.find_id)
+    client = ServiceClient(clients.identity, clients.operations, rights, token)
+    await check_custom_constraints(definition, client.find_id)
+    await check_references(definition, properties, client.find_id)
     stack = await state.read(stacks.get, stack_id)
-    return design, await Preflight(state, asker).forecast(design, stack)
+    return definition, await Preflight(state, client).forecast(definition, stack)
 
 
 async def _with_rights(
-    state: Orchestration, call: Call[Any], work: Callable[[Transaction, Rights], StackRow]
+    state: Orchestration, call: Call[Any], function: Callable[[Transaction, Rights], StackRow]
 ) -> StackRow:
     """Run a transaction with a new trust, which is deleted unless the stack keeps it."""
-    identity = state.neighbours.identity
-    rights = await hand_over(identity, call.caller)
+    identity = state.clients.identity
+    rights = await delegate(identity, call.caller)
     try:
-        stack = await state.write(work, rights)
+        stack = await state.write(function, rights)
     except BaseException:
         with trio.CancelScope(shield=True, deadline=trio.current_time() + UNDO_S):
-            await give_back(identity, rights)
+            await release(identity, rights)
         raise
     if stack["rights"] != rights.stored():  # there was nothing to do
-        await give_back(identity, rights)
+        await release(identity, rights)
     return stack
 
 
 def _columns(body: StackBody) -> Json:
     """Return the stack's columns for the options that a request sets."""
-    told = {
+    columns = {
         "timeout_min": body.timeout_mins,
         "keeps_failures": body.disable_rollback,
         "tags": body.tags,
     }
-    return {name: value for name, value in told.items() if value is not None}
+    return {name: value for name, value in columns.items() if value is not None}
 
 
 async def create_stack(state: Orchestration, call: Call[NewStack]) -> ResponseBody:
     """Create a stack."""
-    project_id, identity = call.project_in_path(), state.neighbours.identity
+    project_id, identity = call.project_in_path(), state.clients.identity
     body, things = await state.read(abandon.adopted, project_id, call.body)
-    given = replace(await compute(state, call, given_by, body), things=things)
+    inputs = replace(await compute(state, call, inputs_from, body), things=things)
     limit = limit_of(await identity.quotas("orchestration", project_id), STACKS_QUOTA)
     await state.read(_check_new, project_id, body.stack_name, limit)
     stack_id = await state.read(Transaction.new_id)
-    design, _ = await _checked(state, call, given, body.stack_name, stack_id)
+    definition, _ = await _checked(state, call, inputs, body.stack_name, stack_id)
 
     def run(transaction: Transaction, rights: Rights) -> StackRow:
         _check_new(transaction, project_id, body.stack_name, limit)
-        facts = {"keeps_failures": True, **_columns(body)}
+        options = {"keeps_failures": True, **_columns(body)}
         return stacks.create(
             transaction,
-            given,
+            inputs,
             rights,
             stack_id=stack_id,
             name=body.stack_name,
-            about=design.template.about,
+            about=definition.template.about,
             user_name=call.caller.user_name,
-            **facts,
+            **options,
         )
 
     stack = await _with_rights(state, call, run)
@@ -184,14 +184,14 @@ def _check_new(tx: Transaction, project_id: str, name: str, limit: int) -> None:
 async def preview_stack(state: Orchestration, call: Call[NewStack]) -> ResponseBody:
     """Preview the creation of a stack."""
     call.project_in_path()
-    given = await compute(state, call, given_by, call.body)
-    design, _ = await _checked(state, call, given, call.body.stack_name, "None")
+    inputs = await compute(state, call, inputs_from, call.body)
+    definition, _ = await _checked(state, call, inputs, call.body.stack_name, "None")
     return {
         "stack": {
             "stack_name": call.body.stack_name,
-            "description": design.template.about,
-            "parameters": views.parameters_of(design),
-            "resources": await compute(state, call, previews.planned, design),
+            "description": definition.template.about,
+            "parameters": views.parameters_of(definition),
+            "resources": await compute(state, call, previews.planned, definition),
             "timeout_mins": call.body.timeout_mins,
             "disable_rollback": call.body.disable_rollback is not False,
             "links": [],
@@ -223,9 +223,9 @@ _PARTS: Final = {
 async def get_stack(state: Orchestration, call: Call[None]) -> ResponseBody:
     """Show a stack."""
     stack = await find_stack(state, call)
-    design = await design_or_none(state, stack)
-    outputs = views.outputs_of(design, *await state.read(stacks.shown_outputs_of, stack))
-    return {"stack": views.details(call, stack, design, outputs)}
+    definition = await definition_or_none(state, stack)
+    outputs = views.outputs_of(definition, *await state.read(stacks.shown_outputs_of, stack))
+    return {"stack": views.details(call, stack, definition, outputs)}
 
 
 async def replace_stack(state: Orchestration, call: Call[StackChanges]) -> None:
@@ -238,29 +238,29 @@ async def change_stack(state: Orchestration, call: Call[StackChanges]) -> None:
     await _update(state, call, keeps_former=True)
 
 
-async def _new_given(
+async def _new_inputs(
     state: Orchestration, call: Call[StackChanges], stack: StackRow, *, keeps_former: bool
-) -> Given:
+) -> StackInputs:
     """Return the stack's inputs after the update."""
     if not keeps_former:
-        return await compute(state, call, given_by, call.body)
-    former = await state.read(stacks.given_of, stack)
+        return await compute(state, call, inputs_from, call.body)
+    former = await state.read(stacks.inputs_of, stack)
     cleared = set(call.body.clear_parameters)
     if former is not None:
         kept = {name: one for name, one in former.parameters.items() if name not in cleared}
         former = replace(former, parameters=kept)
-    return await compute(state, call, given_by, call.body, former)
+    return await compute(state, call, inputs_from, call.body, former)
 
 
-def _check_fixed(former: Design | None, design: Design) -> None:
+def _check_fixed(former: StackDefinition | None, definition: StackDefinition) -> None:
     """Check that no immutable parameter changes.
 
     Raises:
         StackValidationFailed: an immutable parameter would change.
     """
-    for name, one in design.template.parameters.items():
+    for name, parameter in definition.template.parameters.items():
         before = former.values if former else {}
-        if one.is_fixed and name in before and before[name] != design.values[name]:
+        if parameter.is_fixed and name in before and before[name] != definition.values[name]:
             raise StackValidationFailed(
                 f"The following parameters are immutable and may not be updated: {name}"
             )
@@ -269,9 +269,9 @@ def _check_fixed(former: Design | None, design: Design) -> None:
 async def _update(state: Orchestration, call: Call[StackChanges], *, keeps_former: bool) -> None:
     stack = await find_stack(state, call)
     _check_changeable(stack)
-    given = await _new_given(state, call, stack, keeps_former=keeps_former)
-    design, _ = await _checked(state, call, given, stack["name"], stack["id"])
-    _check_fixed(await design_or_none(state, stack), design)
+    inputs = await _new_inputs(state, call, stack, keeps_former=keeps_former)
+    definition, _ = await _checked(state, call, inputs, stack["name"], stack["id"])
+    _check_fixed(await definition_or_none(state, stack), definition)
 
     def run(transaction: Transaction, rights: Rights) -> StackRow:
         fresh = stack_of(transaction, call)
@@ -280,8 +280,8 @@ async def _update(state: Orchestration, call: Call[StackChanges], *, keeps_forme
         expected = call.request.headers.get(REVISION_HEADER, str(stack["revision"]))
         if expected != str(fresh["revision"]):
             raise ConflictError(f"Stack {stack['name']} has changed since this update was planned.")
-        facts = {**_columns(call.body), "about": design.template.about}
-        return stacks.begin(transaction, fresh, Action.UPDATE, rights, given, **facts)
+        options = {**_columns(call.body), "about": definition.template.about}
+        return stacks.start_action(transaction, fresh, Action.UPDATE, rights, inputs, **options)
 
     await _with_rights(state, call, run)
 
@@ -306,9 +306,9 @@ async def _preview(
     state: Orchestration, call: Call[StackChanges], *, keeps_former: bool
 ) -> ResponseBody:
     stack = await find_stack(state, call)
-    given = await _new_given(state, call, stack, keeps_former=keeps_former)
-    design, forecast = await _checked(state, call, given, stack["name"], stack["id"])
-    return {"resource_changes": previews.changes(stack, design, forecast)}
+    inputs = await _new_inputs(state, call, stack, keeps_former=keeps_former)
+    definition, forecast = await _checked(state, call, inputs, stack["name"], stack["id"])
+    return {"resource_changes": previews.changes(stack, definition, forecast)}
 
 
 async def delete_stack(state: Orchestration, call: Call[None]) -> None:
@@ -317,7 +317,7 @@ async def delete_stack(state: Orchestration, call: Call[None]) -> None:
 
     def run(transaction: Transaction, rights: Rights) -> StackRow:
         stack = stack_of(transaction, call)
-        exports.check_delete(transaction, state.neighbours.region, stack["project_id"], stack["id"])
+        exports.check_delete(transaction, state.clients.region, stack["project_id"], stack["id"])
         return stacks.remove(transaction, stack, rights)
 
     await _with_rights(state, call, run)
@@ -337,13 +337,13 @@ async def act_on_stack(state: Orchestration, call: Call[Actions]) -> ResponseBod
         stack = stack_of(transaction, call)
         if name == "check":
             stacks.check_idle(stack)
-            stacks.begin(transaction, stack, Action.CHECK)
+            stacks.start_action(transaction, stack, Action.CHECK)
             return
         is_open = stack["status"] == Status.IN_PROGRESS
         if not is_open or stack["action"] not in (Action.CREATE, Action.UPDATE):
             raise NotSupported("Only a creation or update that is in progress can be cancelled.")
         if name == "cancel_update":
-            completion.undo(transaction, stack, "the user cancelled it")
+            completion.roll_back(transaction, stack, "the user cancelled it")
         else:
             stacks.stop(transaction, stack, f"Stack {stack['action']} was cancelled")
 
@@ -355,8 +355,8 @@ async def get_outputs(state: Orchestration, call: Call[None]) -> ResponseBody:
     """List the outputs of a stack."""
     stack = await find_stack(state, call)
     values, errors = await state.read(stacks.shown_outputs_of, stack)
-    found = views.outputs_of(await design_or_none(state, stack), values, errors)
-    return {"outputs": [{k: v for k, v in one.items() if k != "output_value"} for one in found]}
+    outputs = views.outputs_of(await definition_or_none(state, stack), values, errors)
+    return {"outputs": [{k: v for k, v in one.items() if k != "output_value"} for one in outputs]}
 
 
 async def get_output(state: Orchestration, call: Call[None]) -> ResponseBody:
@@ -365,8 +365,10 @@ async def get_output(state: Orchestration, call: Call[None]) -> ResponseBody:
     values, errors = await state.read(stacks.shown_outputs_of, stack)
     if name not in values:
         raise NotFound(f"Specified output key {name} not found.")
-    (found,) = views.outputs_of(await design_or_none(state, stack), {name: values[name]}, errors)
-    return {"output": found}
+    (output,) = views.outputs_of(
+        await definition_or_none(state, stack), {name: values[name]}, errors
+    )
+    return {"output": output}
 
 
 _GET, _CHANGE = "orchestration:get_stack", "orchestration:update_stack"

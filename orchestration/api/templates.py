@@ -8,18 +8,18 @@ from typing import Any, Final
 from atoll import __version__
 from atoll.web import Call, Listing, ResponseBody, Route
 from orchestration.api import views
-from orchestration.api.bodies import Asked
-from orchestration.api.calls import ONE, PROJECT, compute, concealed, find_stack, given_by
+from orchestration.api.bodies import ValidateBody
+from orchestration.api.calls import ONE, PROJECT, compute, concealed, find_stack, inputs_from
 from orchestration.api.stacks import LARGE
 from orchestration.engine.blueprint import build
 from orchestration.engine.nesting import check_nesting
 from orchestration.errors import EntityNotFound, NotFound
 from orchestration.facade import Orchestration
 from orchestration.resources.properties import schema_of
-from orchestration.resources.registry import every_kind
+from orchestration.resources.registry import all_types
 from orchestration.service import stacks
 from orchestration.template import aws, hot
-from orchestration.template.design import Facts, Given
+from orchestration.template.design import StackIdentity, StackInputs
 from orchestration.template.secrecy import HIDDEN, masked
 from orchestration.template.template import (
     AWS_VERSIONS,
@@ -31,58 +31,58 @@ from orchestration.template.template import (
 from orchestration.template.values import has_secret
 
 
-async def _given(state: Orchestration, call: Call[Any]) -> Given:
+async def _stack_inputs(state: Orchestration, call: Call[Any]) -> StackInputs:
     """Return the inputs of the stack in the request's path."""
     stack = await find_stack(state, call)
-    given = await state.read(stacks.given_of, stack)
-    if given is None:
+    inputs = await state.read(stacks.inputs_of, stack)
+    if inputs is None:
         raise EntityNotFound("Stack", stack["name"])
-    return given
+    return inputs
 
 
 async def get_template(state: Orchestration, call: Call[None]) -> ResponseBody:
     """Show the template of a stack."""
-    written = (await _given(state, call)).template
-    return await compute(state, call, _shown_template, written)
+    written = (await _stack_inputs(state, call)).template
+    return await compute(state, call, _masked_template, written)
 
 
-def _shown_template(written: Any) -> ResponseBody:
+def _masked_template(written: Any) -> ResponseBody:
     tree = read_tree(written)
     return {masked(name): masked(part) for name, part in tree.items()}
 
 
 async def get_environment(state: Orchestration, call: Call[None]) -> ResponseBody:
     """Show a stack's environment, with hidden values masked."""
-    given = await compute(state, call, concealed, await _given(state, call))
+    inputs = await compute(state, call, concealed, await _stack_inputs(state, call))
     return {
-        "parameters": _shown(given.parameters),
-        "parameter_defaults": _shown(given.defaults),
-        "resource_registry": {**given.types, "resources": {}},
+        "parameters": _masked(inputs.parameters),
+        "parameter_defaults": _masked(inputs.defaults),
+        "resource_registry": {**inputs.types, "resources": {}},
         "encrypted_param_names": [],
         "event_sinks": [],
     }
 
 
-def _shown(values: Mapping[str, Any]) -> dict[str, Any]:
+def _masked(values: Mapping[str, Any]) -> dict[str, Any]:
     return {masked(name): HIDDEN if has_secret(one) else one for name, one in values.items()}
 
 
 async def get_files(state: Orchestration, call: Call[None]) -> ResponseBody:
     """Show the files that were sent with the template of a stack."""
-    return dict((await _given(state, call)).files)
+    return dict((await _stack_inputs(state, call)).files)
 
 
-async def validate_template(state: Orchestration, call: Call[Asked]) -> ResponseBody:
+async def validate_template(state: Orchestration, call: Call[ValidateBody]) -> ResponseBody:
     """Validate a template, and show its parameters."""
     project_id = call.project_in_path()
-    given = await compute(state, call, given_by, call.body)
-    template = await compute(state, call, parse, given.template)
-    told = {**given.defaults, **given.parameters}
+    inputs = await compute(state, call, inputs_from, call.body)
+    template = await compute(state, call, parse, inputs.template)
+    values = {**inputs.defaults, **inputs.parameters}
     declared = template.parameters.items()
-    if all(one.has_default or name in told for name, one in declared):
-        facts = Facts(name="validation", id="None", project_id=project_id)
+    if all(one.has_default or name in values for name, one in declared):
+        identity = StackIdentity(name="validation", id="None", project_id=project_id)
         await compute(
-            state, call, check_nesting, await compute(state, call, build, given, facts, {})
+            state, call, check_nesting, await compute(state, call, build, inputs, identity, {})
         )
     return {
         "Description": template.about or "No description",
@@ -102,31 +102,35 @@ async def list_types(_state: Orchestration, call: Call[None]) -> ResponseBody:
     """List the resource types."""
     call.project_in_path()
     query = call.query
-    kinds = sorted(every_kind().values(), key=lambda kind: kind.type)
-    named = [kind for kind in kinds if query.get("name", "").lower() in kind.type.lower()]
+    kinds = sorted(all_types().values(), key=lambda resource_type: resource_type.type)
+    named = [
+        resource_type
+        for resource_type in kinds
+        if query.get("name", "").lower() in resource_type.type.lower()
+    ]
     if query.get("with_description", "").lower() == "true":
-        told = [{"resource_type": one.type, "description": one.about} for one in named]
-        return {"resource_types": told}
+        entries = [{"resource_type": one.type, "description": one.about} for one in named]
+        return {"resource_types": entries}
     return {"resource_types": [one.type for one in named]}
 
 
-def _kind(call: Call[Any]) -> Any:
+def _resource_type(call: Call[Any]) -> Any:
     call.project_in_path()
     name = call.path["type_name"]
-    if name not in every_kind():
+    if name not in all_types():
         raise EntityNotFound("Resource Type", name)
-    return every_kind()[name]
+    return all_types()[name]
 
 
 async def get_type(_state: Orchestration, call: Call[None]) -> ResponseBody:
     """Show the schema of a resource type."""
-    kind = _kind(call)
-    attributes = {name: {"description": about} for name, about in kind.attributes.items()}
+    resource_type = _resource_type(call)
+    attributes = {name: {"description": about} for name, about in resource_type.attributes.items()}
     support = {"status": "SUPPORTED", "version": None, "message": None, "previous_status": None}
     return {
-        "resource_type": kind.type,
-        "description": kind.about,
-        "properties": schema_of(kind.properties),
+        "resource_type": resource_type.type,
+        "description": resource_type.about,
+        "properties": schema_of(resource_type.properties),
         "attributes": attributes,
         "support_status": support,
     }
@@ -142,23 +146,23 @@ _HOT_TYPES: Final = {
 
 async def get_template_of_type(_state: Orchestration, call: Call[None]) -> ResponseBody:
     """Generate a template with one resource of a type, and a parameter for each property."""
-    kind = _kind(call)
+    resource_type = _resource_type(call)
     parameters = {
         name: {
             "type": _HOT_TYPES.get(one.type, one.type),
             "description": one.about,
             **({} if one.is_required else {"default": "" if one.default is None else one.default}),
         }
-        for name, one in kind.properties.items()
+        for name, one in resource_type.properties.items()
     }
-    name = kind.type.rpartition("::")[2]
+    name = resource_type.type.rpartition("::")[2]
     resource = {
-        "type": kind.type,
-        "properties": {one: {"get_param": one} for one in kind.properties},
+        "type": resource_type.type,
+        "properties": {one: {"get_param": one} for one in resource_type.properties},
     }
     outputs = {
         one: {"description": about, "value": {"get_attr": [name, one]}}
-        for one, about in kind.attributes.items()
+        for one, about in resource_type.attributes.items()
     }
     return {
         "heat_template_version": HOT_VERSIONS[-1],
@@ -173,10 +177,10 @@ async def list_template_versions(_state: Orchestration, call: Call[None]) -> Res
     """List the supported template versions."""
     call.project_in_path()
     own = [f"heat_template_version.{one}" for one in (*HOT_VERSIONS, *HOT_NAMES)]
-    found = [{"version": one, "type": "hot", "aliases": []} for one in own]
+    versions = [{"version": one, "type": "hot", "aliases": []} for one in own]
     for name, version in AWS_VERSIONS.items():
-        found.append({"version": f"{name}.{version}", "type": "cfn", "aliases": []})
-    return {"template_versions": found}
+        versions.append({"version": f"{name}.{version}", "type": "cfn", "aliases": []})
+    return {"template_versions": versions}
 
 
 async def list_functions(_state: Orchestration, call: Call[None]) -> ResponseBody:
@@ -184,12 +188,12 @@ async def list_functions(_state: Orchestration, call: Call[None]) -> ResponseBod
     call.project_in_path()
     name, _, version = call.path["template_version"].partition(".")
     if name == "heat_template_version" and version in (*HOT_VERSIONS, *HOT_NAMES):
-        found = [{"functions": one, "description": about} for one, about in hot.ABOUT.items()]
+        functions = [{"functions": one, "description": about} for one, about in hot.ABOUT.items()]
     elif AWS_VERSIONS.get(name) == version:
-        found = [{"functions": one, "description": ""} for one in aws.FUNCTIONS]
+        functions = [{"functions": one, "description": ""} for one in aws.FUNCTIONS]
     else:
         raise NotFound(f"Template with version {call.path['template_version']} not found")
-    return {"template_functions": found}
+    return {"template_functions": functions}
 
 
 async def get_build_info(_state: Orchestration, call: Call[None]) -> ResponseBody:
@@ -215,7 +219,7 @@ ROUTES: Final = (
         f"{PROJECT}/validate",
         validate_template,
         _LOOK,
-        body=Asked,
+        body=ValidateBody,
         limits=LARGE,
         is_change=False,
     ),

@@ -8,10 +8,10 @@ from urllib.parse import quote
 
 from atoll.json_types import Json
 from atoll.web import Call
-from orchestration.engine.planner import Row
+from orchestration.engine.planner import StackResource
 from orchestration.model import EventRow, StackSummaryRow
 from orchestration.service.events import STACK_TYPE
-from orchestration.template.design import Design
+from orchestration.template.design import StackDefinition
 from orchestration.template.secrecy import HIDDEN, masked
 from orchestration.template.values import ABSENT, as_json, as_text
 
@@ -32,11 +32,11 @@ def path_of(stack: StackSummaryRow) -> str:
 
 def links(call: Call[Any], stack: StackSummaryRow, below: str = "") -> list[Json]:
     """Return the links to a stack, or to its subresource at the path `below`."""
-    found = [{"rel": "self", "href": call.url(f"{path_of(stack)}{below}")}]
-    return [*found, {"rel": "stack", "href": call.url(path_of(stack))}] if below else found
+    own = [{"rel": "self", "href": call.url(f"{path_of(stack)}{below}")}]
+    return [*own, {"rel": "stack", "href": call.url(path_of(stack))}] if below else own
 
 
-def moment(time: str) -> str | None:
+def time_or_none(time: str) -> str | None:
     """Return a stored time, or None if it is not set."""
     return time or None
 
@@ -49,9 +49,9 @@ def summary(call: Call[Any], stack: StackSummaryRow) -> Json:
         "description": stack["about"],
         "stack_status": f"{stack['action']}_{stack['status']}",
         "stack_status_reason": stack["reason"],
-        "creation_time": moment(stack["created_at"]),
-        "updated_time": moment(stack["updated_at"]),
-        "deletion_time": moment(stack["deleted_at"]),
+        "creation_time": time_or_none(stack["created_at"]),
+        "updated_time": time_or_none(stack["updated_at"]),
+        "deletion_time": time_or_none(stack["deleted_at"]),
         "stack_owner": stack["user_name"],
         "stack_user_project_id": stack["project_id"],
         "parent": stack["parent_id"] or None,
@@ -61,12 +61,15 @@ def summary(call: Call[Any], stack: StackSummaryRow) -> Json:
 
 
 def details(
-    call: Call[Any], stack: StackSummaryRow, design: Design | None, outputs: Sequence[Json]
+    call: Call[Any],
+    stack: StackSummaryRow,
+    definition: StackDefinition | None,
+    outputs: Sequence[Json],
 ) -> Json:
     """Return a stack with all details; without parameters if its template is invalid."""
     return {
         **summary(call, stack),
-        "parameters": {} if design is None else parameters_of(design),
+        "parameters": {} if definition is None else parameters_of(definition),
         "outputs": outputs,
         "capabilities": [],
         "notification_topics": [],
@@ -76,32 +79,38 @@ def details(
     }
 
 
-def parameters_of(design: Design) -> dict[str, Any]:
+def parameters_of(definition: StackDefinition) -> dict[str, Any]:
     """Return the values of a stack's parameters, with hidden ones masked."""
-    declared = design.template.parameters
-    shown = {name: declared[name].shown(value) for name, value in design.values.items()}
-    pseudo = {name: one for name, one in design.pseudo_parameters().items() if one is not ABSENT}
-    return {name: as_text(value) for name, value in {**pseudo, **shown}.items()}
+    declared = definition.template.parameters
+    values = {name: declared[name].shown(value) for name, value in definition.values.items()}
+    pseudo = {
+        name: one for name, one in definition.pseudo_parameters().items() if one is not ABSENT
+    }
+    return {name: as_text(value) for name, value in {**pseudo, **values}.items()}
 
 
 def outputs_of(
-    design: Design | None, values: Mapping[str, Any], errors: Mapping[str, str]
+    definition: StackDefinition | None, values: Mapping[str, Any], errors: Mapping[str, str]
 ) -> list[Json]:
     """Return a stack's outputs with their descriptions and errors."""
-    found = []
+    outputs = []
     for name, value in values.items():
-        output = design.template.outputs.get(name) if design else None
-        told = {
+        output = definition.template.outputs.get(name) if definition else None
+        view = {
             "output_key": name,
             "output_value": value,
             "description": masked(output and output.about) or "No description given",
         }
-        found.append({**told, "output_error": errors[name]} if name in errors else told)
-    return found
+        outputs.append({**view, "output_error": errors[name]} if name in errors else view)
+    return outputs
 
 
 def resource(
-    call: Call[Any], stack: StackSummaryRow, row: Row, rows: Sequence[Row], times: Timestamps
+    call: Call[Any],
+    stack: StackSummaryRow,
+    row: StackResource,
+    rows: Sequence[StackResource],
+    times: Timestamps,
 ) -> Json:
     """Return the view of a resource; `rows` are all resources of its stack."""
     users = [one.name for one in rows if row.id in one.needs and not one.is_former]
@@ -112,8 +121,8 @@ def resource(
         "resource_type": row.type,
         "resource_status": f"{row.action}_{row.status}",
         "resource_status_reason": row.reason or "state changed",
-        "creation_time": moment(times["created_at"]),
-        "updated_time": moment(times["updated_at"]),
+        "creation_time": time_or_none(times["created_at"]),
+        "updated_time": time_or_none(times["updated_at"]),
         "required_by": users,
         "links": links(call, stack, f"/resources/{quote(row.name, safe='')}"),
     }
@@ -137,30 +146,30 @@ def event(call: Call[Any], stack: StackSummaryRow, row: EventRow) -> Json:
 
 def template_parameters(design_parameters: Mapping[str, Any]) -> dict[str, Json]:
     """Return a template's parameter declarations, as template validation shows them."""
-    found = {}
-    for name, one in design_parameters.items():
-        told: Json = {
-            "Type": one.type,
-            "Description": one.about,
-            "Label": one.label or name,
-            "NoEcho": str(one.is_hidden).lower(),
+    views = {}
+    for name, parameter in design_parameters.items():
+        view: Json = {
+            "Type": parameter.type,
+            "Description": parameter.about,
+            "Label": parameter.label or name,
+            "NoEcho": str(parameter.is_hidden).lower(),
         }
-        if one.has_default:
-            told["Default"] = HIDDEN if one.is_hidden else as_json(one.default)
-        for constraint in one.constraints:
-            told |= _constraint(constraint)
-        found[name] = told
-    return found
+        if parameter.has_default:
+            view["Default"] = HIDDEN if parameter.is_hidden else as_json(parameter.default)
+        for constraint in parameter.constraints:
+            view |= _constraint(constraint)
+        views[name] = view
+    return views
 
 
-def _constraint(one: Any) -> Json:
-    told = {
-        "AllowedValues": list(one.choices),
-        "AllowedPattern": one.pattern and one.pattern.text,
-        "MinLength": one.length[0],
-        "MaxLength": one.length[1],
-        "MinValue": one.range[0],
-        "MaxValue": one.range[1],
-        "ConstraintDescription": one.about,
+def _constraint(constraint: Any) -> Json:
+    view = {
+        "AllowedValues": list(constraint.choices),
+        "AllowedPattern": constraint.pattern and constraint.pattern.text,
+        "MinLength": constraint.length[0],
+        "MaxLength": constraint.length[1],
+        "MinValue": constraint.range[0],
+        "MaxValue": constraint.range[1],
+        "ConstraintDescription": constraint.about,
     }
-    return {name: value for name, value in told.items() if value not in (None, "", [])}
+    return {name: value for name, value in view.items() if value not in (None, "", [])}

@@ -11,20 +11,20 @@ from atoll.text_files import decode_text
 from atoll.web import Call, ResponseBody, Route
 from orchestration.cloudformation.errors import CloudFormationError, missing
 from orchestration.cloudformation.forms import Form, Parameter, Template
-from orchestration.engine.client import Asker
+from orchestration.engine.client import ServiceClient
 from orchestration.engine.store import StoreClient
 from orchestration.errors import EntityNotFound
 from orchestration.facade import Orchestration
 from orchestration.model import StackRow, StackSummaryRow
 from orchestration.resources.resource_type import RefusedError
 from orchestration.service import stacks
-from orchestration.service.trusts import held_by
-from orchestration.template.design import Facts, Given
+from orchestration.service.trusts import rights_of_caller
+from orchestration.template.design import StackIdentity, StackInputs
 from orchestration.template.secrecy import HIDDEN
 from orchestration.template.template import parse
 
 F = TypeVar("F", bound=Form)
-Answer: TypeAlias = Mapping[str, Any]
+ActionResult: TypeAlias = Mapping[str, Any]
 TOKEN_MAX = 1024
 
 
@@ -37,7 +37,7 @@ class Account:
     """
 
     state: Orchestration
-    asker: Asker
+    client: ServiceClient
     project_id: str
 
     async def heat(
@@ -50,7 +50,7 @@ class Account:
         """
         target = f"/v1/{self.project_id}/{path}"
         try:
-            return await self.asker.ask("orchestration", method, target, body, headers)
+            return await self.client.request("orchestration", method, target, body, headers)
         except RefusedError as error:
             if error.status == 409 and method == "POST":
                 raise CloudFormationError("AlreadyExistsException", str(error)) from error
@@ -68,23 +68,23 @@ class Account:
         except EntityNotFound as error:
             raise missing(named) from error
 
-    async def given(self, stack: StackRow) -> Given:
+    async def inputs(self, stack: StackRow) -> StackInputs:
         """Return a stack's desired template, files and parameters."""
-        given = await self.state.read(stacks.given_of, stack)
-        if given is None:
+        inputs = await self.state.read(stacks.inputs_of, stack)
+        if inputs is None:
             raise missing(stack["name"])
-        return given
+        return inputs
 
-    async def template(self, asked: Template, former: Given | None = None) -> Any:
+    async def template(self, params: Template, former: StackInputs | None = None) -> Any:
         """Return the request's template: its body, the object at its URL, or the previous template.
 
         Raises:
             CloudFormationError: the request has no template, or the URL cannot be read.
         """
-        if asked.template_body is not None:
-            return asked.template_body
-        if asked.template_url is not None:
-            return await self._read(asked.template_url)
+        if params.template_body is not None:
+            return params.template_body
+        if params.template_url is not None:
+            return await self._read(params.template_url)
         if former is None:
             raise CloudFormationError(
                 "ValidationError", "Either Template URL or Template Body must be specified."
@@ -93,13 +93,13 @@ class Account:
 
     async def _read(self, url: str) -> str:
         """Download a template from this cloud's object store; other hosts are never contacted."""
-        neighbours, world = self.state.neighbours, self.state.world
-        origin = neighbours.store_url
+        clients, world = self.state.clients, self.state.world
+        origin = clients.store_url
         if urlsplit(url).netloc != urlsplit(origin).netloc:
             raise CloudFormationError(
                 "ValidationError", f"TemplateURL must point to this cloud's object store, {origin}."
             )
-        store = StoreClient(world, self.state.config, origin, neighbours.region, self.asker)
+        store = StoreClient(world, self.state.config, origin, clients.region, self.client)
         try:
             answer = await store.s3("GET", unquote(urlsplit(url).path).lstrip("/"))
         except RefusedError as error:
@@ -113,48 +113,48 @@ class Account:
 
 def stack_arn(stack: StackSummaryRow) -> str:
     """Return a stack's ARN, which is its `StackId`."""
-    return Facts(name=stack["name"], id=stack["id"], project_id=stack["project_id"]).arn
+    return StackIdentity(name=stack["name"], id=stack["id"], project_id=stack["project_id"]).arn
 
 
-def values(parameters: list[Parameter], former: Given | None) -> dict[str, Any]:
+def values(parameters: list[Parameter], former: StackInputs | None) -> dict[str, Any]:
     """Return the request's parameter values, resolving `UsePreviousValue` and masked values."""
-    found, old = {}, None
-    for one in parameters:
-        name = one.parameter_key
-        if not one.use_previous_value and one.parameter_value != HIDDEN:
-            found[name] = one.parameter_value
+    resolved, old = {}, None
+    for parameter in parameters:
+        name = parameter.parameter_key
+        if not parameter.use_previous_value and parameter.parameter_value != HIDDEN:
+            resolved[name] = parameter.parameter_value
         elif former is None:
             continue
         elif name in former.parameters:
-            found[name] = former.parameters[name]
+            resolved[name] = former.parameters[name]
         elif name in former.defaults:
-            found[name] = former.defaults[name]
+            resolved[name] = former.defaults[name]
         elif declared := (old := old or parse(former.template)).parameters.get(name):
-            found[name] = declared.default  # the new template may have another default
-    return found
+            resolved[name] = declared.default  # the new template may have another default
+    return resolved
 
 
-Work: TypeAlias = Callable[[Account, F], Awaitable[Answer]]
+Handler: TypeAlias = Callable[[Account, F], Awaitable[ActionResult]]
 
 
-def reads(action: str, work: Work[F], model: type[F]) -> Route[Orchestration, F]:
+def reads(action: str, function: Handler[F], model: type[F]) -> Route[Orchestration, F]:
     """Return the route of a read-only action."""
-    return _route(action, work, model, is_change=False)
+    return _route(action, function, model, is_change=False)
 
 
-def changes(action: str, work: Work[F], model: type[F]) -> Route[Orchestration, F]:
+def changes(action: str, function: Handler[F], model: type[F]) -> Route[Orchestration, F]:
     """Return the route of a mutating action."""
-    return _route(action, work, model, is_change=True)
+    return _route(action, function, model, is_change=True)
 
 
 def _route(
-    action: str, work: Work[F], model: type[F], *, is_change: bool
+    action: str, function: Handler[F], model: type[F], *, is_change: bool
 ) -> Route[Orchestration, F]:
     async def handler(state: Orchestration, call: Call[Any]) -> ResponseBody:
-        project_id, neighbours = call.own_project(), state.neighbours
-        asker = Asker(neighbours.identity, neighbours.operations, held_by(call.caller))
-        return await work(Account(state=state, asker=asker, project_id=project_id), call.body)
+        project_id, clients = call.own_project(), state.clients
+        client = ServiceClient(clients.identity, clients.operations, rights_of_caller(call.caller))
+        return await function(Account(state=state, client=client, project_id=project_id), call.body)
 
-    handler.__name__, handler.__doc__ = work.__name__, work.__doc__
-    permission = f"cloudformation:{work.__name__}"
+    handler.__name__, handler.__doc__ = function.__name__, function.__doc__
+    permission = f"cloudformation:{function.__name__}"
     return Route("POST", "/", handler, permission, body=model, action=action, is_change=is_change)

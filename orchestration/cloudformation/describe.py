@@ -11,19 +11,19 @@ from sqlalchemy import select
 from atoll.quotas import limit_of
 from orchestration import model
 from orchestration.cloudformation.capabilities import required_capabilities
-from orchestration.cloudformation.context import Account, Answer, reads, stack_arn
+from orchestration.cloudformation.context import Account, ActionResult, reads, stack_arn
 from orchestration.cloudformation.errors import CloudFormationError
 from orchestration.cloudformation.forms import (
+    EstimateCost,
     ListStacks,
     Nothing,
     OfAnyStack,
     OfResource,
     OfStack,
-    Priced,
-    Summarized,
+    TemplateSummary,
 )
-from orchestration.engine.blueprint import design_or_none
-from orchestration.engine.planner import Action, Row
+from orchestration.engine.blueprint import definition_or_none
+from orchestration.engine.planner import Action, StackResource
 from orchestration.model import SUMMARY, EventRow, ResourceRow, StackRow, StackSummaryRow
 from orchestration.model import events as event_table
 from orchestration.model import stacks as table
@@ -50,7 +50,7 @@ def status_of(stack: StackSummaryRow) -> str:
 
 
 def _summary(stack: StackSummaryRow) -> dict[str, Any]:
-    told = {
+    view = {
         "StackId": stack_arn(stack),
         "StackName": stack["name"],
         "StackStatus": status_of(stack),
@@ -59,31 +59,34 @@ def _summary(stack: StackSummaryRow) -> dict[str, Any]:
         "LastUpdatedTime": stack["updated_at"] or None,
         "DeletionTime": stack["deleted_at"] or None,
     }
-    return {name: value for name, value in told.items() if value is not None}
+    return {name: value for name, value in view.items() if value is not None}
 
 
 async def _details(account: Account, stack: StackRow) -> dict[str, Any]:
     parameters = []
     outputs: dict[str, tuple[str, str]] = {}
-    design = await design_or_none(account.state, stack)
-    if design is not None:
-        declared = design.template.parameters
-        for name, value in design.values.items():
-            shown = as_text(declared[name].shown(value))
-            parameters.append({"ParameterKey": name, "ParameterValue": shown})
-        outputs = {name: (one.about, design.export(name)) for name, one in design.outputs().items()}
-    told = []
+    definition = await definition_or_none(account.state, stack)
+    if definition is not None:
+        declared = definition.template.parameters
+        for name, value in definition.values.items():
+            text = as_text(declared[name].shown(value))
+            parameters.append({"ParameterKey": name, "ParameterValue": text})
+        outputs = {
+            name: (entry.about, definition.export(name))
+            for name, entry in definition.outputs().items()
+        }
+    entries = []
     values, _ = await account.state.read(stacks.shown_outputs_of, stack)
     for name, value in values.items():
         about, export = outputs.get(name, ("", ""))
-        one = {"OutputKey": name, "OutputValue": as_text(value)}
-        one |= {"Description": masked(about)} if about else {}
-        told.append(one | ({"ExportName": export} if export else {}))
+        entry = {"OutputKey": name, "OutputValue": as_text(value)}
+        entry |= {"Description": masked(about)} if about else {}
+        entries.append(entry | ({"ExportName": export} if export else {}))
     return {
         **_summary(stack),
         "Description": stack["about"],
         "Parameters": parameters,
-        "Outputs": told,
+        "Outputs": entries,
         "DisableRollback": bool(stack["keeps_failures"]),
         "TimeoutInMinutes": stack["timeout_min"],
         "Capabilities": [],
@@ -100,35 +103,35 @@ def _tags(stack: StackRow) -> list[dict[str, str]]:
     return [{"Key": key, "Value": value} for key, _, value in pairs]
 
 
-async def describe_stacks(account: Account, asked: OfAnyStack) -> Answer:
+async def describe_stacks(account: Account, params: OfAnyStack) -> ActionResult:
     """Show one stack, or all stacks of the project."""
-    if asked.stack_name:
-        return {"Stacks": [await _details(account, await account.find(asked.stack_name))]}
+    if params.stack_name:
+        return {"Stacks": [await _details(account, await account.find(params.stack_name))]}
     mine = (table.c.project_id == account.project_id) & (table.c.deleted_at == "")
-    shown = []
+    entries = []
     for row in await account.state.read(Transaction.rows, select(table.c.id).where(mine)):
         stack = await account.state.read(stacks.get, row["id"])  # one template at a time
         if stack is not None:
-            shown.append(await _details(account, stack))
-    return {"Stacks": shown}
+            entries.append(await _details(account, stack))
+    return {"Stacks": entries}
 
 
-async def list_stacks(account: Account, asked: ListStacks) -> Answer:
+async def list_stacks(account: Account, params: ListStacks) -> ActionResult:
     """List stacks, including recently deleted ones."""
     mine = select(*SUMMARY).where(table.c.project_id == account.project_id)
     newest = mine.order_by(table.c.created_at.desc())
-    found = await account.state.read(lambda tx: tx.rows(newest, StackSummaryRow))
-    wanted = asked.stack_status_filter
-    shown = [_summary(stack) for stack in found if not wanted or status_of(stack) in wanted]
-    return {"StackSummaries": shown}
+    rows = await account.state.read(lambda tx: tx.rows(newest, StackSummaryRow))
+    statuses = params.stack_status_filter
+    entries = [_summary(stack) for stack in rows if not statuses or status_of(stack) in statuses]
+    return {"StackSummaries": entries}
 
 
-async def describe_stack_events(account: Account, asked: OfStack) -> Answer:
+async def describe_stack_events(account: Account, params: OfStack) -> ActionResult:
     """Show a stack's events, newest first."""
-    stack = await account.find(asked.stack_name)
+    stack = await account.find(params.stack_name)
     mine = select(event_table).where(event_table.c.stack_id == stack["id"])
     latest = mine.order_by(event_table.c.number.desc()).limit(EVENTS_MAX)
-    shown = [
+    entries = [
         {
             "StackId": stack_arn(stack),
             "EventId": row["id"],
@@ -144,7 +147,7 @@ async def describe_stack_events(account: Account, asked: OfStack) -> Answer:
         }
         for row in await account.state.read(lambda tx: tx.rows(latest, EventRow))
     ]
-    return {"StackEvents": shown}
+    return {"StackEvents": entries}
 
 
 def _type(name: str) -> str:
@@ -152,30 +155,30 @@ def _type(name: str) -> str:
 
 
 async def _rows(
-    account: Account, asked: OfResource
-) -> tuple[StackRow, list[Row], dict[str, ResourceRow]]:
-    if asked.physical_resource_id:
+    account: Account, params: OfResource
+) -> tuple[StackRow, list[StackResource], dict[str, ResourceRow]]:
+    if params.physical_resource_id:
         raise CloudFormationError(
             "ValidationError", "PhysicalResourceId is not supported; give the StackName."
         )
-    stack = await account.find(asked.stack_name)
+    stack = await account.find(params.stack_name)
 
-    def run(transaction: Transaction) -> tuple[list[Row], dict[str, ResourceRow]]:
+    def run(transaction: Transaction) -> tuple[list[StackResource], dict[str, ResourceRow]]:
         rows = [one for one in resources.of_stack(transaction, stack["id"]) if not one.is_former]
         kept = transaction.by_id(model.resources, (one.id for one in rows))
         return rows, kept
 
     rows, kept = await account.state.read(run)
-    if asked.logical_resource_id:
-        rows = [row for row in rows if row.name == asked.logical_resource_id]
+    if params.logical_resource_id:
+        rows = [row for row in rows if row.name == params.logical_resource_id]
         if not rows:
-            name = asked.logical_resource_id
-            told = f"Resource {name} does not exist for stack {stack['name']}"
-            raise CloudFormationError("ValidationError", told)
+            name = params.logical_resource_id
+            message = f"Resource {name} does not exist for stack {stack['name']}"
+            raise CloudFormationError("ValidationError", message)
     return stack, rows, kept
 
 
-def _resource(row: Row, kept: ResourceRow) -> dict[str, Any]:
+def _resource(row: StackResource, kept: ResourceRow) -> dict[str, Any]:
     return {
         "LogicalResourceId": row.name,
         "PhysicalResourceId": row.thing_id,
@@ -187,23 +190,23 @@ def _resource(row: Row, kept: ResourceRow) -> dict[str, Any]:
     }
 
 
-async def describe_stack_resources(account: Account, asked: OfResource) -> Answer:
+async def describe_stack_resources(account: Account, params: OfResource) -> ActionResult:
     """Show the resources of a stack."""
-    stack, rows, kept = await _rows(account, asked)
+    stack, rows, kept = await _rows(account, params)
     of = {"StackName": stack["name"], "StackId": stack_arn(stack)}
-    shown = []
+    entries = []
     for row in rows:
-        one = _resource(row, kept[row.id])
-        shown.append({**of, **one, "Timestamp": one.pop("LastUpdatedTimestamp")})
-    for one in shown:
-        one.pop("LastUpdatedTimestamp", None)
-    return {"StackResources": shown}
+        entry = _resource(row, kept[row.id])
+        entries.append({**of, **entry, "Timestamp": entry.pop("LastUpdatedTimestamp")})
+    for entry in entries:
+        entry.pop("LastUpdatedTimestamp", None)
+    return {"StackResources": entries}
 
 
-async def describe_stack_resource(account: Account, asked: OfResource) -> Answer:
+async def describe_stack_resource(account: Account, params: OfResource) -> ActionResult:
     """Show a resource of a stack."""
-    stack, rows, kept = await _rows(account, asked)
-    if not asked.logical_resource_id:
+    stack, rows, kept = await _rows(account, params)
+    if not params.logical_resource_id:
         raise CloudFormationError("ValidationError", "LogicalResourceId is missing.")
     (row,) = rows
     metadata = {"Metadata": json.dumps(kept[row.id]["extra_metadata"])}
@@ -211,29 +214,29 @@ async def describe_stack_resource(account: Account, asked: OfResource) -> Answer
     return {"StackResourceDetail": {**of, **_resource(row, kept[row.id]), **metadata}}
 
 
-async def list_stack_resources(account: Account, asked: OfStack) -> Answer:
+async def list_stack_resources(account: Account, params: OfStack) -> ActionResult:
     """List the resources of a stack."""
-    _, rows, kept = await _rows(account, OfResource(stack_name=asked.stack_name))
+    _, rows, kept = await _rows(account, OfResource(stack_name=params.stack_name))
     return {"StackResourceSummaries": [_resource(row, kept[row.id]) for row in rows]}
 
 
-async def get_template(account: Account, asked: OfStack) -> Answer:
+async def get_template(account: Account, params: OfStack) -> ActionResult:
     """Show the template of a stack."""
-    written = masked((await account.given(await account.find(asked.stack_name))).template)
+    written = masked((await account.inputs(await account.find(params.stack_name))).template)
     text = written if isinstance(written, str) else json.dumps(written)
     return {"TemplateBody": text, "StagesAvailable": ["Original"]}
 
 
-def _parameter(one: Parameter) -> dict[str, Any]:
-    told: dict[str, Any] = {"ParameterKey": one.name, "NoEcho": one.is_hidden}
-    if one.has_default and not one.is_hidden:
-        told["DefaultValue"] = as_text(one.shown(one.default))
-    return {**told, "Description": masked(one.about)}
+def _parameter(parameter: Parameter) -> dict[str, Any]:
+    view: dict[str, Any] = {"ParameterKey": parameter.name, "NoEcho": parameter.is_hidden}
+    if parameter.has_default and not parameter.is_hidden:
+        view["DefaultValue"] = as_text(parameter.shown(parameter.default))
+    return {**view, "Description": masked(parameter.about)}
 
 
-async def validate_template(account: Account, asked: Summarized) -> Answer:
+async def validate_template(account: Account, params: TemplateSummary) -> ActionResult:
     """Validate a template, and show its parameters."""
-    written = await account.template(asked)
+    written = await account.template(params)
     await account.heat("POST", "validate", {"template": written})
     template = await account.state.compute(account.project_id, parse, written)
     parameters = [_parameter(one) for one in template.parameters.values()]
@@ -244,13 +247,13 @@ async def validate_template(account: Account, asked: Summarized) -> Answer:
     }
 
 
-async def get_template_summary(account: Account, asked: Summarized) -> Answer:
+async def get_template_summary(account: Account, params: TemplateSummary) -> ActionResult:
     """Show the parameters and resource types of a template, or of a stack's template."""
     former = None
-    if asked.stack_name:
-        former = await account.given(await account.find(asked.stack_name))
+    if params.stack_name:
+        former = await account.inputs(await account.find(params.stack_name))
     template = await account.state.compute(
-        account.project_id, parse, await account.template(asked, former)
+        account.project_id, parse, await account.template(params, former)
     )
     parameters = [
         {**_parameter(one), "ParameterType": one.type} for one in template.parameters.values()
@@ -265,33 +268,33 @@ async def get_template_summary(account: Account, asked: Summarized) -> Answer:
     }
 
 
-async def estimate_template_cost(account: Account, asked: Priced) -> Answer:
+async def estimate_template_cost(account: Account, params: EstimateCost) -> ActionResult:
     """Parse a template and return this service's URL; costs are not estimated."""
-    await account.state.compute(account.project_id, parse, await account.template(asked))
+    await account.state.compute(account.project_id, parse, await account.template(params))
     return {"Url": account.state.url}
 
 
-async def list_exports(account: Account, _asked: Nothing) -> Answer:
+async def list_exports(account: Account, _params: Nothing) -> ActionResult:
     """List the exports of the project's stacks."""
     mine = (table.c.project_id == account.project_id) & (table.c.deleted_at == "")
 
     def run(transaction: Transaction) -> list[dict[str, str]]:
-        found = []
+        entries = []
         for stack in transaction.rows(select(*SUMMARY).where(mine), StackSummaryRow):
             if not stack["exports"]:
                 continue
             values, _ = stacks.shown_outputs_of(transaction, transaction.get(table, stack["id"]))
             for name, output in stack["exports"].items():
                 value = as_text(values.get(output))
-                found.append({"ExportingStackId": stack_arn(stack), "Name": name, "Value": value})
-        return found
+                entries.append({"ExportingStackId": stack_arn(stack), "Name": name, "Value": value})
+        return entries
 
     return {"Exports": await account.state.read(run)}
 
 
-async def describe_account_limits(account: Account, _asked: OfAnyStack) -> Answer:
+async def describe_account_limits(account: Account, _params: OfAnyStack) -> ActionResult:
     """Show the project's stack quota."""
-    identity = account.state.neighbours.identity
+    identity = account.state.clients.identity
     limits = await identity.quotas("orchestration", account.project_id)
     return {"AccountLimits": [{"Name": "StackLimit", "Value": limit_of(limits, "stacks")}]}
 
@@ -304,9 +307,9 @@ ROUTES: Final = (
     reads("DescribeStackResources", describe_stack_resources, OfResource),
     reads("ListStackResources", list_stack_resources, OfStack),
     reads("GetTemplate", get_template, OfStack),
-    reads("ValidateTemplate", validate_template, Summarized),
-    reads("GetTemplateSummary", get_template_summary, Summarized),
-    reads("EstimateTemplateCost", estimate_template_cost, Priced),
+    reads("ValidateTemplate", validate_template, TemplateSummary),
+    reads("GetTemplateSummary", get_template_summary, TemplateSummary),
+    reads("EstimateTemplateCost", estimate_template_cost, EstimateCost),
     reads("ListExports", list_exports, Nothing),
     reads("DescribeAccountLimits", describe_account_limits, OfAnyStack),
 )

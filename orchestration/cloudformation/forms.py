@@ -51,7 +51,7 @@ class Template(Form):
     template_url: Text | None = Field(default=None, alias="TemplateURL")
 
 
-class Wanted(Template):
+class StackRequest(Template):
     """Parameters shared by the actions that create or update a stack."""
 
     stack_name: Text
@@ -66,7 +66,7 @@ class Wanted(Template):
     disable_rollback: bool = False
 
 
-class CreateStack(Wanted):
+class CreateStack(StackRequest):
     """Parameters of CreateStack."""
 
     timeout_in_minutes: Annotated[int, Field(ge=1, le=10_080)] | None = None
@@ -74,11 +74,11 @@ class CreateStack(Wanted):
     enable_termination_protection: Literal[False] = False
 
 
-class UpdateStack(Wanted):
+class UpdateStack(StackRequest):
     """Parameters of UpdateStack."""
 
 
-class CreateChangeSet(Wanted):
+class CreateChangeSet(StackRequest):
     """Parameters of CreateChangeSet."""
 
     change_set_name: Annotated[str, Field(pattern=r"^[a-zA-Z][-a-zA-Z0-9]{0,127}$")]
@@ -150,7 +150,7 @@ class Signal(Form):
     status: Literal["SUCCESS", "FAILURE"]
 
 
-class Summarized(Template):
+class TemplateSummary(Template):
     """Parameters of ValidateTemplate and GetTemplateSummary."""
 
     stack_name: Text = ""
@@ -158,7 +158,7 @@ class Summarized(Template):
     template_summary_config: None = None
 
 
-class Priced(Template):
+class EstimateCost(Template):
     """Parameters of EstimateTemplateCost."""
 
     parameters: list[Parameter] = []

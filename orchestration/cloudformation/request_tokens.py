@@ -13,7 +13,7 @@ from sqlalchemy import select
 
 from orchestration.cloudformation.context import Account
 from orchestration.cloudformation.errors import CloudFormationError
-from orchestration.cloudformation.forms import ExecuteChangeSet, OfStack, Wanted
+from orchestration.cloudformation.forms import ExecuteChangeSet, OfStack, StackRequest
 from orchestration.errors import EntityNotFound
 from orchestration.model import request_tokens as table
 from orchestration.service import stacks
@@ -26,7 +26,7 @@ TOKENS_MAX: Final = 100
 async def once(
     account: Account,
     stack_name: str,
-    params: Wanted | OfStack | ExecuteChangeSet,
+    params: StackRequest | OfStack | ExecuteChangeSet,
     perform: Callable[[], Awaitable[object]],
 ) -> None:
     """Perform a request, unless the stack has already accepted it with the same token.

@@ -17,44 +17,48 @@ from orchestration.errors import (
 from orchestration.facade import Orchestration
 from orchestration.model import StackRow
 from orchestration.resources.properties import Find, Properties, read_properties, with_ids
-from orchestration.resources.registry import kind_of
-from orchestration.resources.resource_type import Kind
+from orchestration.resources.registry import type_of
+from orchestration.resources.resource_type import ResourceType
 from orchestration.service import stacks
 from orchestration.service.transaction import Transaction
-from orchestration.template.design import Design, Facts, Given
+from orchestration.template.design import StackDefinition, StackIdentity, StackInputs
 from orchestration.template.values import UNKNOWN
 
 RESOURCES_MAX: Final = 1000
 """Maximum number of resources in one template, as in Heat."""
 
 
-async def design_for(state: Orchestration, stack: StackRow) -> Design:
+async def definition_for(state: Orchestration, stack: StackRow) -> StackDefinition:
     """Build the definition of a stored stack.
 
     Raises:
         StackValidationFailed: its template or parameters are invalid.
     """
-    project_id, region = stack["project_id"], state.neighbours.region
+    project_id, region = stack["project_id"], state.clients.region
 
-    def read(tx: Transaction) -> tuple[Given | None, Mapping[str, Any]]:
-        return stacks.given_of(tx, stack), stacks.exports(tx, project_id)
+    def read(tx: Transaction) -> tuple[StackInputs | None, Mapping[str, Any]]:
+        return stacks.inputs_of(tx, stack), stacks.exports(tx, project_id)
 
-    given, exports = await state.read(read)
-    if given is None:
+    inputs, exports = await state.read(read)
+    if inputs is None:
         raise StackValidationFailed("The stack has no template.")
-    facts = Facts(name=stack["name"], id=stack["id"], project_id=project_id, region=region)
-    return await state.compute(project_id, build, given, facts, exports)
+    identity = StackIdentity(
+        name=stack["name"], id=stack["id"], project_id=project_id, region=region
+    )
+    return await state.compute(project_id, build, inputs, identity, exports)
 
 
-async def design_or_none(state: Orchestration, stack: StackRow) -> Design | None:
+async def definition_or_none(state: Orchestration, stack: StackRow) -> StackDefinition | None:
     """Build the definition of a stored stack; None if it is invalid, which its status reports."""
     try:
-        return await design_for(state, stack)
+        return await definition_for(state, stack)
     except StackValidationFailed:
         return None
 
 
-def build(given: Given, facts: Facts, exports: Mapping[str, Any]) -> Design:
+def build(
+    inputs: StackInputs, identity: StackIdentity, exports: Mapping[str, Any]
+) -> StackDefinition:
     """Build a stack's definition, including the implicit dependencies between resource types.
 
     Raises:
@@ -66,36 +70,39 @@ def build(given: Given, facts: Facts, exports: Mapping[str, Any]) -> Design:
             raise StackValidationFailed(f"No export named {name} found.")
         return exports[name]
 
-    design = Design(given, facts, imported)
-    by_type = check_types(design)
-    design.follow(lambda type_: by_type[type_].follows)
-    return design
+    definition = StackDefinition(inputs, identity, imported)
+    by_type = check_types(definition)
+    definition.follow(lambda type_: by_type[type_].follows)
+    return definition
 
 
-def check_types(design: Design) -> dict[str, Kind]:
+def check_types(definition: StackDefinition) -> dict[str, ResourceType]:
     """Return the resource types that a template uses, by their names in the template.
 
     Raises:
         StackValidationFailed: one is unknown, or there are too many resources.
     """
-    if len(design.resources) > RESOURCES_MAX:
+    if len(definition.resources) > RESOURCES_MAX:
         raise RequestLimitExceeded(f"Maximum resources per stack exceeded: {RESOURCES_MAX}.")
-    return {one.type: _kind(name, one.type, design.given) for name, one in design.resources.items()}
+    return {
+        one.type: _resource_type(name, one.type, definition.inputs)
+        for name, one in definition.resources.items()
+    }
 
 
-def _kind(name: str, type_: str, given: Given) -> Kind:
+def _resource_type(name: str, type_: str, inputs: StackInputs) -> ResourceType:
     try:
-        return kind_of(type_, given)
+        return type_of(type_, inputs)
     except EntityNotFound as error:
         raise StackValidationFailed(str(error), "resources", name) from error
 
 
-class Expected:
+class ExpectedResources:
     """Stands in for resources that do not exist yet, and checks the names of attributes."""
 
-    def __init__(self, design: Design) -> None:
+    def __init__(self, definition: StackDefinition) -> None:
         """Use the resources of a definition."""
-        self._design = design
+        self._definition = definition
 
     def reference(self, _name: str) -> Any:
         """Return UNKNOWN."""
@@ -103,34 +110,34 @@ class Expected:
 
     def attribute(self, name: str, attribute: str) -> Any:
         """Check that the resource's type has the attribute, and return UNKNOWN."""
-        kind = kind_of(self._design.resources[name].type, self._design.given)
-        if attribute and not kind.has_attribute(attribute):
+        resource_type = type_of(self._definition.resources[name].type, self._definition.inputs)
+        if attribute and not resource_type.has_attribute(attribute):
             raise StackValidationFailed(
                 f"The Referenced Attribute ({name} {attribute}) is incorrect."
             )
         return UNKNOWN
 
 
-def check(design: Design) -> dict[str, dict[str, Any]]:
+def check(definition: StackDefinition) -> dict[str, dict[str, Any]]:
     """Validate a template without calling other services; return each resource's properties.
 
     Raises:
         StackValidationFailed: the template is invalid; the error has the path.
     """
-    expected, found = Expected(design), {}
-    for name in design.order():
-        written = design.properties(name, expected)
-        design.metadata(name, expected)
-        with _at_properties(design, name):
-            found[name] = read_properties(_schema(design, name), written)
-    for name in design.outputs():
-        design.output(name, expected)
-        design.export(name)
-    return found
+    expected, properties = ExpectedResources(definition), {}
+    for name in definition.order():
+        written = definition.properties(name, expected)
+        definition.metadata(name, expected)
+        with _at_properties(definition, name):
+            properties[name] = read_properties(_schema(definition, name), written)
+    for name in definition.outputs():
+        definition.output(name, expected)
+        definition.export(name)
+    return properties
 
 
 async def check_references(
-    design: Design, properties: Mapping[str, Mapping[str, Any]], find: Find
+    definition: StackDefinition, properties: Mapping[str, Mapping[str, Any]], find: Find
 ) -> None:
     """Check that the images, flavors, networks and so on that properties name exist.
 
@@ -143,15 +150,15 @@ async def check_references(
     """
     for name, values in properties.items():
         await trio.lowlevel.checkpoint()
-        with _at_properties(design, name):
-            await with_ids(_schema(design, name), values, find)
+        with _at_properties(definition, name):
+            await with_ids(_schema(definition, name), values, find)
 
 
-def _schema(design: Design, name: str) -> Properties:
-    return kind_of(design.resources[name].type, design.given).schema(design.given)
+def _schema(definition: StackDefinition, name: str) -> Properties:
+    return type_of(definition.resources[name].type, definition.inputs).schema(definition.inputs)
 
 
-def _at_properties(design: Design, name: str) -> AbstractContextManager[None]:
-    if design.template.is_hot:
+def _at_properties(definition: StackDefinition, name: str) -> AbstractContextManager[None]:
+    if definition.template.is_hot:
         return at("resources", name, "properties")
     return at("Resources", name, "Properties")

@@ -20,7 +20,7 @@ TOKEN_LIFE_S: Final = 300.0
 """How long a token is reused. Issuing one is cheap, and picks up revoked roles."""
 
 
-class Asker:
+class ServiceClient:
     """Calls the cloud's services with one user's delegated rights."""
 
     def __init__(
@@ -31,7 +31,7 @@ class Asker:
         self.rights = rights
         self._operations = operations
         self._key: AccessKey | None = None
-        self._key_wanted = trio.Lock()
+        self._key_lock = trio.Lock()
         self._token = token
         self._until_s = identity.now_s() + TOKEN_LIFE_S if token else 0.0
 
@@ -49,11 +49,11 @@ class Asker:
 
     async def key(self) -> AccessKey:
         """Return the access key for signing S3 and IAM requests; it is created on first use."""
-        async with self._key_wanted:
+        async with self._key_lock:
             self._key = self._key or await key_of(self.identity, self.rights)
             return self._key
 
-    async def ask(
+    async def request(
         self,
         service: str,
         method: str,
@@ -77,12 +77,15 @@ class Asker:
             self._until_s = 0.0  # the token may have been revoked, so retry once with a new one
             return (await send()).json
         except ServiceError as error:
-            message = " ".join(str(error).split()) or f"The {service} service returned status {error.status}."
+            message = (
+                " ".join(str(error).split())
+                or f"The {service} service returned status {error.status}."
+            )
             raise RefusedError(error.status, message) from error
 
-    async def find_id(self, kind: str, named: str) -> str:
+    async def find_id(self, collection: str, named: str) -> str:
         """Resolve a name or id to an id; see `references.find_id`."""
-        return await find_id(self.ask, self.rights.project_id, kind, named)
+        return await find_id(self.request, self.rights.project_id, collection, named)
 
 
 _SAFE: Final = "/?&=%:@!$'()*+,;~#[]"

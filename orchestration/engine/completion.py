@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple
 
-from orchestration.engine.planner import Action, Board, Present, Status
+from orchestration.engine.planner import Action, CurrentResources, StackSnapshot, Status
 from orchestration.errors import ExportInUse, StackValidationFailed
 from orchestration.model import StackRow
 from orchestration.service import exports, resources, stacks
 from orchestration.service.transaction import Transaction
-from orchestration.template.design import NOTHING
+from orchestration.template.design import EMPTY_STACK
 from orchestration.template.values import has_unknown
 
 
@@ -27,65 +27,70 @@ class Outputs(NamedTuple):
     exported: dict[str, str]
 
 
-def complete(tx: Transaction, stack: StackRow, board: Board, outputs: Outputs) -> None:
+def complete(tx: Transaction, stack: StackRow, snapshot: StackSnapshot, outputs: Outputs) -> None:
     """End an action whose steps all succeeded. It still fails if it would change an export in use.
 
     The preflight cannot foresee an export that follows an attribute of an updated resource.
     """
-    if stack["action"] in (Action.CREATE, Action.UPDATE) and not board.design.given.is_lenient:
+    if (
+        stack["action"] in (Action.CREATE, Action.UPDATE)
+        and not snapshot.definition.inputs.is_lenient
+    ):
         desired = {name: outputs.values[output] for name, output in outputs.exported.items()}
         try:
-            exports.check_update(tx, board.design.facts.region, stack["project_id"], stack, desired)
+            exports.check_update(
+                tx, snapshot.definition.identity.region, stack["project_id"], stack, desired
+            )
         except (ExportInUse, StackValidationFailed) as failure:
             fail(tx, stack, str(failure))
             return
-    _succeed(tx, stack, board, outputs)
+    _succeed(tx, stack, snapshot, outputs)
 
 
-def _succeed(tx: Transaction, stack: StackRow, board: Board, outputs: Outputs) -> None:
+def _succeed(tx: Transaction, stack: StackRow, snapshot: StackSnapshot, outputs: Outputs) -> None:
     action = stack["action"]
-    for row in board.rows:
+    for row in snapshot.rows:
         resources.update_silently(tx, row.id, {}, attributes=row.state.attributes)
     values, errors, exported = outputs
-    told: dict[str, Any] = {
+    columns: dict[str, Any] = {
         "status": Status.COMPLETE,
         "reason": f"Stack {action} completed successfully",
         "exports": exported,
         "sealed_outputs": tx.seal({"values": values, "errors": errors}, stack["id"]),
     }
     if action == Action.DELETE:
-        nothing = tx.seal(stacks.stored(NOTHING), stack["id"])
-        told |= {"deleted_at": tx.now(), "sealed_wanted": nothing, "sealed_settled": None}
-        told |= {"rights": {}, "former_rights": [*stack["former_rights"], stack["rights"]]}
+        nothing = tx.seal(stacks.stored(EMPTY_STACK), stack["id"])
+        columns |= {"deleted_at": tx.now(), "sealed_wanted": nothing, "sealed_settled": None}
+        columns |= {"rights": {}, "former_rights": [*stack["former_rights"], stack["rights"]]}
     elif action == Action.ROLLBACK:
-        told["reason"] = f"Stack {stack['undone']} was undone: {stack['cause']}"
+        columns["reason"] = f"Stack {stack['undone']} was undone: {stack['cause']}"
     else:
-        told["sealed_settled"] = stack["sealed_wanted"]
-    stacks.change(tx, stack["id"], told)
+        columns["sealed_settled"] = stack["sealed_wanted"]
+    stacks.change(tx, stack["id"], columns)
 
 
-def evaluate_outputs(board: Board) -> Outputs:
+def evaluate_outputs(snapshot: StackSnapshot) -> Outputs:
     """Evaluate the outputs of a stack whose resources are complete."""
     values: dict[str, Any] = {}
     errors: dict[str, str] = {}
     exported: dict[str, str] = {}
-    present = Present(board)
-    for name in board.design.outputs():
+    present = CurrentResources(snapshot)
+    for name in snapshot.definition.outputs():
         try:
-            value = board.design.output(name, present)
+            value = snapshot.definition.output(name, present)
             values[name] = None if has_unknown(value) else value
-            if export := board.design.export(name):
+            if export := snapshot.definition.export(name):
                 exported[export] = name
         except StackValidationFailed as failure:
             values[name], errors[name] = None, str(failure)
     return Outputs(values, errors, exported)
 
 
-def reason_of(stack: StackRow, board: Board, stop: str) -> str:
+def reason_of(stack: StackRow, snapshot: StackSnapshot, stop: str) -> str:
     """Return a failed action's status reason; `stop` is why the engine stopped early."""
-    if not board.failures:
+    if not snapshot.failures:
         return stop or f"Stack {stack['action']} stopped before all resources were complete"
-    first = min(board.failures, key=lambda row: row.reason.startswith("Stopped"))
+    first = min(snapshot.failures, key=lambda row: row.reason.startswith("Stopped"))
     return f"Resource {first.action} failed: {first.reason}"
 
 
@@ -100,12 +105,12 @@ def fail(tx: Transaction, stack: StackRow, reason: str) -> None:
         stacks.change(tx, stack["id"], failed)
         return
     stacks.change(tx, stack["id"], {"status": Status.FAILED, "reason": reason})
-    undo(tx, stack, reason)
+    roll_back(tx, stack, reason)
 
 
-def undo(tx: Transaction, stack: StackRow, cause: str) -> StackRow:
+def roll_back(tx: Transaction, stack: StackRow, cause: str) -> StackRow:
     """Start a rollback to the last successful inputs, or to an empty stack if there are none."""
-    former = stacks.given_of(tx, stack, "sealed_settled") or NOTHING
-    return stacks.begin(
-        tx, stack, Action.ROLLBACK, given=former, undone=stack["action"], cause=cause
+    former = stacks.inputs_of(tx, stack, "sealed_settled") or EMPTY_STACK
+    return stacks.start_action(
+        tx, stack, Action.ROLLBACK, inputs=former, undone=stack["action"], cause=cause
     )

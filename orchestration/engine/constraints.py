@@ -9,7 +9,7 @@ from typing import Final
 
 from orchestration.errors import RequestLimitExceeded, StackValidationFailed, at
 from orchestration.resources.properties import Find
-from orchestration.template.design import Design
+from orchestration.template.design import StackDefinition
 from orchestration.template.secrecy import redacting
 from orchestration.template.values import as_text
 
@@ -37,15 +37,15 @@ _FORMATS: Final[Mapping[str, Callable[[str], object]]] = {
 }
 
 
-async def check_custom_constraints(design: Design, find: Find) -> None:
+async def check_custom_constraints(definition: StackDefinition, find: Find) -> None:
     """Check the parameters' values. An empty value stands for "not set", and passes.
 
     Raises:
         StackValidationFailed: a value violates its constraint, or the constraint is not supported.
     """
     count = 0
-    for name, parameter in design.template.parameters.items():
-        value = design.values[name]
+    for name, parameter in definition.template.parameters.items():
+        value = definition.values[name]
         for constraint in filter(None, (one.custom for one in parameter.constraints)):
             entries = value if isinstance(value, list) else [value]
             count += len(entries)

@@ -5,24 +5,26 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 
 from atoll.failures import ConflictError, Failure
-from orchestration.engine.planner import Action, Row, Status
+from orchestration.engine.planner import Action, StackResource, Status
 from orchestration.resources.resource_type import Job, RefusedError
 
 
-async def survivors(rows: Iterable[Row], job_of: Callable[[Row], Job]) -> set[str]:
+async def survivors(
+    rows: Iterable[StackResource], job_of: Callable[[StackResource], Job]
+) -> set[str]:
     """Return the ids of the rows whose physical resource is updated instead of replaced."""
     return {row.id for row in rows if _is_candidate(row) and await _is_healthy(row, job_of(row))}
 
 
-def _is_candidate(row: Row) -> bool:
+def _is_candidate(row: StackResource) -> bool:
     is_incomplete = row.action == Action.CREATE and row.status != Status.COMPLETE
     is_present = bool(row.thing_id) and not row.is_former
-    return is_incomplete and is_present and row.kind.survives_failed_creation
+    return is_incomplete and is_present and row.resource_type.survives_failed_creation
 
 
-async def _is_healthy(row: Row, job: Job) -> bool:
+async def _is_healthy(row: StackResource, job: Job) -> bool:
     try:
-        await row.kind.check_health(job)
+        await row.resource_type.check_health(job)
     except ConflictError:
         return False
     except Failure as failure:

@@ -8,14 +8,14 @@ from typing import Any, Final, TypeVar
 
 from atoll.failures import ConflictError
 from atoll.world import Random, wall_s
-from orchestration.engine.client import Asker
-from orchestration.engine.nested import StacksWithin
-from orchestration.engine.planner import Row
+from orchestration.engine.client import ServiceClient
+from orchestration.engine.nested import NestedStacks
+from orchestration.engine.planner import StackResource
 from orchestration.facade import Orchestration
 from orchestration.model import StackRow
 from orchestration.resources.resource_type import Children, Job, Store
 from orchestration.service import resources
-from orchestration.template.design import Given
+from orchestration.template.design import StackInputs
 
 NAME_LENGTH_MAX: Final = 200
 MARK_LENGTH: Final = 12
@@ -42,12 +42,12 @@ class ResourceJob:
     former: Mapping[str, Any]
     update_policy: Mapping[str, Any]
     memory: dict[str, Any]
-    given: Given
+    given: StackInputs
     children: Children
     store: Store
     random: Random
     orchestration: Orchestration
-    asker: Asker
+    client: ServiceClient
     row_id: str
     stack: StackRow
     begun_ms: int
@@ -69,15 +69,15 @@ class ResourceJob:
         headers: Mapping[str, str] | None = None,
     ) -> Any:
         """Send a request to a service, and return the JSON body of its response."""
-        return await self.asker.ask(service, method, path, body, headers)
+        return await self.client.request(service, method, path, body, headers)
 
     async def compute(self, function: Callable[..., T], *arguments: object) -> T:
         """Return a function's result, computed off the event loop."""
         return await self.orchestration.compute(self.project_id, function, *arguments)
 
-    async def note(self, **facts: Any) -> None:
+    async def note(self, **values: Any) -> None:
         """Store values in the resource's `memory`."""
-        memory = await self.orchestration.write(resources.remember, self.row_id, facts)
+        memory = await self.orchestration.write(resources.update_memory, self.row_id, values)
         self.memory.update(memory)  # in place, because the copies made by `saying` share it
 
     async def recall(self, thing_id: str) -> Mapping[str, Any]:
@@ -88,21 +88,21 @@ class ResourceJob:
         """
         return (await self._find(thing_id)).state.memory
 
-    async def pass_on(self, thing_id: str, told: Mapping[str, Any]) -> None:
+    async def pass_on(self, thing_id: str, body: Mapping[str, Any]) -> None:
         """Forward a signal to the resource in this stack that has the reference `thing_id`."""
         row = await self._find(thing_id)
-        await row.kind.signal(self._for(row), told)
+        await row.resource_type.signal(self._for(row), body)
 
-    async def _find(self, thing_id: str) -> Row:
+    async def _find(self, thing_id: str) -> StackResource:
         rows = await self.orchestration.read(resources.of_stack, self.stack["id"])
         for row in rows:
             attributes = row.state.attributes
-            if row.thing_id and row.kind.reference(row.thing_id, attributes) == thing_id:
+            if row.thing_id and row.resource_type.reference(row.thing_id, attributes) == thing_id:
                 return row
         raise ConflictError(f"The stack has no resource {thing_id[:100]}.")
 
-    def _for(self, row: Row) -> ResourceJob:
-        return job_for(self.orchestration, self.stack, self.given, row, self.asker, self.store)
+    def _for(self, row: StackResource) -> ResourceJob:
+        return job_for(self.orchestration, self.stack, self.given, row, self.client, self.store)
 
     def now_s(self) -> float:
         """Return the time, in seconds since 1970."""
@@ -120,9 +120,9 @@ class ResourceJob:
 def job_for(
     orchestration: Orchestration,
     stack: StackRow,
-    given: Given,
-    row: Row,
-    asker: Asker,
+    inputs: StackInputs,
+    row: StackResource,
+    client: ServiceClient,
     store: Store,
 ) -> ResourceJob:
     """Return a job with the resource's stored properties and memory."""
@@ -131,19 +131,19 @@ def job_for(
         name=row.name,
         full_name=f"{start}-{row.id.replace('-', '')[:MARK_LENGTH]}",
         mark=f"stack-{row.id}",
-        project_id=asker.rights.project_id,
-        user_id=asker.rights.user_id,
+        project_id=client.rights.project_id,
+        user_id=client.rights.user_id,
         id=row.thing_id,
         properties=row.state.resolved or row.state.properties,
         former={},
         update_policy=row.state.update_policy,
         memory=dict(row.state.memory),
-        given=given,
-        children=StacksWithin(orchestration, stack, row.id, asker.rights),
+        given=inputs,
+        children=NestedStacks(orchestration, stack, row.id, client.rights),
         store=store,
         random=orchestration.world.random,
         orchestration=orchestration,
-        asker=asker,
+        client=client,
         row_id=row.id,
         stack=stack,
         begun_ms=row.begun_ms,

@@ -16,11 +16,11 @@ from orchestration.resources.resource_type import Child
 from orchestration.service import resources, stacks, tree
 from orchestration.service.transaction import Transaction
 from orchestration.service.trusts import Rights
-from orchestration.template.design import Given
+from orchestration.template.design import StackInputs
 from orchestration.template.secrecy import masked
 
 
-class StacksWithin:
+class NestedStacks:
     """Manages the nested stack of one resource; see `resource_type.Children`.
 
     A nested stack borrows its parent's rights. It never rolls back by itself; its parent does that.
@@ -35,16 +35,16 @@ class StacksWithin:
         self._resource_id = resource_id
         self._rights = replace(rights, is_own=False)
 
-    async def create(self, name: str, given: Given) -> str:
+    async def create(self, name: str, inputs: StackInputs) -> str:
         """Start creating the nested stack, unless it exists; return its id."""
 
         def run(transaction: Transaction) -> str:
-            if found := self._found(transaction):
-                return found
-            self._check_staying(transaction)
-            made = stacks.create(
+            if existing_id := self._find_id(transaction):
+                return existing_id
+            self._check_not_deleting(transaction)
+            nested = stacks.create(
                 transaction,
-                given,
+                inputs,
                 self._rights,
                 stack_id=transaction.new_id(),
                 name=name,
@@ -54,27 +54,27 @@ class StacksWithin:
                 user_name=self._stack["user_name"],
                 keeps_failures=True,
             )
-            tree.check(transaction, made["id"])
-            return str(made["id"])
+            tree.check(transaction, nested["id"])
+            return str(nested["id"])
 
         return await self._orchestration.write(run)
 
     async def find(self) -> str:
         """Return the id of the nested stack, or an empty string."""
-        return await self._orchestration.read(self._found)
+        return await self._orchestration.read(self._find_id)
 
-    async def update(self, stack_id: str, given: Given) -> None:
+    async def update(self, stack_id: str, inputs: StackInputs) -> None:
         """Start updating the nested stack, if its inputs have changed or it has failed."""
 
         def run(transaction: Transaction) -> None:
             stack = self._get(transaction, stack_id)
             if stack is None:
                 raise EntityNotFound("Stack", stack_id)
-            old, new = transaction.open(stack["sealed_wanted"], stack_id), stacks.stored(given)
+            old, new = transaction.open(stack["sealed_wanted"], stack_id), stacks.stored(inputs)
             is_same = old == new and masked(old) == masked(new)  # a value may have become secret
             if not is_same or stack["status"] == Status.FAILED:
-                self._check_staying(transaction)
-                stacks.begin(transaction, stack, Action.UPDATE, self._rights, given)
+                self._check_not_deleting(transaction)
+                stacks.start_action(transaction, stack, Action.UPDATE, self._rights, inputs)
                 tree.check(transaction, stack_id)
 
         await self._orchestration.write(run)
@@ -100,7 +100,7 @@ class StacksWithin:
             for row in resources.of_stack(transaction, stack_id):
                 if row.status == Status.COMPLETE and not row.is_former:
                     attributes = row.state.attributes
-                    reference = row.kind.reference(row.thing_id, attributes)
+                    reference = row.resource_type.reference(row.thing_id, attributes)
                     members[row.name] = (reference, attributes)
             return Child(
                 id=stack_id,
@@ -113,12 +113,12 @@ class StacksWithin:
 
         return await self._orchestration.read(run)
 
-    async def given(self, stack_id: str) -> Given | None:
+    async def given(self, stack_id: str) -> StackInputs | None:
         """Return a stack's desired state; None if there is no such stack."""
 
-        def run(transaction: Transaction) -> Given | None:
+        def run(transaction: Transaction) -> StackInputs | None:
             stack = self._get(transaction, stack_id)
-            return None if stack is None else stacks.given_of(transaction, stack)
+            return None if stack is None else stacks.inputs_of(transaction, stack)
 
         return await self._orchestration.read(run)
 
@@ -127,12 +127,12 @@ class StacksWithin:
         stack = stacks.get(tx, stack_id)
         return stack if stack and stack["project_id"] == self._stack["project_id"] else None
 
-    def _check_staying(self, tx: Transaction) -> None:
+    def _check_not_deleting(self, tx: Transaction) -> None:
         """Refuse to grow a tree that is being deleted; a worker may not have noticed yet."""
         if any(one["action"] == Action.DELETE for one in tree.lineage(tx, self._stack["id"])):
             raise ConflictError(f"The stack {self._stack['name']} is being deleted.")
 
-    def _found(self, tx: Transaction) -> str:
+    def _find_id(self, tx: Transaction) -> str:
         is_it = table.c.parent_resource_id == self._resource_id
-        found = tx.row(select(table.c.id).where(is_it, table.c.deleted_at == ""))
-        return "" if found is None else str(found["id"])
+        row = tx.row(select(table.c.id).where(is_it, table.c.deleted_at == ""))
+        return "" if row is None else str(row["id"])

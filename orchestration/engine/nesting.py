@@ -10,15 +10,15 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, Final
 
-from orchestration.engine.blueprint import Expected, check_types
+from orchestration.engine.blueprint import ExpectedResources, check_types
 from orchestration.errors import RequestLimitExceeded, StackValidationFailed, at
 from orchestration.resources.groups import COUNT_MAX
-from orchestration.resources.nested import Stack, TemplateKind
+from orchestration.resources.nested import Stack, TemplateResource
 from orchestration.resources.properties import read_properties
-from orchestration.resources.registry import kind_of
-from orchestration.resources.resource_type import Kind
+from orchestration.resources.registry import type_of
+from orchestration.resources.resource_type import ResourceType
 from orchestration.service.tree import check_limits
-from orchestration.template.design import Design, Given
+from orchestration.template.design import StackDefinition, StackInputs
 from orchestration.template.limits import CHARACTERS_PER_STEP, STEPS_MAX, check_size, measure
 from orchestration.template.substitution import members
 from orchestration.template.values import UNKNOWN, has_unknown
@@ -30,13 +30,13 @@ _GROUPS: Final = {
 """Group type → its properties for the member definition and for the minimum number of members."""
 
 
-def check_nesting(design: Design) -> None:
+def check_nesting(definition: StackDefinition) -> None:
     """Check the limits of a stack's tree, and the resource types in it.
 
     Raises:
         StackValidationFailed: a limit is exceeded or a type is unknown; the error names the place.
     """
-    _Walk().visit(design, depth=0, copies=1)
+    _Walk().visit(definition, depth=0, copies=1)
 
 
 class _Walk:
@@ -45,51 +45,60 @@ class _Walk:
     def __init__(self) -> None:
         self._resource_count = self._steps = 0
 
-    def visit(self, design: Design, *, depth: int, copies: int) -> None:
-        self._resource_count += copies * len(design.resources)
+    def visit(self, definition: StackDefinition, *, depth: int, copies: int) -> None:
+        self._resource_count += copies * len(definition.resources)
         check_limits(resource_count=self._resource_count)
-        for name, resource in design.resources.items():
+        for name, resource in definition.resources.items():
             if self._steps > STEPS_MAX:
                 return
-            kind = kind_of(resource.type, design.given)
-            if isinstance(kind, TemplateKind | Stack) or kind.type in _GROUPS:
+            resource_type = type_of(resource.type, definition.inputs)
+            if isinstance(resource_type, TemplateResource | Stack) or resource_type.type in _GROUPS:
                 with at("resources", name):
-                    self._visit_nested(design, name, kind, depth + 1, copies)
+                    self._visit_nested(definition, name, resource_type, depth + 1, copies)
 
-    def _visit_nested(self, outer: Design, name: str, kind: Kind, depth: int, copies: int) -> None:
+    def _visit_nested(
+        self,
+        outer: StackDefinition,
+        name: str,
+        resource_type: ResourceType,
+        depth: int,
+        copies: int,
+    ) -> None:
         try:
-            written = outer.properties(name, Expected(outer))
-            properties = read_properties(kind.schema(outer.given), written)
-            given, count = _nested(kind, properties, outer.given)
+            written = outer.properties(name, ExpectedResources(outer))
+            properties = read_properties(resource_type.schema(outer.inputs), written)
+            inputs, count = _nested(resource_type, properties, outer.inputs)
             if not count:
                 return
             check_limits(depth=depth)
-            self._steps += _reading_steps(given)
-            design = Design(given, outer.facts, lambda _name: UNKNOWN)
+            self._steps += _reading_steps(inputs)
+            definition = StackDefinition(inputs, outer.identity, lambda _name: UNKNOWN)
         except RequestLimitExceeded:
             raise
         except StackValidationFailed:  # perhaps only because a value is not known yet
             return
-        self._steps += design.budget.steps + design.budget.characters // CHARACTERS_PER_STEP
-        check_types(design)
-        self.visit(design, depth=depth, copies=copies * count)
+        self._steps += definition.budget.steps + definition.budget.characters // CHARACTERS_PER_STEP
+        check_types(definition)
+        self.visit(definition, depth=depth, copies=copies * count)
 
 
-def _reading_steps(given: Given) -> int:
-    values, characters = measure(given.template)
-    return 50 + len(given.defaults) + values + characters // 4
+def _reading_steps(inputs: StackInputs) -> int:
+    values, characters = measure(inputs.template)
+    return 50 + len(inputs.defaults) + values + characters // 4
 
 
-def _nested(kind: Kind, properties: Mapping[str, Any], outer: Given) -> tuple[Given, int]:
+def _nested(
+    resource_type: ResourceType, properties: Mapping[str, Any], outer: StackInputs
+) -> tuple[StackInputs, int]:
     """Return a nested stack's inputs and its number of copies; 0 if they are not known yet."""
-    if isinstance(kind, TemplateKind):
-        return replace(outer, template=outer.files[kind.type], parameters=properties), 1
-    if isinstance(kind, Stack):
+    if isinstance(resource_type, TemplateResource):
+        return replace(outer, template=outer.files[resource_type.type], parameters=properties), 1
+    if isinstance(resource_type, Stack):
         template, parameters = properties["template"], properties["parameters"]
         if has_unknown(template) or parameters is UNKNOWN:
             return outer, 0
         return replace(outer, template=template, parameters=parameters, defaults={}), 1
-    definition, count = (properties[name] for name in _GROUPS[kind.type])
+    definition, count = (properties[name] for name in _GROUPS[resource_type.type])
     word = properties.get("index_var", "%index%")
     if UNKNOWN in (definition, count, word) or count < 1:
         return outer, 0

@@ -13,11 +13,11 @@ from typing import Any, Final
 
 from orchestration.engine.policies import RETAIN_EXCEPT_ON_CREATE, Policies, policies_of
 from orchestration.errors import StackValidationFailed, at
-from orchestration.resources.nested import StackWithin, TemplateKind
+from orchestration.resources.nested import NestedStack, TemplateResource
 from orchestration.resources.properties import UNCERTAIN, read_properties
-from orchestration.resources.registry import kind_named
-from orchestration.resources.resource_type import Kind
-from orchestration.template.design import Design, Things
+from orchestration.resources.registry import type_named
+from orchestration.resources.resource_type import ResourceType
+from orchestration.template.design import ResourceValues, StackDefinition
 from orchestration.template.secrecy import redacting
 from orchestration.template.values import UNKNOWN
 
@@ -42,7 +42,7 @@ class Status(StrEnum):
 
 
 @dataclass(frozen=True, kw_only=True)
-class Row:
+class StackResource:
     """A stored resource of a stack, with its state decrypted.
 
     Attributes:
@@ -69,16 +69,16 @@ class Row:
     is_former: bool = False
     is_kept: bool = False
     needs: frozenset[str] = frozenset()
-    state: State = field(default_factory=lambda: State())
+    state: ResourceState = field(default_factory=lambda: ResourceState())
 
     @property
-    def kind(self) -> Kind:
+    def resource_type(self) -> ResourceType:
         """The implementation of the resource's type."""
-        return kind_named(self.state.kind or self.type)
+        return type_named(self.state.kind or self.type)
 
 
 @dataclass(frozen=True, kw_only=True)
-class State:
+class ResourceState:
     """The encrypted part of a stored resource. The field names are the stored format.
 
     Attributes:
@@ -101,7 +101,7 @@ class State:
     deletion_policy: str = ""
 
 
-class Do(Enum):
+class StepType(Enum):
     """The operation of a step. RETIRE marks a resource as replaced, and RESTORE reverts that."""
 
     CREATE = "create"
@@ -127,9 +127,9 @@ class Step:
         reason: the error message of a REFUSE step.
     """
 
-    do: Do
+    type: StepType
     name: str
-    row: Row | None = None
+    row: StackResource | None = None
     properties: Mapping[str, Any] = field(default_factory=dict)
     metadata: Mapping[str, Any] = field(default_factory=dict)
     needs: frozenset[str] = frozenset()
@@ -139,7 +139,7 @@ class Step:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Board:
+class StackSnapshot:
     """The planner's input: a stack's definition and its stored resources.
 
     Attributes:
@@ -148,41 +148,41 @@ class Board:
         type_of: looks up a resource type by its name in the template.
     """
 
-    design: Design
+    definition: StackDefinition
     revision: int
-    rows: Sequence[Row]
-    kind_of: Callable[[str], Kind]
+    rows: Sequence[StackResource]
+    type_of: Callable[[str], ResourceType]
     is_check: bool = False
     is_rollback: bool = False
 
     @property
-    def failures(self) -> list[Row]:
+    def failures(self) -> list[StackResource]:
         """The resources that failed in this action."""
-        return [row for row in self.rows if row.status == Status.FAILED and self.is_now(row)]
+        return [row for row in self.rows if row.status == Status.FAILED and self.is_current(row)]
 
     @property
     def is_working(self) -> bool:
         """Whether a resource is in progress in this action."""
-        return any(row.status == Status.IN_PROGRESS and self.is_now(row) for row in self.rows)
+        return any(row.status == Status.IN_PROGRESS and self.is_current(row) for row in self.rows)
 
-    def is_now(self, row: Row) -> bool:
+    def is_current(self, row: StackResource) -> bool:
         """Return whether the resource's last operation belongs to the current action."""
         return row.revision == self.revision
 
 
-class Present:
+class CurrentResources:
     """Resolves `get_resource` and `get_attr` from a stack's stored resources."""
 
-    def __init__(self, board: Board) -> None:
+    def __init__(self, snapshot: StackSnapshot) -> None:
         """Use the resources that have not been replaced."""
-        self._rows = {row.name: row for row in board.rows if not row.is_former}
+        self._rows = {row.name: row for row in snapshot.rows if not row.is_former}
 
     def reference(self, name: str) -> Any:
         """Return the value of `get_resource`; UNKNOWN if the resource does not exist yet."""
         row = self._rows.get(name)
         if row is None or not row.thing_id:
             return UNKNOWN
-        return row.kind.reference(row.thing_id, row.state.attributes)
+        return row.resource_type.reference(row.thing_id, row.state.attributes)
 
     def attribute(self, name: str, attribute: str) -> Any:
         """Return one attribute of a resource, or all of them if `attribute` is empty or `show`."""
@@ -191,74 +191,88 @@ class Present:
             return UNKNOWN
         if attribute in ("", "show"):
             return dict(row.state.attributes)
-        return row.kind.attribute(row.state.attributes, attribute)
+        return row.resource_type.attribute(row.state.attributes, attribute)
 
 
-def decide(board: Board) -> list[Step]:
+def plan(snapshot: StackSnapshot) -> list[Step]:
     """Return the steps that can start now; none if all are done or wait for others."""
-    if board.is_check:
+    if snapshot.is_check:
         return [
-            Step(do=Do.CHECK, name=row.name, row=row)
-            for row in board.rows
-            if not board.is_now(row) and row.thing_id and not row.is_former
+            Step(type=StepType.CHECK, name=row.name, row=row)
+            for row in snapshot.rows
+            if not snapshot.is_current(row) and row.thing_id and not row.is_former
         ]
-    there = {row.name: row for row in board.rows if not row.is_former}
+    current = {row.name: row for row in snapshot.rows if not row.is_former}
     done = {
-        name for name, row in there.items() if board.is_now(row) and row.status == Status.COMPLETE
+        name
+        for name, row in current.items()
+        if snapshot.is_current(row) and row.status == Status.COMPLETE
     }
     steps: list[Step] = []
-    if board.design.resources.keys() - done:
-        if not board.failures:
-            steps = list(_advance(board, there, done))
+    if snapshot.definition.resources.keys() - done:
+        if not snapshot.failures:
+            steps = list(_advance(snapshot, current, done))
         return steps
-    return list(_clear(board, there))
+    return list(_cleanup(snapshot, current))
 
 
-def _advance(board: Board, there: Mapping[str, Row], done: set[str]) -> Iterable[Step]:
+def _advance(
+    snapshot: StackSnapshot, current: Mapping[str, StackResource], done: set[str]
+) -> Iterable[Step]:
     """Yield the steps that create or update resources whose dependencies are complete."""
-    present = Present(board)
-    for name in board.design.order():
-        row, before = there.get(name), board.design.before[name]
-        if (row is not None and board.is_now(row)) or not before <= done:
+    present = CurrentResources(snapshot)
+    for name in snapshot.definition.order():
+        row, dependencies = current.get(name), snapshot.definition.dependencies[name]
+        if (row is not None and snapshot.is_current(row)) or not dependencies <= done:
             continue
-        step = assess(board, name, row, present)
-        step = replace(step, needs=frozenset(there[one].id for one in before))
-        kind = board.kind_of(board.design.resources[name].type)
-        restoring = (Do.CREATE, Do.RETIRE, *((Do.UPDATE,) if board.is_rollback else ()))
-        if step.do in restoring and (old := _same(board, kind, name, step.properties)):
-            yield replace(step, do=Do.RESTORE, row=old)
+        step = assess(snapshot, name, row, present)
+        step = replace(step, needs=frozenset(current[one].id for one in dependencies))
+        resource_type = snapshot.type_of(snapshot.definition.resources[name].type)
+        restoring = (
+            StepType.CREATE,
+            StepType.RETIRE,
+            *((StepType.UPDATE,) if snapshot.is_rollback else ()),
+        )
+        if step.type in restoring and (
+            old := _restorable(snapshot, resource_type, name, step.properties)
+        ):
+            yield replace(step, type=StepType.RESTORE, row=old)
             continue
         obstacles = [
             one
-            for one in board.rows
-            if step.do is Do.CREATE and one.is_former and one.name == name
-            if kind.collides(one.state.properties, step.properties)
+            for one in snapshot.rows
+            if step.type is StepType.CREATE and one.is_former and one.name == name
+            if resource_type.collides(one.state.properties, step.properties)
         ]
         if obstacles:
-            yield from (_removal(board, one) for one in obstacles if not board.is_now(one))
+            yield from (
+                _removal(snapshot, one) for one in obstacles if not snapshot.is_current(one)
+            )
         else:
             yield step
 
 
-def assess(board: Board, name: str, row: Row | None, things: Things) -> Step:
+def assess(
+    snapshot: StackSnapshot, name: str, row: StackResource | None, values: ResourceValues
+) -> Step:
     """Return the step for a resource of the template: CREATE, KEEP, UPDATE, RETIRE or REFUSE."""
-    design = board.design
-    kind = board.kind_of(design.resources[name].type)
+    definition = snapshot.definition
+    resource_type = snapshot.type_of(definition.resources[name].type)
     try:
-        written = design.properties(name, things)
-        metadata = design.metadata(name, things)
-        policies = policies_of(design, name, kind)
-        word = "properties" if design.template.is_hot else "Properties"
+        written = definition.properties(name, values)
+        metadata = definition.metadata(name, values)
+        policies = policies_of(definition, name, resource_type)
+        word = "properties" if definition.template.is_hot else "Properties"
         with at("resources", name, word), redacting(written, row and row.state.properties):
-            properties = read_properties(kind.schema(design.given), written)
-            do, changed = _treatment(board, kind, row, properties)
-            if not design.given.is_lenient:
-                is_new = do in (Do.CREATE, Do.RETIRE)
-                _check_supported(kind, properties if is_new else changed, properties)
+            properties = read_properties(resource_type.schema(definition.inputs), written)
+            step_type, changed = _step_type(snapshot, resource_type, row, properties)
+            if not definition.inputs.is_lenient:
+                is_new = step_type in (StepType.CREATE, StepType.RETIRE)
+                _check_supported(resource_type, properties if is_new else changed, properties)
     except StackValidationFailed as failure:
-        return Step(do=Do.REFUSE, name=name, row=row, reason=str(failure))
+        return Step(type=StepType.REFUSE, name=name, row=row, reason=str(failure))
     return Step(
-        do=do,
+        type=step_type,
         name=name,
         row=row,
         properties=properties,
@@ -268,23 +282,32 @@ def assess(board: Board, name: str, row: Row | None, things: Things) -> Step:
     )
 
 
-def _check_supported(kind: Kind, names: Iterable[str], properties: Mapping[str, Any]) -> None:
+def _check_supported(
+    resource_type: ResourceType, names: Iterable[str], properties: Mapping[str, Any]
+) -> None:
     for name in names:
-        if name in kind.properties and properties.get(name) in kind.properties[name].unsupported:
-            raise StackValidationFailed(f"The value is not supported by {kind.type} here.", name)
+        if (
+            name in resource_type.properties
+            and properties.get(name) in resource_type.properties[name].unsupported
+        ):
+            raise StackValidationFailed(
+                f"The value is not supported by {resource_type.type} here.", name
+            )
 
 
-def _same(board: Board, kind: Kind, name: str, properties: Mapping[str, Any]) -> Row | None:
+def _restorable(
+    snapshot: StackSnapshot, resource_type: ResourceType, name: str, properties: Mapping[str, Any]
+) -> StackResource | None:
     """Return a replaced resource that still exists and has the desired properties.
 
     A rollback thereby restores the original resource with its data, instead of creating a new one.
     """
-    for row in board.rows:
+    for row in snapshot.rows:
         is_whole = row.status == Status.COMPLETE or (row.action, row.status) == _UNDELETED
-        is_free = row.is_former and row.name == name and not board.is_now(row)
+        is_free = row.is_former and row.name == name and not snapshot.is_current(row)
         if is_free and is_whole and row.thing_id and not row.state.former:
-            is_same = row.kind.type == kind.type
-            if is_same and not kind.changes(row.state.properties, properties):
+            is_same = row.resource_type.type == resource_type.type
+            if is_same and not resource_type.changes(row.state.properties, properties):
                 return row
     return None
 
@@ -292,71 +315,85 @@ def _same(board: Board, kind: Kind, name: str, properties: Mapping[str, Any]) ->
 _UNDELETED: Final = (Action.DELETE, Status.FAILED)
 
 
-def _treatment(
-    board: Board, kind: Kind, row: Row | None, properties: Mapping[str, Any]
-) -> tuple[Do, Sequence[str]]:
+def _step_type(
+    snapshot: StackSnapshot,
+    resource_type: ResourceType,
+    row: StackResource | None,
+    properties: Mapping[str, Any],
+) -> tuple[StepType, Sequence[str]]:
     """Decide whether to create, keep, update or replace a resource; also return what changed.
 
     Raises:
         StackValidationFailed: Heat or AWS would keep the resource, and we cannot update it.
     """
     if row is None:
-        return Do.CREATE, ()
-    is_nested = isinstance(kind, StackWithin)
-    are_templates = isinstance(kind, TemplateKind) and isinstance(row.kind, TemplateKind)
-    is_same_type = row.kind.type == kind.type or are_templates
+        return StepType.CREATE, ()
+    is_nested = isinstance(resource_type, NestedStack)
+    are_templates = isinstance(resource_type, TemplateResource) and isinstance(
+        row.resource_type, TemplateResource
+    )
+    is_same_type = row.resource_type.type == resource_type.type or are_templates
     # A nested stack whose creation failed may have healthy resources, which are to stay.
     repairable = (Action.UPDATE, Action.CREATE) if is_nested else (Action.UPDATE,)
     is_sound = row.status == Status.COMPLETE or row.action in repairable
     if not is_same_type or not is_sound or not row.thing_id:
-        return Do.RETIRE, ()
-    changed, resolved = kind.changes(row.state.properties, properties), row.state.resolved or {}
+        return StepType.RETIRE, ()
+    changed, resolved = (
+        resource_type.changes(row.state.properties, properties),
+        row.state.resolved or {},
+    )
     if row.state.former:  # an earlier update did not complete, so its properties are uncertain
-        changed = [*changed, *kind.changes(row.state.former, resolved)]
+        changed = [*changed, *resource_type.changes(row.state.former, resolved)]
     elif row.status == Status.COMPLETE:  # an id in place of its name is no change
-        changed = [name for name in changed if name in kind.changes(resolved, properties)]
+        changed = [name for name in changed if name in resource_type.changes(resolved, properties)]
     # A nested stack's template or files may differ although its properties do not.
     if not changed and row.status == Status.COMPLETE and not is_nested:
-        return Do.KEEP, ()
-    is_undone = board.is_rollback and row.action == Action.UPDATE and kind.can_change(changed)
-    if kind.needs_replacement(changed, properties) and not is_undone:
-        return Do.RETIRE, changed
-    kind.check_update(changed, before_update(row), properties)
-    return Do.UPDATE, changed
+        return StepType.KEEP, ()
+    is_undone = (
+        snapshot.is_rollback and row.action == Action.UPDATE and resource_type.can_change(changed)
+    )
+    if resource_type.needs_replacement(changed, properties) and not is_undone:
+        return StepType.RETIRE, changed
+    resource_type.check_update(changed, before_update(row), properties)
+    return StepType.UPDATE, changed
 
 
-def _removal(board: Board, row: Row) -> Step:
+def _removal(snapshot: StackSnapshot, row: StackResource) -> Step:
     """Return the step that deletes a resource, or only forgets it if its policy retains it."""
-    is_new = row.action == Action.CREATE and row.revision == board.revision - 1
+    is_new = row.action == Action.CREATE and row.revision == snapshot.revision - 1
     is_exempt = (
-        board.is_rollback and is_new and row.state.deletion_policy == RETAIN_EXCEPT_ON_CREATE
+        snapshot.is_rollback and is_new and row.state.deletion_policy == RETAIN_EXCEPT_ON_CREATE
     )
     return Step(
-        do=Do.FORGET if row.is_kept and not is_exempt else Do.DELETE, name=row.name, row=row
+        type=StepType.FORGET if row.is_kept and not is_exempt else StepType.DELETE,
+        name=row.name,
+        row=row,
     )
 
 
-def _clear(board: Board, there: Mapping[str, Row]) -> Iterable[Step]:
+def _cleanup(snapshot: StackSnapshot, current: Mapping[str, StackResource]) -> Iterable[Step]:
     """Yield the steps that remove replaced and dropped resources, dependents first."""
-    wanted = {there[name].id for name in board.design.resources}
-    left = [row for row in board.rows if row.id not in wanted]
+    desired = {current[name].id for name in snapshot.definition.resources}
+    left = [row for row in snapshot.rows if row.id not in desired]
     needed = {id_ for row in left for id_ in row.needs if id_ != row.id}
     for row in left:
-        if row.id not in needed and not board.is_now(row):
-            yield _removal(board, row)
+        if row.id not in needed and not snapshot.is_current(row):
+            yield _removal(snapshot, row)
 
 
-def is_over(board: Board) -> bool:
+def is_complete(snapshot: StackSnapshot) -> bool:
     """Return whether the action has reached the desired state."""
-    if board.is_check:
-        return all(board.is_now(row) or row.is_former or not row.thing_id for row in board.rows)
-    wanted = board.design.resources
-    return len(board.rows) == len(wanted) and all(
-        board.is_now(row) and row.status == Status.COMPLETE for row in board.rows
+    if snapshot.is_check:
+        return all(
+            snapshot.is_current(row) or row.is_former or not row.thing_id for row in snapshot.rows
+        )
+    desired = snapshot.definition.resources
+    return len(snapshot.rows) == len(desired) and all(
+        snapshot.is_current(row) and row.status == Status.COMPLETE for row in snapshot.rows
     )
 
 
-def before_update(row: Row) -> dict[str, Any]:
+def before_update(row: StackResource) -> dict[str, Any]:
     """Return the physical resource's properties before an update.
 
     Properties that an incomplete earlier update was changing are UNCERTAIN.

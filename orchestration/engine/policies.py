@@ -9,8 +9,8 @@ from typing import Any, Final, TypeVar
 
 from orchestration.errors import StackValidationFailed, at
 from orchestration.resources.properties import read_properties
-from orchestration.resources.resource_type import Kind
-from orchestration.template.design import Design
+from orchestration.resources.resource_type import ResourceType
+from orchestration.template.design import StackDefinition
 from orchestration.template.values import has_unknown
 
 DELETE: Final = "delete"
@@ -44,16 +44,16 @@ class Policies:
         return self.replacement == RETAIN if self.replacement else self.retains or was_retained
 
 
-def policies_of(design: Design, name: str, kind: Kind) -> Policies:
+def policies_of(definition: StackDefinition, name: str, resource_type: ResourceType) -> Policies:
     """Return the policies of a resource.
 
     Raises:
         StackValidationFailed: one is invalid, or not supported.
     """
-    resource, is_hot = design.resources[name], design.template.is_hot
+    resource, is_hot = definition.resources[name], definition.template.is_hot
 
     def read(word: str, expression: Any, reader: Callable[[Any], T]) -> T:
-        value = design.policy(name, word, expression)
+        value = definition.policy(name, word, expression)
         with at("resources", name, word):
             return reader(value)
 
@@ -61,12 +61,12 @@ def policies_of(design: Design, name: str, kind: Kind) -> Policies:
     deletion = read(words[0], resource.deletion, _deletion) or DELETE
     try:
         replacement = read("UpdateReplacePolicy", resource.replacement, _replacement)
-        update = read(words[1], resource.update_policy, partial(_update_policy, kind))
+        update = read(words[1], resource.update_policy, partial(_update_policy, resource_type))
         if resource.creation_policy:
             reason = "It is not supported. Remove it, and wait for signals with a WaitCondition."
             raise StackValidationFailed(reason, "resources", name, "CreationPolicy")
     except StackValidationFailed:
-        if not design.given.is_lenient:
+        if not definition.inputs.is_lenient:
             raise
         return Policies(deletion=deletion)
     return Policies(deletion=deletion, replacement=replacement, update=update)
@@ -85,11 +85,11 @@ def _replacement(written: Any) -> str:
     return DELETE if str(written).lower() == DELETE else RETAIN
 
 
-def _update_policy(kind: Kind, written: Any) -> dict[str, Any]:
+def _update_policy(resource_type: ResourceType, written: Any) -> dict[str, Any]:
     if not written:
         return {}
-    if not kind.update_policy:
-        raise StackValidationFailed(f"{kind.type} supports no update policy. Remove it.")
+    if not resource_type.update_policy:
+        raise StackValidationFailed(f"{resource_type.type} supports no update policy. Remove it.")
     if not isinstance(written, dict) or has_unknown(written):
         raise StackValidationFailed("It must be a mapping that refers to no resource.")
-    return read_properties(kind.update_policy, written)
+    return read_properties(resource_type.update_policy, written)

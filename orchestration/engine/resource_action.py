@@ -20,26 +20,26 @@ import trio
 from atoll.failures import Failure, InvalidError, UnavailableError, wire_name_of
 from atoll.log import get_logger
 from atoll.sql import DatabaseError
-from orchestration.engine.client import Asker
+from orchestration.engine.client import ServiceClient
 from orchestration.engine.job import ResourceJob, job_for
-from orchestration.engine.planner import Action, Row, Status, before_update
+from orchestration.engine.planner import Action, StackResource, Status, before_update
 from orchestration.engine.store import StoreClient
 from orchestration.errors import StackValidationFailed
 from orchestration.facade import Orchestration
 from orchestration.model import StackRow
 from orchestration.resources.properties import with_ids
-from orchestration.resources.resource_type import Kind, RefusedError
+from orchestration.resources.resource_type import RefusedError, ResourceType
 from orchestration.service import resources, stacks
 from orchestration.service.transaction import Transaction
-from orchestration.template.design import Given
+from orchestration.template.design import StackInputs
 from orchestration.template.secrecy import redact
 from orchestration.template.values import has_secret
 
-PATIENCE_S: Final = 60.0
+RETRY_S: Final = 60.0
 """How long a request is retried while a service is unavailable."""
-LOOK_S, LOOK_S_MAX = 0.1, 2.0
+POLL_S, POLL_S_MAX = 0.1, 2.0
 """The first and the longest interval between two polls of a resource."""
-_LATER: Final = frozenset((429, 503))
+_RETRYABLE: Final = frozenset((429, 503))
 _INVALID, _CONFLICT, _GONE = 400, 409, 404
 
 T = TypeVar("T")
@@ -47,37 +47,39 @@ T = TypeVar("T")
 log = get_logger()
 
 
-class LostError(Exception):
+class LeaseLostError(Exception):
     """This process has lost the stack's lease, or a newer action has superseded this one."""
 
 
-class Maker:
+class ResourceWorker:
     """Performs the resource operations of one stack action."""
 
     def __init__(
-        self, orchestration: Orchestration, holder: str, stack: StackRow, given: Given
+        self, orchestration: Orchestration, holder: str, stack: StackRow, inputs: StackInputs
     ) -> None:
         """Bind to the stack's row as it was when the action started."""
         self._orchestration = orchestration
         self._holder = holder
         self._stack = stack
-        self._given = given
-        neighbours = orchestration.neighbours
+        self._stack_inputs = inputs
+        clients = orchestration.clients
         rights = stacks.rights_of(stack)
-        self.asker = Asker(neighbours.identity, neighbours.operations, rights)
+        self.client = ServiceClient(clients.identity, clients.operations, rights)
         self._store = StoreClient(
             orchestration.world,
             orchestration.config,
-            neighbours.store_url,
-            neighbours.region,
-            self.asker,
+            clients.store_url,
+            clients.region,
+            self.client,
         )
 
-    def job(self, row: Row) -> ResourceJob:
+    def job(self, row: StackResource) -> ResourceJob:
         """Return the job for a resource."""
-        return job_for(self._orchestration, self._stack, self._given, row, self.asker, self._store)
+        return job_for(
+            self._orchestration, self._stack, self._stack_inputs, row, self.client, self._store
+        )
 
-    async def work_on(self, row: Row, *, is_new: bool) -> None:
+    async def perform(self, row: StackResource, *, is_new: bool) -> None:
         """Perform the row's action, and record whether it succeeded.
 
         On cancel: the next attempt resumes from the stored state.
@@ -97,10 +99,10 @@ class Maker:
             Action.CHECK: self._check,
         }
         try:
-            await verbs[Action(row.action)](row.kind, row, is_new)
+            await verbs[Action(row.action)](row.resource_type, row, is_new)
         except Failure as failure:
-            await self._fail(row, f"{_word(failure)}: resources.{row.name}: {failure}")
-        except (LostError, DatabaseError):  # the resource itself has not failed
+            await self._fail(row, f"{_error_name(failure)}: resources.{row.name}: {failure}")
+        except (LeaseLostError, DatabaseError):  # the resource itself has not failed
             raise
         except Exception as error:  # resource types may come from plug-ins
             properties = dict(row.state.properties)
@@ -112,61 +114,63 @@ class Maker:
             reason = f"{wire_name_of(error)}: resources.{row.name}: {error}"
             await self._fail(row, f"{reason} (see the cloud's log for details)")
 
-    async def _create(self, kind: Kind, row: Row, is_new: bool) -> None:
+    async def _create(self, resource_type: ResourceType, row: StackResource, is_new: bool) -> None:
         job = self.job(row)
         if row.state.resolved is None:
-            job.properties = await self._resolve(kind, row.state.properties)
-            await self._note(row, {}, resolved=job.properties)
+            job.properties = await self._resolve(resource_type, row.state.properties)
+            await self._save(row, {}, resolved=job.properties)
             is_new = True
         if not job.id:
-            job.id = await self._make(kind, job, is_new=is_new)
-            await self._note(row, {"thing_id": job.id})
-        await self._complete(kind, job, row)
+            job.id = await self._create_once(resource_type, job, is_new=is_new)
+            await self._save(row, {"thing_id": job.id})
+        await self._complete(resource_type, job, row)
 
-    async def _make(self, kind: Kind, job: ResourceJob, *, is_new: bool) -> str:
+    async def _create_once(
+        self, resource_type: ResourceType, job: ResourceJob, *, is_new: bool
+    ) -> str:
         """Create the physical resource and return its id. A retry first searches for it."""
         is_first = is_new
 
         async def make() -> str:
             nonlocal is_first
-            found = "" if is_first else await kind.find(job)
+            existing_id = "" if is_first else await resource_type.find(job)
             is_first = False
-            return found or await kind.create(job)
+            return existing_id or await resource_type.create(job)
 
-        return await self._persist(make, _LATER)
+        return await self._retry(make, _RETRYABLE)
 
-    async def _update(self, kind: Kind, row: Row, _is_new: bool) -> None:
+    async def _update(self, resource_type: ResourceType, row: StackResource, _is_new: bool) -> None:
         job = self.job(row)
-        job.properties = await self._resolve(kind, row.state.properties)
+        job.properties = await self._resolve(resource_type, row.state.properties)
         job.former = before_update(row)
-        await self._note(row, {}, resolved=job.properties, former=job.former)
-        await self._persist(lambda: kind.update(job), _LATER)
-        await self._complete(kind, job, row)
+        await self._save(row, {}, resolved=job.properties, former=job.former)
+        await self._retry(lambda: resource_type.update(job), _RETRYABLE)
+        await self._complete(resource_type, job, row)
 
-    async def _check(self, kind: Kind, row: Row, _is_new: bool) -> None:
+    async def _check(self, resource_type: ResourceType, row: StackResource, _is_new: bool) -> None:
         if self._stack["action"] == Action.CHECK:  # a rollback also checks what it restores
-            await self._persist(lambda: kind.check_health(self.job(row)), _LATER)
-        attributes = await self._persist(lambda: kind.show(self.job(row)), _LATER)
+            await self._retry(lambda: resource_type.check_health(self.job(row)), _RETRYABLE)
+        attributes = await self._retry(lambda: resource_type.show(self.job(row)), _RETRYABLE)
         await self._end(row, attributes=dict(attributes))
 
-    async def _delete(self, kind: Kind, row: Row, _is_new: bool) -> None:
+    async def _delete(self, resource_type: ResourceType, row: StackResource, _is_new: bool) -> None:
         job = self.job(row)
         if not job.id and row.state.resolved is not None:
-            job.id = await self._find_leftover(kind, job)
+            job.id = await self._find_leftover(resource_type, job)
         try:
             if job.id:
-                await self._until(lambda: kind.delete(job), {*_LATER, _CONFLICT})
+                await self._poll_until(lambda: resource_type.delete(job), {*_RETRYABLE, _CONFLICT})
         except RefusedError as error:
             if error.status != _GONE:
                 raise
         await self._end(row)
 
-    async def _find_leftover(self, kind: Kind, job: ResourceJob) -> str:
+    async def _find_leftover(self, resource_type: ResourceType, job: ResourceJob) -> str:
         """Return the id of what a failed creation left; invalid properties created nothing."""
         # Never guess here that a resource without a record is ours; see `Unmarked.find`.
         job = replace(job, given=replace(job.given, is_lenient=False))
         try:
-            return await self._persist(lambda: kind.find(job), _LATER)
+            return await self._retry(lambda: resource_type.find(job), _RETRYABLE)
         except InvalidError:
             return ""
         except RefusedError as error:
@@ -174,51 +178,57 @@ class Maker:
                 raise
             return ""
 
-    async def _complete(self, kind: Kind, job: ResourceJob, row: Row) -> None:
-        await self._until(lambda: kind.settle(job), _LATER)
-        attributes = await self._persist(lambda: kind.show(job), _LATER)
+    async def _complete(
+        self, resource_type: ResourceType, job: ResourceJob, row: StackResource
+    ) -> None:
+        await self._poll_until(lambda: resource_type.settle(job), _RETRYABLE)
+        attributes = await self._retry(lambda: resource_type.show(job), _RETRYABLE)
         await self._end(row, attributes=dict(attributes), former={})
 
-    async def _resolve(self, kind: Kind, properties: Mapping[str, Any]) -> dict[str, Any]:
-        schema = kind.schema(self._given)
-        return await self._persist(lambda: with_ids(schema, properties, self.asker.find_id), _LATER)
+    async def _resolve(
+        self, resource_type: ResourceType, properties: Mapping[str, Any]
+    ) -> dict[str, Any]:
+        schema = resource_type.schema(self._stack_inputs)
+        return await self._retry(
+            lambda: with_ids(schema, properties, self.client.find_id), _RETRYABLE
+        )
 
-    async def _until(self, look: Callable[[], Awaitable[bool]], later: Any) -> None:
+    async def _poll_until(self, is_done: Callable[[], Awaitable[bool]], retryable: Any) -> None:
         """Poll, with back-off, until a function returns true."""
-        pause_s = LOOK_S
-        while not await self._persist(look, later):
+        pause_s = POLL_S
+        while not await self._retry(is_done, retryable):
             await trio.sleep(pause_s)
-            pause_s = min(pause_s * 1.5, LOOK_S_MAX)
+            pause_s = min(pause_s * 1.5, POLL_S_MAX)
 
-    async def _persist(self, work: Callable[[], Awaitable[T]], later: Any) -> T:
+    async def _retry(self, function: Callable[[], Awaitable[T]], retryable: Any) -> T:
         """Call a function, retrying with back-off on the given HTTP statuses.
 
         Raises:
-            Failure: the service rejected the request, or was unavailable for `PATIENCE_S`.
+            Failure: the service rejected the request, or was unavailable for `RETRY_S`.
         """
-        until_s, pause_s = trio.current_time() + PATIENCE_S, LOOK_S
+        until_s, pause_s = trio.current_time() + RETRY_S, POLL_S
         while True:
             try:
-                return await work()
+                return await function()
             except (RefusedError, UnavailableError) as error:
-                is_later = isinstance(error, UnavailableError) or error.status in later
+                is_later = isinstance(error, UnavailableError) or error.status in retryable
                 if not is_later or trio.current_time() > until_s:
                     raise
             await trio.sleep(pause_s)
-            pause_s = min(pause_s * 1.5, LOOK_S_MAX)
+            pause_s = min(pause_s * 1.5, POLL_S_MAX)
 
-    async def _note(self, row: Row, changes: Mapping[str, Any], **state: Any) -> None:
+    async def _save(self, row: StackResource, changes: Mapping[str, Any], **state: Any) -> None:
         def run(transaction: Transaction) -> None:
-            self._check_held(transaction)
+            self._check_lease(transaction)
             resources.update_silently(transaction, row.id, changes, **state)
 
         await self._orchestration.write(run)
 
-    async def _end(self, row: Row, **state: Any) -> None:
+    async def _end(self, row: StackResource, **state: Any) -> None:
         """Record that the resource's action is complete."""
 
         def run(transaction: Transaction) -> None:
-            self._check_held(transaction)
+            self._check_lease(transaction)
             done = {"status": Status.COMPLETE, "reason": ""}
             resources.change(transaction, row.id, done, **state)
             if row.action == Action.DELETE:
@@ -226,15 +236,15 @@ class Maker:
 
         await self._orchestration.write(run)
 
-    async def _fail(self, row: Row, reason: str) -> None:
+    async def _fail(self, row: StackResource, reason: str) -> None:
         def run(transaction: Transaction) -> None:
-            self._check_held(transaction)
+            self._check_lease(transaction)
             failed = {"status": Status.FAILED, "reason": reason}
             resources.change(transaction, row.id, failed)
 
         await self._orchestration.write(run)
 
-    def _check_held(self, tx: Transaction) -> None:
+    def _check_lease(self, tx: Transaction) -> None:
         """Check that this process still holds the stack's lease, for the same action.
 
         Raises:
@@ -245,10 +255,10 @@ class Maker:
             self._holder,
             self._stack["revision"],
         ):
-            raise LostError
+            raise LeaseLostError
 
 
-def _word(failure: Failure) -> str:
+def _error_name(failure: Failure) -> str:
     """Return the name that Heat uses for an error in a status reason."""
     if isinstance(failure, RefusedError):
         return _WORDS.get(failure.status, "Error")

@@ -16,19 +16,19 @@ from atoll.log import get_logger
 from atoll.saga import LeaseQueue
 from atoll.sql import DatabaseError
 from orchestration.engine import completion
-from orchestration.engine.blueprint import design_for
+from orchestration.engine.blueprint import definition_for
 from orchestration.engine.planner import Status
-from orchestration.engine.resource_action import LostError
-from orchestration.engine.stack_action import Act, is_ours, stack_leases
+from orchestration.engine.resource_action import LeaseLostError
+from orchestration.engine.stack_action import StackAction, is_ours, stack_leases
 from orchestration.facade import Orchestration
 from orchestration.model import StackRow
 from orchestration.model import stacks as table
 from orchestration.service import stacks
 from orchestration.service.transaction import Transaction
-from orchestration.service.trusts import give_back, read_rights
-from orchestration.template.design import Design
+from orchestration.service.trusts import read_rights, release
+from orchestration.template.design import StackDefinition
 
-LOOK_S: Final = 10.0
+POLL_S: Final = 10.0
 """Poll interval for stacks whose lease has expired, and the pause after an error."""
 _IS_IN_PROGRESS: Final = (table.c.status == Status.IN_PROGRESS) & (table.c.deleted_at == "")
 
@@ -43,7 +43,7 @@ class Runner:
         self._orchestration = orchestration
         self._holder = holder
         self._leases = stack_leases(holder)
-        self._acts: dict[str, Act] = {}
+        self._actions: dict[str, StackAction] = {}
         self._queue = LeaseQueue(
             "stack",
             poll=self._poll,
@@ -60,9 +60,9 @@ class Runner:
                     await self._queue.resume(nursery)
                 except DatabaseError as error:  # perhaps it is busy; the next poll retries
                     log.warning("stacks wait for the database", reason=str(error))
-                for stack_id in await self._orchestration.next_stale(LOOK_S):
-                    if act := self._acts.get(stack_id):
-                        act.news.set()
+                for stack_id in await self._orchestration.next_stale(POLL_S):
+                    if action := self._actions.get(stack_id):
+                        action.wake_up.set()
 
     async def _poll(self) -> list[str]:
         def find(tx: Transaction) -> list[str]:
@@ -80,35 +80,35 @@ class Runner:
     async def _advance(self, stack_id: str) -> str | None:
         """Run one stack action. Pause after an error, since the queue would retry it at once."""
         try:
-            return stack_id if await self._act(stack_id) else None
+            return stack_id if await self._run_action(stack_id) else None
         except Failure as failure:
             log.warning("a stack waits", stack=stack_id, reason=str(failure))
         except Exception as error:
             log.error("a stack waits", error, stack=stack_id)
-        await trio.sleep(LOOK_S)
+        await trio.sleep(POLL_S)
         return None
 
-    async def _act(self, stack_id: str) -> bool:
+    async def _run_action(self, stack_id: str) -> bool:
         """Run one stack action; return whether another may follow, such as a rollback."""
         stack = await self._orchestration.read(stacks.get, stack_id)
         if stack is None or stack["holder"] != self._holder:
             return False
-        await give_back_former(self._orchestration, stack)
+        await release_former(self._orchestration, stack)
         if not is_ours(stack, stack, self._holder):
             return False
-        design = await self._design(stack)
-        if design is not None:
-            act = Act(self._orchestration, self._holder, stack, design, trio.Event())
-            self._acts[stack_id] = act
+        definition = await self._definition(stack)
+        if definition is not None:
+            action = StackAction(self._orchestration, self._holder, stack, definition, trio.Event())
+            self._actions[stack_id] = action
             try:
-                await act.run()
-            except LostError:
+                await action.run()
+            except LeaseLostError:
                 log.debug("a stack has something else to do", stack=stack_id)
             finally:
-                del self._acts[stack_id]
+                del self._actions[stack_id]
         return True
 
-    async def _design(self, stack: StackRow) -> Design | None:
+    async def _definition(self, stack: StackRow) -> StackDefinition | None:
         """Build the stack's definition. If it is invalid, fail the action and return None."""
 
         def fail(tx: Transaction, reason: str) -> None:
@@ -117,16 +117,16 @@ class Runner:
                 completion.fail(tx, fresh, reason)
 
         try:
-            return await design_for(self._orchestration, stack)
+            return await definition_for(self._orchestration, stack)
         except InvalidError as failure:
             await self._orchestration.write(fail, str(failure))
             return None
 
 
-async def give_back_former(orchestration: Orchestration, stack: StackRow) -> None:
+async def release_former(orchestration: Orchestration, stack: StackRow) -> None:
     """Delete the trusts that a stack used for earlier actions."""
     if not stack["former_rights"]:
         return
     for stored in stack["former_rights"]:
-        await give_back(orchestration.neighbours.identity, read_rights(stored))
+        await release(orchestration.clients.identity, read_rights(stored))
     await orchestration.write(stacks.update_silently, stack["id"], {"former_rights": []})

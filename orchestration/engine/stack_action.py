@@ -16,16 +16,23 @@ from atoll.saga import Leases
 from atoll.sql.clock import now_ms
 from orchestration.engine import completion, planner
 from orchestration.engine.health import survivors
-from orchestration.engine.planner import Action, Board, Do, Row, Status, Step
-from orchestration.engine.resource_action import LostError, Maker
+from orchestration.engine.planner import (
+    Action,
+    StackResource,
+    StackSnapshot,
+    Status,
+    Step,
+    StepType,
+)
+from orchestration.engine.resource_action import LeaseLostError, ResourceWorker
 from orchestration.errors import StackValidationFailed
 from orchestration.facade import Orchestration
 from orchestration.model import StackRow
 from orchestration.model import stacks as table
-from orchestration.resources.registry import kind_of
+from orchestration.resources.registry import type_of
 from orchestration.service import resources, stacks, tree
 from orchestration.service.transaction import Transaction
-from orchestration.template.design import Design
+from orchestration.template.design import StackDefinition
 from orchestration.template.secrecy import mark_echoes, redact
 
 HOLD_S: Final = 60.0
@@ -37,7 +44,7 @@ log = get_logger()
 
 
 @dataclass(frozen=True, kw_only=True)
-class _Look:
+class _Progress:
     """A stack's state after planned steps were recorded.
 
     Attributes:
@@ -45,12 +52,12 @@ class _Look:
         is_late: whether the stack's timeout has passed.
     """
 
-    board: Board
-    fresh: frozenset[str]
+    snapshot: StackSnapshot
+    started: frozenset[str]
     is_late: bool
 
 
-class Act:
+class StackAction:
     """One create, update, delete, rollback, check or adoption of a stack."""
 
     def __init__(
@@ -58,8 +65,8 @@ class Act:
         orchestration: Orchestration,
         holder: str,
         stack: StackRow,
-        design: Design,
-        news: trio.Event,
+        definition: StackDefinition,
+        wake_up: trio.Event,
     ) -> None:
         """Prepare the action.
 
@@ -71,11 +78,11 @@ class Act:
         self._orchestration = orchestration
         self._holder = holder
         self._stack = stack
-        self._design = design
-        self._maker = Maker(orchestration, holder, stack, design.given)
+        self._definition = definition
+        self._worker = ResourceWorker(orchestration, holder, stack, definition.inputs)
         self._working: dict[str, trio.CancelScope] = {}
         self._compute = partial(orchestration.compute, stack["project_id"])
-        self.news = news
+        self.wake_up = wake_up
 
     async def run(self) -> None:
         """Run the action until it completes or fails.
@@ -88,55 +95,59 @@ class Act:
         stop, failing_s, steps = "", 0.0, list[Step]()
         async with trio.open_nursery() as nursery:
             while True:
-                self.news = trio.Event()
+                self.wake_up = trio.Event()
                 working = frozenset(self._working)
                 try:
-                    look = await self._orchestration.write(self._look, steps, working, stop)
+                    progress = await self._orchestration.write(
+                        self._record_steps, steps, working, stop
+                    )
                 except InvalidError as failure:  # its steps were rolled back
                     stop = str(failure)
-                    look = await self._orchestration.write(self._look, [], working, stop)
-                if look is None:
+                    progress = await self._orchestration.write(
+                        self._record_steps, [], working, stop
+                    )
+                if progress is None:
                     nursery.cancel_scope.cancel()
                     break
-                board, now_s = look.board, trio.current_time()
-                for row in board.rows:
-                    if _is_open(board, row) and row.id not in working:
+                snapshot, now_s = progress.snapshot, trio.current_time()
+                for row in snapshot.rows:
+                    if _is_open(snapshot, row) and row.id not in working:
                         self._working[row.id] = trio.CancelScope()
-                        nursery.start_soon(self._make, row, row.id in look.fresh)
+                        nursery.start_soon(self._perform, row, row.id in progress.started)
                 # Planning evaluates the template, so it must not hold the database's write lock.
                 # Its steps stay valid: meanwhile only resources that are in progress can change.
-                steps = [] if stop else await self._compute(planner.decide, board)
+                steps = [] if stop else await self._compute(planner.plan, snapshot)
                 if steps:
                     continue
-                if not self._working and not board.is_working:
-                    await self._end(board, stop)
+                if not self._working and not snapshot.is_working:
+                    await self._end(snapshot, stop)
                     return
-                if board.failures and not failing_s:
+                if snapshot.failures and not failing_s:
                     failing_s = now_s
-                if look.is_late:
+                if progress.is_late:
                     stop = f"Timed out: the stack did not complete within {self._minutes} min."
                 elif failing_s and now_s - failing_s > GRACE_S:
-                    stop = f"Stopped, because {board.failures[0].name} failed."
+                    stop = f"Stopped, because {snapshot.failures[0].name} failed."
                 if stop:
                     for scope in self._working.values():
                         scope.cancel()
                 with trio.move_on_after(RENEW_S):
-                    await self.news.wait()
-        raise LostError
+                    await self.wake_up.wait()
+        raise LeaseLostError
 
     @property
     def _minutes(self) -> int:
         return int(self._stack["timeout_min"])
 
-    async def _make(self, row: Row, is_new: bool) -> None:
+    async def _perform(self, row: StackResource, is_new: bool) -> None:
         try:
             with self._working[row.id]:
-                await self._maker.work_on(row, is_new=is_new)
-        except LostError:
+                await self._worker.perform(row, is_new=is_new)
+        except LeaseLostError:
             log.debug("a resource is left to others", resource=row.name)
         finally:
             del self._working[row.id]
-            self.news.set()
+            self.wake_up.set()
 
     async def _keep_survivors(self) -> None:
         """Record failed creations of healthy resources as failed updates, which are retried."""
@@ -149,12 +160,12 @@ class Act:
 
         rows = await self._orchestration.read(resources.of_stack, self._stack["id"])
         earlier = [row for row in rows if row.revision != self._stack["revision"]]
-        if kept := await survivors(earlier, self._maker.job):
+        if kept := await survivors(earlier, self._worker.job):
             await self._orchestration.write(record)
 
-    def _look(
+    def _record_steps(
         self, tx: Transaction, steps: Sequence[Step], working: frozenset[str], stop: str
-    ) -> _Look | None:
+    ) -> _Progress | None:
         """Renew the lease and record planned steps; return None if the stack was taken over.
 
         Args:
@@ -165,82 +176,86 @@ class Act:
         if stack is None or not is_ours(stack, self._stack, self._holder):
             return None
         stack_leases(self._holder).renew(tx.connection, table.c.id == stack["id"])
-        board = self._board(tx, stack)
-        before = frozenset(row.id for row in board.rows if _is_open(board, row))
+        snapshot = self._snapshot(tx, stack)
+        before = frozenset(row.id for row in snapshot.rows if _is_open(snapshot, row))
         if stop:
             for id_ in before - working:
                 resources.change(tx, id_, {"status": Status.FAILED, "reason": stop})
-            board = self._board(tx, stack)
+            snapshot = self._snapshot(tx, stack)
         elif steps:
             for step in steps:
-                resources.apply(tx, stack, self._design, step)
-            if any(step.do in (Do.CREATE, Do.UPDATE) for step in steps):
+                resources.apply(tx, stack, self._definition, step)
+            if any(step.type in (StepType.CREATE, StepType.UPDATE) for step in steps):
                 tree.check(tx, stack["id"])
-            board = self._board(tx, stack)
-        opened = frozenset(row.id for row in board.rows if _is_open(board, row))
+            snapshot = self._snapshot(tx, stack)
+        opened = frozenset(row.id for row in snapshot.rows if _is_open(snapshot, row))
         is_late = now_ms(tx.connection) > stack["deadline_ms"]
-        return _Look(board=board, fresh=opened - before, is_late=is_late)
+        return _Progress(snapshot=snapshot, started=opened - before, is_late=is_late)
 
-    def _board(self, tx: Transaction, stack: StackRow) -> Board:
-        given = self._design.given
-        return Board(
-            design=self._design,
+    def _snapshot(self, tx: Transaction, stack: StackRow) -> StackSnapshot:
+        inputs = self._definition.inputs
+        return StackSnapshot(
+            definition=self._definition,
             revision=stack["revision"],
             is_check=stack["action"] == Action.CHECK,
             is_rollback=stack["action"] == Action.ROLLBACK,
             rows=resources.of_stack(tx, stack["id"]),
-            kind_of=lambda type_: kind_of(type_, given),
+            type_of=lambda type_: type_of(type_, inputs),
         )
 
-    async def _end(self, board: Board, stop: str) -> None:
+    async def _end(self, snapshot: StackSnapshot, stop: str) -> None:
         """Record the action's success, with the stack's outputs, or its failure."""
         outputs = None
-        if planner.is_over(board) and not board.failures:
-            board = await self._refreshed(board)
-            outputs = await self._compute(completion.evaluate_outputs, board)
-        await self._orchestration.write(self._settle, board, outputs, stop)
+        if planner.is_complete(snapshot) and not snapshot.failures:
+            snapshot = await self._refreshed(snapshot)
+            outputs = await self._compute(completion.evaluate_outputs, snapshot)
+        await self._orchestration.write(self._record_result, snapshot, outputs, stop)
 
-    def _settle(
-        self, tx: Transaction, board: Board, outputs: completion.Outputs | None, stop: str
+    def _record_result(
+        self,
+        tx: Transaction,
+        snapshot: StackSnapshot,
+        outputs: completion.Outputs | None,
+        stop: str,
     ) -> None:
         stack = stacks.get(tx, self._stack["id"])
         if stack is None or not is_ours(stack, self._stack, self._holder):
             return
         if outputs is not None:
-            completion.complete(tx, stack, board, outputs)
+            completion.complete(tx, stack, snapshot, outputs)
         else:
-            completion.fail(tx, stack, completion.reason_of(stack, board, stop))
+            completion.fail(tx, stack, completion.reason_of(stack, snapshot, stop))
 
-    async def _refreshed(self, board: Board) -> Board:
+    async def _refreshed(self, snapshot: StackSnapshot) -> StackSnapshot:
         """Read the attributes of the resources that outputs refer to again.
 
         A later resource may have changed them, as a floating IP changes a server's addresses.
         """
-        asked = await self._compute(_asked_by_outputs, board.design)
+        referenced = await self._compute(_referenced_by_outputs, snapshot.definition)
         rows = []
-        for row in board.rows:
-            if row.name in asked and not row.is_former:
+        for row in snapshot.rows:
+            if row.name in referenced and not row.is_former:
                 try:
-                    attributes = await row.kind.show(self._maker.job(row))
+                    attributes = await row.resource_type.show(self._worker.job(row))
                     marked = mark_echoes(dict(attributes), row.state.properties)
                     row = replace(row, state=replace(row.state, attributes=marked))
                 except Failure as failure:
                     reason = redact(str(failure), row.state.properties)
                     log.info("an output may be old", resource=row.name, reason=reason)
             rows.append(row)
-        return replace(board, rows=rows)
+        return replace(snapshot, rows=rows)
 
 
-def _asked_by_outputs(design: Design) -> set[str]:
-    asked: set[str] = set()
-    for output in design.outputs():
+def _referenced_by_outputs(definition: StackDefinition) -> set[str]:
+    referenced: set[str] = set()
+    for output in definition.outputs():
         with suppress(StackValidationFailed):  # the output will show its error
-            asked |= design.asked(output)
-    return asked
+            referenced |= definition.referenced(output)
+    return referenced
 
 
-def _is_open(board: Board, row: Row) -> bool:
-    return board.is_now(row) and row.status == Status.IN_PROGRESS
+def _is_open(snapshot: StackSnapshot, row: StackResource) -> bool:
+    return snapshot.is_current(row) and row.status == Status.IN_PROGRESS
 
 
 def is_ours(stack: StackRow, begun: StackRow, holder: str) -> bool:

@@ -11,17 +11,17 @@ from atoll.failures import ConflictError, InvalidError
 from orchestration.resources.cinder import Volume, VolumeAttachment, check_growth
 from orchestration.resources.interfaces import interfaces_of
 from orchestration.resources.marks import find_tagged
-from orchestration.resources.neutron import SecurityGroup, gone
+from orchestration.resources.neutron import SecurityGroup, delete_if_present
 from orchestration.resources.nova import Server
 from orchestration.resources.properties import (
+    INTEGER,
     LIST,
     MAP,
     UNCERTAIN,
-    WHOLE,
     Property,
     read_properties,
 )
-from orchestration.resources.resource_type import Job, Kind
+from orchestration.resources.resource_type import Job, ResourceType
 
 _TAGS: Final = Property(
     type=LIST,
@@ -33,14 +33,14 @@ _TAGS: Final = Property(
 )
 
 
-def _tags(job: Job, told: Mapping[str, Any]) -> dict[str, Any]:
+def _tags(job: Job, properties: Mapping[str, Any]) -> dict[str, Any]:
     """Convert AWS tags to a name and metadata; the tag `Name` becomes the name."""
-    metadata = {one["Key"]: one["Value"] for one in told.get("Tags", ())}
+    metadata = {one["Key"]: one["Value"] for one in properties.get("Tags", ())}
     name = metadata.pop("Name", None)
     return {"metadata": metadata, **({"name": name} if name else {})}
 
 
-class Translated(Kind):
+class Translated(ResourceType):
     """An AWS type that translates its properties and delegates to an OpenStack type.
 
     Attributes:
@@ -50,14 +50,18 @@ class Translated(Kind):
         attribute_names: AWS attribute → inner attribute.
     """
 
-    inner: Kind
-    told: Mapping[str, str] = {}
+    inner: ResourceType
+    property_names: Mapping[str, str] = {}
     affects: Mapping[str, Sequence[str]] = {"Tags": ("name", "metadata")}
-    shown: Mapping[str, str] = {}
+    attribute_names: Mapping[str, str] = {}
 
-    def translate(self, job: Job, told: Mapping[str, Any]) -> dict[str, Any]:
+    def translate(self, job: Job, properties: Mapping[str, Any]) -> dict[str, Any]:
         """Translate AWS properties into the inner type's."""
-        return {there: told[here] for here, there in self.told.items() if here in told}
+        return {
+            there: properties[here]
+            for here, there in self.property_names.items()
+            if here in properties
+        }
 
     def job(self, job: Job) -> Job:
         """Return a job with the inner type's properties."""
@@ -69,11 +73,13 @@ class Translated(Kind):
         known |= {name: job[name] for name in uncertain if job[name] is not None}
         former = self._inner_properties(job, known)
         for name in uncertain:
-            former |= dict.fromkeys(self.affects.get(name) or [self.told[name]], UNCERTAIN)
+            former |= dict.fromkeys(
+                self.affects.get(name) or [self.property_names[name]], UNCERTAIN
+            )
         return job.saying(properties, former)
 
-    def _inner_properties(self, job: Job, told: Mapping[str, Any]) -> dict[str, Any]:
-        return read_properties(self.inner.properties, self.translate(job, told))
+    def _inner_properties(self, job: Job, properties: Mapping[str, Any]) -> dict[str, Any]:
+        return read_properties(self.inner.properties, self.translate(job, properties))
 
     def _unchecked(self, job: Job) -> Job:
         """Return the job with renamed properties only, so that a bad one cannot stop a deletion."""
@@ -97,8 +103,8 @@ class Translated(Kind):
 
     async def show(self, job: Job) -> Mapping[str, Any]:
         """Return the attributes under AWS's names."""
-        found = await self.inner.show(self.job(job))
-        return {here: found.get(there, "") for here, there in self.shown.items()}
+        attributes = await self.inner.show(self.job(job))
+        return {here: attributes.get(there, "") for here, there in self.attribute_names.items()}
 
     async def check_health(self, job: Job) -> None:
         """Delegate to the inner type."""
@@ -117,7 +123,7 @@ class Instance(Translated):
     inner = Server()
     survives_failed_creation = True
     follows = Server.follows
-    told: Mapping[str, str] = {
+    property_names: Mapping[str, str] = {
         "ImageId": "image",
         "InstanceType": "flavor",
         "KeyName": "key_name",
@@ -138,9 +144,7 @@ class Instance(Translated):
             type=LIST, is_updatable=True, entries=Property(names="security_group")
         ),
         "SecurityGroups": Property(type=LIST, entries=Property(names="security_group")),
-        "UserData": Property(
-            is_immutable=True, about="User data, base64-encoded."
-        ),
+        "UserData": Property(is_immutable=True, about="User data, base64-encoded."),
         "AvailabilityZone": Property(about="Its availability zone."),
         "Tags": _TAGS,
     }
@@ -152,20 +156,22 @@ class Instance(Translated):
         "AvailabilityZone": "Its availability zone.",
     }
 
-    def translate(self, job: Job, told: Mapping[str, Any]) -> dict[str, Any]:
+    def translate(self, job: Job, properties: Mapping[str, Any]) -> dict[str, Any]:
         """Translate the properties into those of OS::Nova::Server."""
-        groups = [*told.get("SecurityGroupIds", ()), *told.get("SecurityGroups", ())]
-        found = super().translate(job, told) | _tags(job, told)
+        groups = [*properties.get("SecurityGroupIds", ()), *properties.get("SecurityGroups", ())]
+        translated = super().translate(job, properties) | _tags(job, properties)
         if groups:
-            found["security_groups"] = groups
-        if "SubnetId" in told:
-            found["networks"] = [{"subnet": told["SubnetId"]}]
-        if "UserData" in told:
+            translated["security_groups"] = groups
+        if "SubnetId" in properties:
+            translated["networks"] = [{"subnet": properties["SubnetId"]}]
+        if "UserData" in properties:
             try:
-                found["user_data"] = b64decode(told["UserData"], validate=True).decode()
+                translated["user_data"] = b64decode(properties["UserData"], validate=True).decode()
             except (binascii.Error, ValueError) as error:
-                raise InvalidError("UserData is not base64-encoded text; use Fn::Base64.") from error
-        return found
+                raise InvalidError(
+                    "UserData is not base64-encoded text; use Fn::Base64."
+                ) from error
+        return translated
 
     async def show(self, job: Job) -> Mapping[str, Any]:
         """Return the instance's addresses and availability zone."""
@@ -189,25 +195,23 @@ class AwsVolume(Translated):
     about = "A volume."
     inner = Volume()
     survives_failed_creation = True
-    told: Mapping[str, str] = {
+    property_names: Mapping[str, str] = {
         "Size": "size",
         "SnapshotId": "snapshot_id",
         "AvailabilityZone": "availability_zone",
     }
-    shown: Mapping[str, str] = {"VolumeId": "id"}
+    attribute_names: Mapping[str, str] = {"VolumeId": "id"}
     properties: Mapping[str, Property] = {
         "AvailabilityZone": Property(is_immutable=True, about="Its availability zone."),
-        "Size": Property(type=WHOLE, is_updatable=True, about="Its size in GiB, which can grow."),
-        "SnapshotId": Property(
-            names="snapshot", is_immutable=True, about="The source snapshot."
-        ),
+        "Size": Property(type=INTEGER, is_updatable=True, about="Its size in GiB, which can grow."),
+        "SnapshotId": Property(names="snapshot", is_immutable=True, about="The source snapshot."),
         "Tags": _TAGS,
     }
     attributes: Mapping[str, str] = {"VolumeId": "Its id."}
 
-    def translate(self, job: Job, told: Mapping[str, Any]) -> dict[str, Any]:
+    def translate(self, job: Job, properties: Mapping[str, Any]) -> dict[str, Any]:
         """Translate the properties into those of OS::Cinder::Volume."""
-        return super().translate(job, told) | _tags(job, told)
+        return super().translate(job, properties) | _tags(job, properties)
 
     def check_update(
         self, names: Sequence[str], former: Mapping[str, Any], properties: Mapping[str, Any]
@@ -224,7 +228,7 @@ class AwsVolumeAttachment(Translated):
     about = "Attaches a volume to a server."
     inner = VolumeAttachment()
     replaces_first = True
-    told: Mapping[str, str] = {
+    property_names: Mapping[str, str] = {
         "InstanceId": "instance_uuid",
         "VolumeId": "volume_id",
         "Device": "mountpoint",
@@ -245,8 +249,8 @@ def _rule(*, is_ingress: bool) -> Property:
             type=MAP,
             members={
                 "IpProtocol": Property(is_required=True),
-                "FromPort": Property(type=WHOLE),
-                "ToPort": Property(type=WHOLE),
+                "FromPort": Property(type=INTEGER),
+                "ToPort": Property(type=INTEGER),
                 "CidrIp": Property(),
                 "CidrIpv6": Property(),
                 f"{other}SecurityGroupId": Property(names="security_group"),
@@ -263,12 +267,12 @@ class AwsSecurityGroup(Translated):
     type = "AWS::EC2::SecurityGroup"
     about = "A security group with its rules."
     inner = SecurityGroup()
-    told: Mapping[str, str] = {"GroupName": "name", "GroupDescription": "description"}
+    property_names: Mapping[str, str] = {"GroupName": "name", "GroupDescription": "description"}
     affects: Mapping[str, Sequence[str]] = {
         "SecurityGroupIngress": ("rules",),
         "SecurityGroupEgress": ("rules",),
     }
-    shown: Mapping[str, str] = {"GroupId": "id"}
+    attribute_names: Mapping[str, str] = {"GroupId": "id"}
     properties: Mapping[str, Property] = {
         "GroupName": Property(about="Its name."),
         "GroupDescription": Property(is_required=True, about="Its description."),
@@ -278,30 +282,37 @@ class AwsSecurityGroup(Translated):
     }
     attributes: Mapping[str, str] = {"GroupId": "Its id."}
 
-    def translate(self, job: Job, told: Mapping[str, Any]) -> dict[str, Any]:
+    def translate(self, job: Job, properties: Mapping[str, Any]) -> dict[str, Any]:
         """Translate the properties into those of OS::Neutron::SecurityGroup."""
-        rules = [_translate_rule("ingress", one) for one in told.get("SecurityGroupIngress", ())]
-        rules += [_translate_rule("egress", one) for one in told.get("SecurityGroupEgress", ())]
-        return {**super().translate(job, told), "rules": rules}
+        rules = [
+            _translate_rule("ingress", one) for one in properties.get("SecurityGroupIngress", ())
+        ]
+        rules += [
+            _translate_rule("egress", one) for one in properties.get("SecurityGroupEgress", ())
+        ]
+        return {**super().translate(job, properties), "rules": rules}
 
 
-def _translate_rule(direction: str, told: Mapping[str, Any]) -> dict[str, Any]:
-    protocol = str(told["IpProtocol"]).lower()
-    rule: dict[str, Any] = {"direction": direction, "description": told.get("Description")}
+def _translate_rule(direction: str, properties: Mapping[str, Any]) -> dict[str, Any]:
+    protocol = str(properties["IpProtocol"]).lower()
+    rule: dict[str, Any] = {"direction": direction, "description": properties.get("Description")}
     if protocol != "-1":
         rule["protocol"] = protocol
         for here, there in (("FromPort", "port_range_min"), ("ToPort", "port_range_max")):
-            if told.get(here, -1) != -1:
-                rule[there] = told[here]
-    if told.get("CidrIpv6"):
-        rule |= {"ethertype": "IPv6", "remote_ip_prefix": told["CidrIpv6"]}
-    elif told.get("CidrIp"):
-        rule["remote_ip_prefix"] = told["CidrIp"]
-    group = next((told[name] for name in told if "SecurityGroup" in name and told[name]), None)
+            if properties.get(here, -1) != -1:
+                rule[there] = properties[here]
+    if properties.get("CidrIpv6"):
+        rule |= {"ethertype": "IPv6", "remote_ip_prefix": properties["CidrIpv6"]}
+    elif properties.get("CidrIp"):
+        rule["remote_ip_prefix"] = properties["CidrIp"]
+    group = next(
+        (properties[name] for name in properties if "SecurityGroup" in name and properties[name]),
+        None,
+    )
     return {**rule, "remote_mode": "remote_group_id", "remote_group_id": group} if group else rule
 
 
-class Eip(Kind):
+class Eip(ResourceType):
     """AWS::EC2::EIP: a floating IP of the first external network."""
 
     type = "AWS::EC2::EIP"
@@ -321,9 +332,9 @@ class Eip(Kind):
         listed = await job.ask("network", "GET", "/v2.0/networks?router:external=true")
         if not listed["networks"]:
             raise ConflictError("There is no external network to take an address from.")
-        asked = {"floating_network_id": listed["networks"][0]["id"], "tags": [job.mark]}
-        made = await job.ask("network", "POST", "/v2.0/floatingips", {"floatingip": asked})
-        return str(made["floatingip"]["id"])
+        body = {"floating_network_id": listed["networks"][0]["id"], "tags": [job.mark]}
+        created = await job.ask("network", "POST", "/v2.0/floatingips", {"floatingip": body})
+        return str(created["floatingip"]["id"])
 
     async def find(self, job: Job) -> str:
         """Search for a floating IP that is tagged with the job's mark."""
@@ -347,19 +358,19 @@ class Eip(Kind):
 
     async def show(self, job: Job) -> Mapping[str, Any]:
         """Return the floating IP's id and address."""
-        shown = (await job.ask("network", "GET", f"/v2.0/floatingips/{job.id}"))["floatingip"]
-        return {"AllocationId": job.id, "PublicIp": shown["floating_ip_address"]}
+        address = (await job.ask("network", "GET", f"/v2.0/floatingips/{job.id}"))["floatingip"]
+        return {"AllocationId": job.id, "PublicIp": address["floating_ip_address"]}
 
     async def delete(self, job: Job) -> bool:
         """Release the floating IP."""
-        return await gone(job, "network", f"/v2.0/floatingips/{job.id}")
+        return await delete_if_present(job, "network", f"/v2.0/floatingips/{job.id}")
 
     def reference(self, thing_id: str, attributes: Mapping[str, Any]) -> Any:
         """Return the address, which is what `Ref` yields in AWS."""
         return attributes.get("PublicIp")
 
 
-KINDS: Final = (
+TYPES: Final = (
     Instance,
     AwsVolume,
     AwsVolumeAttachment,

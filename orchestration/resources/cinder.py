@@ -8,9 +8,9 @@ from typing import Any, Final
 from atoll.failures import ConflictError, InvalidError
 from orchestration.errors import StackValidationFailed
 from orchestration.resources.marks import MARK, find_marked
-from orchestration.resources.neutron import gone
-from orchestration.resources.properties import MAP, WHOLE, Property
-from orchestration.resources.resource_type import Job, Kind, RefusedError
+from orchestration.resources.neutron import delete_if_present
+from orchestration.resources.properties import INTEGER, MAP, Property
+from orchestration.resources.resource_type import Job, RefusedError, ResourceType
 from orchestration.resources.unmarked import Unmarked
 
 _SERVICE: Final = "volume"
@@ -33,7 +33,7 @@ def check_growth(name: str, former: Mapping[str, Any], properties: Mapping[str, 
         raise StackValidationFailed(f"A volume cannot shrink, from {old} GiB to {new} GiB.", name)
 
 
-class Volume(Kind):
+class Volume(ResourceType):
     """OS::Cinder::Volume."""
 
     type = "OS::Cinder::Volume"
@@ -43,7 +43,7 @@ class Volume(Kind):
         "name": Property(about="Its name.", is_updatable=True),
         "description": Property(default="", about="Its description.", is_updatable=True),
         "size": Property(
-            type=WHOLE,
+            type=INTEGER,
             is_updatable=True,
             about="Its size in GiB, which can grow.",
         ),
@@ -71,12 +71,12 @@ class Volume(Kind):
     async def create(self, job: Job) -> str:
         """Create the volume, with the job's mark in its metadata."""
         names = ("size", "snapshot_id", "source_volid", "volume_type", "availability_zone")
-        asked = {name: job[name] for name in names if job[name] is not None}
-        asked |= self._names(job)
+        body = {name: job[name] for name in names if job[name] is not None}
+        body |= self._names(job)
         if job["image"]:
-            asked["imageRef"] = job["image"]
-        made = await job.ask(_SERVICE, "POST", volumes_of(job), {"volume": asked})
-        return str(made["volume"]["id"])
+            body["imageRef"] = job["image"]
+        created = await job.ask(_SERVICE, "POST", volumes_of(job), {"volume": body})
+        return str(created["volume"]["id"])
 
     async def find(self, job: Job) -> str:
         """Search for a volume with the job's mark in its metadata."""
@@ -88,7 +88,7 @@ class Volume(Kind):
         Raises:
             ConflictError: the volume is in an error state.
         """
-        volume = await self._look(job)
+        volume = await self._get(job)
         status = volume["status"]
         if status.startswith("error"):
             raise ConflictError(f"The volume went to status {status}: {await self._reason(job)}")
@@ -98,10 +98,10 @@ class Volume(Kind):
                 await job.ask(_SERVICE, "POST", path, {"os-extend": body}, _ONLINE_EXTEND)
             return False
         if servers := job.memory.get("servers"):  # an earlier release detached it to extend it
-            return await self._return(job, status, servers)
+            return await self._reattach(job, status, servers)
         return status not in ("creating", "downloading", "extending", "detaching")
 
-    async def _return(self, job: Job, status: str, servers: list[str]) -> bool:
+    async def _reattach(self, job: Job, status: str, servers: list[str]) -> bool:
         """Reattach the volume to its servers; return False to be polled again."""
         if status == "available":
             for server in servers:
@@ -125,7 +125,7 @@ class Volume(Kind):
         Raises:
             InvalidError: the volume would shrink.
         """
-        volume = await self._look(job)
+        volume = await self._get(job)
         names, size = self.changes(job.former, job.properties), volume["size"]
         if "size" in names and (job["size"] or size) < size:
             raise InvalidError(f"A volume cannot shrink, from {size} GiB to {job['size']} GiB.")
@@ -135,35 +135,35 @@ class Volume(Kind):
 
     async def _retype(self, job: Job, current: str) -> None:
         """Change the type. Like Heat, never migrate the volume for that."""
-        types, wanted = f"/v3/{job.project_id}/types", job["volume_type"]
-        if not wanted:
-            wanted = (await job.ask(_SERVICE, "GET", f"{types}/default"))["volume_type"]["name"]
+        types, desired = f"/v3/{job.project_id}/types", job["volume_type"]
+        if not desired:
+            desired = (await job.ask(_SERVICE, "GET", f"{types}/default"))["volume_type"]["name"]
         listed = (await job.ask(_SERVICE, "GET", types))["volume_types"]
-        if current != next((one["name"] for one in listed if one["id"] == wanted), wanted):
-            body = {"os-retype": {"new_type": wanted, "migration_policy": "never"}}
+        if current != next((one["name"] for one in listed if one["id"] == desired), desired):
+            body = {"os-retype": {"new_type": desired, "migration_policy": "never"}}
             await job.ask(_SERVICE, "POST", f"{volumes_of(job)}/{job.id}/action", body)
 
     async def check_health(self, job: Job) -> None:
         """Fail if the volume is broken or being deleted; a failed extension loses no data."""
-        status = (await self._look(job))["status"]
+        status = (await self._get(job))["status"]
         if status in ("error", "deleting", "error_deleting"):
             raise ConflictError(f"Volume {job.id} has status {status}.")
 
     async def show(self, job: Job) -> Mapping[str, Any]:
         """Return Cinder's view of the volume, without the mark."""
-        shown = await self._look(job)
-        metadata = {k: v for k, v in shown["metadata"].items() if k != MARK}
+        response = await self._get(job)
+        metadata = {k: v for k, v in response["metadata"].items() if k != MARK}
         return {
-            **shown,
+            **response,
             "metadata": metadata,
             "metadata_values": metadata,
-            "display_name": shown["name"],
-            "attachments_list": shown["attachments"],
+            "display_name": response["name"],
+            "attachments_list": response["attachments"],
         }
 
     async def delete(self, job: Job) -> bool:
         """Delete the volume, and return whether it is gone."""
-        status = (await self._look(job))["status"]
+        status = (await self._get(job))["status"]
         if status == "error_deleting" and job.memory.get("is_leaving"):
             raise ConflictError(f"The volume cannot be deleted: {await self._reason(job)}")
         if status != "deleting":
@@ -179,15 +179,15 @@ class Volume(Kind):
             "metadata": {**metadata, MARK: job.mark},
         }
 
-    async def _look(self, job: Job) -> dict[str, Any]:
-        shown = await job.ask(_SERVICE, "GET", f"{volumes_of(job)}/{job.id}")
-        volume: dict[str, Any] = shown["volume"]
+    async def _get(self, job: Job) -> dict[str, Any]:
+        response = await job.ask(_SERVICE, "GET", f"{volumes_of(job)}/{job.id}")
+        volume: dict[str, Any] = response["volume"]
         return volume
 
     async def _reason(self, job: Job) -> str:
         path = f"/v3/{job.project_id}/messages?resource_uuid={job.id}"
-        told = (await job.ask(_SERVICE, "GET", path))["messages"]
-        return told[0]["user_message"] if told else "Cinder reported no reason"
+        messages = (await job.ask(_SERVICE, "GET", path))["messages"]
+        return messages[0]["user_message"] if messages else "Cinder reported no reason"
 
 
 class VolumeAttachment(Unmarked):
@@ -204,15 +204,15 @@ class VolumeAttachment(Unmarked):
 
     async def add(self, job: Job) -> str:
         """Attach the volume."""
-        asked = {"volumeId": job["volume_id"]}
+        body = {"volumeId": job["volume_id"]}
         if job["mountpoint"]:
-            asked["device"] = job["mountpoint"]
-        await job.ask("compute", "POST", self._path(job), {"volumeAttachment": asked})
+            body["device"] = job["mountpoint"]
+        await job.ask("compute", "POST", self._path(job), {"volumeAttachment": body})
         return str(job["volume_id"])
 
     async def existing(self, job: Job) -> str:
         """Return the volume's id if it is attached to the server."""
-        return str(job["volume_id"]) if await self._look(job) else ""
+        return str(job["volume_id"]) if await self._get(job) else ""
 
     async def settle(self, job: Job) -> bool:
         """Return whether the volume is attached.
@@ -220,39 +220,39 @@ class VolumeAttachment(Unmarked):
         Raises:
             ConflictError: the attachment failed.
         """
-        shown = await job.ask(_SERVICE, "GET", f"{volumes_of(job)}/{job['volume_id']}")
-        status = shown["volume"]["status"]
-        if status in ("available", "error") and not await self._look(job):
+        response = await job.ask(_SERVICE, "GET", f"{volumes_of(job)}/{job['volume_id']}")
+        status = response["volume"]["status"]
+        if status in ("available", "error") and not await self._get(job):
             raise ConflictError(f"The volume could not be attached; its status is {status}")
         return bool(status == "in-use")
 
     async def show(self, job: Job) -> Mapping[str, Any]:
         """Return Nova's view of the attachment."""
-        return await self._look(job)
+        return await self._get(job)
 
     async def delete(self, job: Job) -> bool:
         """Detach the volume, and return whether the detachment has finished."""
-        if not await self._look(job):
-            shown = await job.ask(_SERVICE, "GET", f"{volumes_of(job)}/{job['volume_id']}")
-            return shown["volume"]["status"] not in ("detaching", "in-use")
+        if not await self._get(job):
+            response = await job.ask(_SERVICE, "GET", f"{volumes_of(job)}/{job['volume_id']}")
+            return response["volume"]["status"] not in ("detaching", "in-use")
         if not job.memory.get("is_leaving"):
-            await gone(job, "compute", f"{self._path(job)}/{job['volume_id']}")
+            await delete_if_present(job, "compute", f"{self._path(job)}/{job['volume_id']}")
             await job.note(is_leaving=True)
         return False
 
-    async def _look(self, job: Job) -> dict[str, Any]:
+    async def _get(self, job: Job) -> dict[str, Any]:
         path = f"{self._path(job)}/{job['volume_id']}"
         try:
-            shown: dict[str, Any] = await job.ask("compute", "GET", path)
+            response: dict[str, Any] = await job.ask("compute", "GET", path)
         except RefusedError as error:
             if error.status != 404:
                 raise
             return {}
-        attachment: dict[str, Any] = shown["volumeAttachment"]
+        attachment: dict[str, Any] = response["volumeAttachment"]
         return attachment
 
     def _path(self, job: Job) -> str:
         return f"/v2.1/servers/{job['instance_uuid']}/os-volume_attachments"
 
 
-KINDS: Final = (Volume, VolumeAttachment)
+TYPES: Final = (Volume, VolumeAttachment)

@@ -8,10 +8,10 @@ from itertools import count, islice
 from typing import Any, Final
 
 from atoll.failures import InvalidError
-from orchestration.resources.nested import StackWithin, group_of
-from orchestration.resources.properties import LIST, MAP, NUMBER, WHOLE, Property
+from orchestration.resources.nested import NestedStack, group_of
+from orchestration.resources.properties import INTEGER, LIST, MAP, NUMBER, Property
 from orchestration.resources.resource_type import Job
-from orchestration.template.design import Given
+from orchestration.template.design import StackInputs
 from orchestration.template.evaluator import pick
 
 COUNT_MAX: Final = 1000
@@ -19,7 +19,7 @@ COUNT_MAX: Final = 1000
 REMOVED_MAX: Final = 10_000
 """Maximum number of member names that removal policies can take out of use."""
 _BATCHES: Final = {
-    "max_batch_size": Property(type=WHOLE, default=1, about="Members to update at once."),
+    "max_batch_size": Property(type=INTEGER, default=1, about="Members to update at once."),
     "pause_time": Property(type=NUMBER, default=0, about="Seconds between two batches."),
 }
 ROLLING: Final = Property(
@@ -27,7 +27,7 @@ ROLLING: Final = Property(
     is_updatable=True,
     members={
         **_BATCHES,
-        "min_in_service": Property(type=WHOLE, default=0, about="Members that stay in service."),
+        "min_in_service": Property(type=INTEGER, default=0, about="Members that stay in service."),
     },
     about="Updates the members in batches.",
 )
@@ -43,40 +43,42 @@ def _chunks(names: Sequence[str], policy: Mapping[str, Any]) -> list[list[str]]:
 
 
 def rolling_batches(
-    present: Mapping[str, Any], wanted: Mapping[str, Any], policy: Mapping[str, Any]
+    present: Mapping[str, Any], desired: Mapping[str, Any], policy: Mapping[str, Any]
 ) -> list[list[str]]:
     """Return the members that get the new definition, batch by batch.
 
     New members come first, with temporary ones if `min_in_service` needs them. Members that are
     not wanted stay until after the last batch.
     """
-    stale = [name for name in wanted if name in present and present[name] != wanted[name]]
+    stale = [name for name in desired if name in present and present[name] != desired[name]]
     batches = _chunks(stale, policy)
     if not batches:
         return []
-    taken = {*present, *wanted}
-    needed = min(policy["min_in_service"], len(wanted)) + len(batches[0])
+    taken = {*present, *desired}
+    needed = min(policy["min_in_service"], len(desired)) + len(batches[0])
     free = (name for name in map(str, count()) if name not in taken)
-    added = [name for name in wanted if name not in present]
+    added = [name for name in desired if name not in present]
     added += islice(free, max(0, needed - len(taken)))
     return [added, *batches] if added else batches
 
 
-def members_of(given: Given | None) -> Mapping[str, Any]:
+def members_of(inputs: StackInputs | None) -> Mapping[str, Any]:
     """Return name → definition of the members in a group's nested stack."""
-    if given is None or isinstance(given.template, str):
+    if inputs is None or isinstance(inputs.template, str):
         return {}
-    members: Mapping[str, Any] = given.template.get("resources", {})
+    members: Mapping[str, Any] = inputs.template.get("resources", {})
     return members
 
 
-class ResourceGroup(StackWithin):
+class ResourceGroup(NestedStack):
     """OS::Heat::ResourceGroup."""
 
     type = "OS::Heat::ResourceGroup"
     about = "A group of identical resources."
     properties: Mapping[str, Property] = {
-        "count": Property(type=WHOLE, default=1, is_updatable=True, about="The number of members."),
+        "count": Property(
+            type=INTEGER, default=1, is_updatable=True, about="The number of members."
+        ),
         "index_var": Property(
             default="%index%", is_updatable=True, about="The placeholder for a member's index."
         ),
@@ -122,22 +124,26 @@ class ResourceGroup(StackWithin):
         if not 0 <= job["count"] <= COUNT_MAX:
             raise InvalidError(f"A group has from 0 to {COUNT_MAX} members.")
         policies = job["removal_policies"]
-        listed = {str(one) for policy in policies for one in policy.get("resource_list", ())}
+        listed = {str(entry) for policy in policies for entry in policy.get("resource_list", ())}
         child = await job.children.look(job.id) if listed and job.id else None
-        known = {str(one[0]): name for name, one in child.resources.items()} if child else {}
+        known = {str(entry[0]): name for name, entry in child.resources.items()} if child else {}
         # A reference means nothing once its member is gone, so its name is remembered with it.
         former = job.memory.get("removed", {})
         removed = {} if job["removal_policies_mode"] == "update" else dict(former)
-        for one in listed:
-            if name := known.get(one) or former.get(one) or (one if one.isdecimal() else ""):
-                removed[one] = name
+        for entry in listed:
+            if (
+                name := known.get(entry)
+                or former.get(entry)
+                or (entry if entry.isdecimal() else "")
+            ):
+                removed[entry] = name
         if len(removed) > REMOVED_MAX:
             raise InvalidError(f"Removal policies can name at most {REMOVED_MAX} members.")
         skipped = set(removed.values())
         free = (name for name in map(str, count()) if name not in skipped)
         return {"members": list(islice(free, job["count"])), "removed": removed}
 
-    def stack_of(self, job: Job, names: list[str]) -> Given:
+    def stack_of(self, job: Job, names: list[str]) -> StackInputs:
         """Return the inputs of a nested stack with the named members."""
         return group_of(job, names, job["resource_def"], job["index_var"])
 
@@ -145,29 +151,29 @@ class ResourceGroup(StackWithin):
         """Return how members are updated in batches; None if all are updated at once."""
         return job.update_policy.get("rolling_update")
 
-    async def given_for(self, job: Job) -> Given:
+    async def inputs_for(self, job: Job) -> StackInputs:
         """Return the nested stack's inputs after the last batch."""
         return await job.compute(self.stack_of, job, (await self.membership(job))["members"])
 
     async def create(self, job: Job) -> str:
         """Start creating the nested stack, with the first batch or with all members."""
-        facts = await self.membership(job)
+        membership = await self.membership(job)
         policy = job.update_policy.get("batch_create")
-        batches = _chunks(facts["members"], policy) if policy else []
-        first = batches[0] if batches else facts["members"]
-        await self._plan(job, facts, batches[1:], policy)
+        batches = _chunks(membership["members"], policy) if policy else []
+        first = batches[0] if batches else membership["members"]
+        await self._plan(job, membership, batches[1:], policy)
         return await job.children.create(
             job.full_name, await job.compute(self.stack_of, job, first)
         )
 
     async def update(self, job: Job) -> None:
         """Start updating the first batch, or all members if there is no rolling update policy."""
-        facts, policy = await self.membership(job), self.rolling_policy(job)
-        wanted = await job.compute(self.stack_of, job, facts["members"])
+        membership, policy = await self.membership(job), self.rolling_policy(job)
+        desired = await job.compute(self.stack_of, job, membership["members"])
         present = members_of(await job.children.given(job.id))
-        batches = rolling_batches(present, members_of(wanted), policy) if policy else []
+        batches = rolling_batches(present, members_of(desired), policy) if policy else []
         # The empty batch at the end removes the members that are temporary or not wanted.
-        await self._plan(job, facts, [*batches[1:], []] if batches else [], policy)
+        await self._plan(job, membership, [*batches[1:], []] if batches else [], policy)
         await self._begin_batch(job, batches[0] if batches else [])
 
     async def settle(self, job: Job) -> bool:
@@ -187,27 +193,27 @@ class ResourceGroup(StackWithin):
     async def _plan(
         self,
         job: Job,
-        facts: Mapping[str, Any],
+        membership: Mapping[str, Any],
         batches: list[list[str]],
         policy: Mapping[str, Any] | None,
     ) -> None:
         pause_s = policy["pause_time"] if policy else 0
-        await job.note(**facts, batches=batches, pause_s=pause_s, resume_s=None)
+        await job.note(**membership, batches=batches, pause_s=pause_s, resume_s=None)
 
     async def _begin_batch(self, job: Job, names: list[str]) -> None:
         """Update the named members; with no names, apply the final list of members."""
-        given = await job.compute(self.stack_of, job, names or job.memory["members"])
+        inputs = await job.compute(self.stack_of, job, names or job.memory["members"])
         if names and (present := await job.children.given(job.id)):
-            members = {**members_of(present), **members_of(given)}
+            members = {**members_of(present), **members_of(inputs)}
             template = {"heat_template_version": "2021-04-16", "resources": members}
             # Members with the old definition still need the old files.
-            files, types = {**present.files, **given.files}, {**present.types, **given.types}
-            given = replace(given, template=template, files=files, types=types)
-        await job.children.update(job.id, given)
+            files, types = {**present.files, **inputs.files}, {**present.types, **inputs.types}
+            inputs = replace(inputs, template=template, files=files, types=types)
+        await job.children.update(job.id, inputs)
 
     async def show(self, job: Job) -> Mapping[str, Any]:
         """Return the members' references and attributes."""
-        members = dict(sorted((await self._look(job)).resources.items(), key=_by_number))
+        members = dict(sorted((await self._get_child(job)).resources.items(), key=_by_number))
         return {
             "refs": [reference for reference, _ in members.values()],
             "refs_map": {name: reference for name, (reference, _) in members.items()},
@@ -244,4 +250,4 @@ def _by_number(member: tuple[str, Any]) -> tuple[int, str]:
     return (int(name), "") if name.isdecimal() else (COUNT_MAX, name)
 
 
-KINDS: Final = (ResourceGroup,)
+TYPES: Final = (ResourceGroup,)

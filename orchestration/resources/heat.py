@@ -8,8 +8,8 @@ from typing import Any, Final
 
 from atoll.failures import ConflictError, InvalidError
 from atoll.world import Random
-from orchestration.resources.properties import ANY, LIST, MAP, WHOLE, Properties, Property
-from orchestration.resources.resource_type import Job, Kind
+from orchestration.resources.properties import ANY, INTEGER, LIST, MAP, Properties, Property
+from orchestration.resources.resource_type import Job, ResourceType
 from orchestration.template.declarations import HOT_TYPES
 from orchestration.template.evaluator import pick
 from orchestration.template.parameters import Parameter
@@ -31,13 +31,13 @@ LENGTH_MAX: Final = 512
 SIGNALS_MAX: Final = 1000
 
 
-class RandomString(Kind):
+class RandomString(ResourceType):
     """OS::Heat::RandomString."""
 
     type = "OS::Heat::RandomString"
     about = "A random string, such as a password."
     properties: Mapping[str, Property] = {
-        "length": Property(type=WHOLE, default=32, about="Its length."),
+        "length": Property(type=INTEGER, default=32, about="Its length."),
         "sequence": Property(choices=tuple(CLASSES), about="Its character class."),
         "character_classes": Property(
             type=LIST,
@@ -45,7 +45,7 @@ class RandomString(Kind):
                 type=MAP,
                 members={
                     "class": Property(choices=tuple(CLASSES), default="lettersdigits"),
-                    "min": Property(type=WHOLE, default=1),
+                    "min": Property(type=INTEGER, default=1),
                 },
             ),
             about="Classes of characters, and how many of each there must be.",
@@ -56,7 +56,7 @@ class RandomString(Kind):
                 type=MAP,
                 members={
                     "sequence": Property(is_required=True),
-                    "min": Property(type=WHOLE, default=1),
+                    "min": Property(type=INTEGER, default=1),
                 },
             ),
             about="Custom sets of characters, and how many of each there must be.",
@@ -89,7 +89,9 @@ def draw(random: Random, length: int, groups: Sequence[tuple[str, int]]) -> str:
         InvalidError: the length is out of range, or too short for the minimum counts.
     """
     if not 1 <= length <= LENGTH_MAX or sum(least for _, least in groups) > length:
-        raise InvalidError(f"Length must be from 1 to {LENGTH_MAX}, and at least the sum of all min values.")
+        raise InvalidError(
+            f"Length must be from 1 to {LENGTH_MAX}, and at least the sum of all min values."
+        )
     if not all(characters and least >= 0 for characters, least in groups):
         raise InvalidError("A character sequence must not be empty, and min must be at least 0.")
 
@@ -98,13 +100,13 @@ def draw(random: Random, length: int, groups: Sequence[tuple[str, int]]) -> str:
 
     drawn = [one_of(characters) for characters, least in groups for _ in range(least)]
     drawn += [one_of("".join(one for one, _ in groups)) for _ in range(length - len(drawn))]
-    for place in range(len(drawn) - 1, 0, -1):
-        other = random.randrange(place + 1)
-        drawn[place], drawn[other] = drawn[other], drawn[place]
+    for index in range(len(drawn) - 1, 0, -1):
+        other = random.randrange(index + 1)
+        drawn[index], drawn[other] = drawn[other], drawn[index]
     return "".join(drawn)
 
 
-class Value(Kind):
+class Value(ResourceType):
     """OS::Heat::Value."""
 
     type = "OS::Heat::Value"
@@ -135,7 +137,7 @@ class Value(Kind):
         return {"value": Parameter(name="value", type=HOT_TYPES[type_]).read(value)}
 
 
-class Nothing(Kind):
+class Nothing(ResourceType):
     """OS::Heat::None: takes any properties and does nothing."""
 
     type = "OS::Heat::None"
@@ -145,7 +147,7 @@ class Nothing(Kind):
         """Return an id; there is nothing to create."""
         return job.full_name
 
-    def schema(self, given: Any) -> Properties:
+    def schema(self, inputs: Any) -> Properties:
         """Return a schema that accepts any property."""
         return _ANYTHING
 
@@ -167,7 +169,7 @@ class _Anything(dict[str, Property]):
 _ANYTHING: Final = _Anything()
 
 
-class WaitConditionHandle(Kind):
+class WaitConditionHandle(ResourceType):
     """OS::Heat::WaitConditionHandle: takes signals for a wait condition."""
 
     type = "OS::Heat::WaitConditionHandle"
@@ -201,9 +203,9 @@ class WaitConditionHandle(Kind):
             "signal": json.dumps({"alarm_url": url}),
         }
 
-    async def signal(self, job: Job, told: Mapping[str, Any]) -> None:
+    async def signal(self, job: Job, body: Mapping[str, Any]) -> None:
         """Store a signal, replacing an earlier one with the same id."""
-        words = {name.lower(): value for name, value in told.items()}
+        words = {name.lower(): value for name, value in body.items()}
         status = str(words.get("status", "SUCCESS")).upper()
         if status not in ("SUCCESS", "FAILURE"):
             raise InvalidError(
@@ -225,19 +227,19 @@ other.
 
 def signals_in(memory: Mapping[str, Any]) -> dict[str, Any]:
     """Return the signals in a handle's memory, by their ids."""
-    found = memory.items()
-    return {name.removeprefix(_SIGNAL): one for name, one in found if name.startswith(_SIGNAL)}
+    items = memory.items()
+    return {name.removeprefix(_SIGNAL): one for name, one in items if name.startswith(_SIGNAL)}
 
 
-class WaitCondition(Kind):
+class WaitCondition(ResourceType):
     """OS::Heat::WaitCondition."""
 
     type = "OS::Heat::WaitCondition"
     about = "Completes when enough signals have arrived."
     properties: Mapping[str, Property] = {
         "handle": Property(is_required=True, about="The handle that receives the signals."),
-        "timeout": Property(type=WHOLE, is_required=True, about="How many seconds to wait."),
-        "count": Property(type=WHOLE, default=1, is_updatable=True, about="How many signals."),
+        "timeout": Property(type=INTEGER, is_required=True, about="How many seconds to wait."),
+        "count": Property(type=INTEGER, default=1, is_updatable=True, about="How many signals."),
     }
     attributes: Mapping[str, str] = {"data": "The signals' data as JSON, by signal id."}
     names: Mapping[str, str] = {"handle": "handle", "timeout": "timeout", "count": "count"}
@@ -292,9 +294,9 @@ class AwsWaitCondition(WaitCondition):
             is_required=True, is_immutable=True, about="The handle that receives the signals."
         ),
         "Timeout": Property(
-            type=WHOLE, is_required=True, is_immutable=True, about="How many seconds to wait."
+            type=INTEGER, is_required=True, is_immutable=True, about="How many seconds to wait."
         ),
-        "Count": Property(type=WHOLE, default=1, is_updatable=True, about="How many signals."),
+        "Count": Property(type=INTEGER, default=1, is_updatable=True, about="How many signals."),
     }
     attributes: Mapping[str, str] = {"Data": "The signals' data as JSON, by signal id."}
     names: Mapping[str, str] = {"handle": "Handle", "timeout": "Timeout", "count": "Count"}
@@ -304,7 +306,7 @@ class AwsWaitCondition(WaitCondition):
         return {"Data": pick(await super().show(job), ["data"])}
 
 
-KINDS: Final = (
+TYPES: Final = (
     RandomString,
     Value,
     Nothing,

@@ -8,8 +8,8 @@ from typing import Any, Final
 
 from orchestration.resources.managed import managing
 from orchestration.resources.properties import ANY, LIST, MAP, Property
-from orchestration.resources.resource_type import Job, Kind, RefusedError
-from orchestration.resources.unmarked import NamedThing
+from orchestration.resources.resource_type import Job, RefusedError, ResourceType
+from orchestration.resources.unmarked import NamedResource
 
 _POLICY: Final = Property(
     type=MAP,
@@ -22,11 +22,11 @@ _POLICY: Final = Property(
 
 def _listed(value: Any) -> list[Any]:
     """Return the entries of a list in an IAM response."""
-    found = value.get("member", []) if isinstance(value, Mapping) else []
-    return found if isinstance(found, list) else [found]
+    members = value.get("member", []) if isinstance(value, Mapping) else []
+    return members if isinstance(members, list) else [members]
 
 
-class User(NamedThing):
+class User(NamedResource):
     """AWS::IAM::User."""
 
     type = "AWS::IAM::User"
@@ -41,11 +41,11 @@ class User(NamedThing):
     }
     attributes: Mapping[str, str] = {"Arn": "The user's ARN."}
 
-    def thing_name(self, job: Job) -> str:
+    def physical_name(self, job: Job) -> str:
         """Return the user's name."""
         return str(job["UserName"] or job.full_name[-64:])
 
-    async def look(self, job: Job, name: str) -> str:
+    async def find_named(self, job: Job, name: str) -> str:
         """Return the name if such a user exists, or else an empty string."""
         try:
             await job.store.iam("GetUser", UserName=name)
@@ -55,7 +55,7 @@ class User(NamedThing):
             return ""
         return name
 
-    async def make(self, job: Job, name: str) -> str:
+    async def create_named(self, job: Job, name: str) -> str:
         """Create the user."""
         await job.store.iam("CreateUser", UserName=name, Path=job["Path"])
         return name
@@ -116,7 +116,7 @@ class User(NamedThing):
         return True
 
 
-class AccessKey(Kind):
+class AccessKey(ResourceType):
     """AWS::IAM::AccessKey."""
 
     type = "AWS::IAM::AccessKey"
@@ -135,9 +135,9 @@ class AccessKey(Kind):
         somebody
         else created meanwhile, so it is left behind; nobody knows its secret.
         """
-        made = (await job.store.iam("CreateAccessKey", UserName=job["UserName"]))["AccessKey"]
-        await job.note(secret=made["SecretAccessKey"], key=made["AccessKeyId"])
-        return str(made["AccessKeyId"])
+        key = (await job.store.iam("CreateAccessKey", UserName=job["UserName"]))["AccessKey"]
+        await job.note(secret=key["SecretAccessKey"], key=key["AccessKeyId"])
+        return str(key["AccessKeyId"])
 
     async def find(self, job: Job) -> str:
         """Return the id of the key whose secret was stored, if any."""
@@ -159,4 +159,4 @@ class AccessKey(Kind):
         return True
 
 
-KINDS: Final = (User, AccessKey)
+TYPES: Final = (User, AccessKey)

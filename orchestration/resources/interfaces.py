@@ -7,7 +7,7 @@ from typing import Any, Final, TypeAlias
 
 from atoll.failures import ConflictError, InvalidError
 from orchestration.resources.managed import dropped_entries, release_entries
-from orchestration.resources.neutron import gone
+from orchestration.resources.neutron import delete_if_present
 from orchestration.resources.resource_type import Job
 
 DETACH_DEADLINE_S: Final = 300
@@ -60,7 +60,7 @@ async def delete_own_ports(job: Job, attached: Collection[str] = ()) -> None:
         path = f"/v2.0/ports?tags={job.mark}&project_id={job.project_id}"
         for port in (await job.ask("network", "GET", path))["ports"]:
             if port["id"] not in attached and port["device_id"] in ("", job.id):
-                await gone(job, "network", f"/v2.0/ports/{port['id']}")
+                await delete_if_present(job, "network", f"/v2.0/ports/{port['id']}")
 
 
 async def check_subnets(job: Job) -> None:
@@ -81,9 +81,9 @@ async def reconcile_interfaces(job: Job) -> bool:
         ConflictError: an interface could not be detached, or is in the wrong subnet.
     """
     path = f"/v2.1/servers/{job.id}/os-interface"
-    there = await interfaces_of(job, job.id)
-    kept, missing = _match(job["networks"] or (), there)
-    others = [one for one in there if one["port_id"] not in kept]
+    attached = await interfaces_of(job, job.id)
+    kept, missing = _match(job["networks"] or (), attached)
+    others = [one for one in attached if one["port_id"] not in kept]
     if leaving := _match(dropped_entries(job, "networks"), others)[0]:
         port_id = next(iter(leaving))
         if job.memory.get("requested") != port_id:
@@ -92,24 +92,24 @@ async def reconcile_interfaces(job: Job) -> bool:
         elif job.now_s() - job.memory["requested_s"] > DETACH_DEADLINE_S:
             raise ConflictError(f"Port {port_id} was not detached within {DETACH_DEADLINE_S} s.")
     elif missing:
-        wanted = await _requested_interface(job, missing[0])
-        body = {"port_id": wanted["port"]} if "port" in wanted else {"net_id": wanted["uuid"]}
-        if "fixed_ip" in wanted:
-            body["fixed_ips"] = [{"ip_address": wanted["fixed_ip"]}]
+        request = await _requested_interface(job, missing[0])
+        body = {"port_id": request["port"]} if "port" in request else {"net_id": request["uuid"]}
+        if "fixed_ip" in request:
+            body["fixed_ips"] = [{"ip_address": request["fixed_ip"]}]
         added = await job.ask("compute", "POST", path, {"interfaceAttachment": body})
         if not _fits(missing[0], added["interfaceAttachment"]):
             await job.ask("compute", "DELETE", f"{path}/{added['interfaceAttachment']['port_id']}")
             raise _wrong_subnet(missing[0])
     else:
-        await delete_own_ports(job, [one["port_id"] for one in there])
+        await delete_own_ports(job, [one["port_id"] for one in attached])
         await release_entries(job, "networks")
     return not leaving and not missing
 
 
 async def apply_security_groups(job: Job) -> None:
     """Set the server's groups on the ports that Nova created for the template's networks."""
-    there = await interfaces_of(job, job.id)
-    matched = _match(job["networks"] or [{}], there)[0]
+    attached = await interfaces_of(job, job.id)
+    matched = _match(job["networks"] or [{}], attached)[0]
     groups = job["security_groups"]
     if not groups:
         path = f"/v2.0/security-groups?name=default&project_id={job.project_id}"
@@ -130,8 +130,8 @@ def _match(
         entries, key=lambda e: [not e.get(n) for n in ("port", "fixed_ip", "subnet")]
     ):
         free = (one for one in interfaces if one["port_id"] not in matched)
-        if found := next((one for one in free if _fits(entry, one)), None):
-            matched[found["port_id"]] = entry
+        if interface := next((one for one in free if _fits(entry, one)), None):
+            matched[interface["port_id"]] = entry
         else:
             missing.append(entry)
     return matched, missing

@@ -4,10 +4,12 @@ from orchestration.resources.resource_type import (
     Child,
     Children,
     Job,
-    Kind,
     RefusedError,
+    ResourceType,
     Store,
     StoreAnswer,
 )
+
+Kind = ResourceType
 
 __all__ = ["Child", "Children", "Job", "Kind", "RefusedError", "Store", "StoreAnswer"]

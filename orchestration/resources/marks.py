@@ -36,6 +36,6 @@ async def find_marked(job: Job, service: str, path: str, members: str) -> str:
     return _oldest(reversed(marked))  # the newest are listed first, which settles ties
 
 
-def _oldest(found: Iterable[Mapping[str, Any]]) -> str:
-    oldest = min(found, key=lambda one: one.get("created_at") or one["created"], default=None)
+def _oldest(candidates: Iterable[Mapping[str, Any]]) -> str:
+    oldest = min(candidates, key=lambda one: one.get("created_at") or one["created"], default=None)
     return str(oldest["id"]) if oldest else ""

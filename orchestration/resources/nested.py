@@ -10,20 +10,20 @@ from urllib.parse import unquote, urlsplit
 from atoll.failures import ConflictError, InvalidError
 from orchestration.resources.properties import (
     ANY,
+    INTEGER,
     LIST,
     MAP,
-    WHOLE,
     Properties,
     Property,
 )
-from orchestration.resources.resource_type import Child, Job, Kind
-from orchestration.template.design import Given
+from orchestration.resources.resource_type import Child, Job, ResourceType
+from orchestration.template.design import StackInputs
 from orchestration.template.parameters import BOOLEAN, JSON, NUMBER, STRING
 from orchestration.template.parameters import LIST as TEXTS
 from orchestration.template.substitution import members
 
 
-class StackWithin(Kind):
+class NestedStack(ResourceType):
     """Base class of the resource types that are implemented by a nested stack.
 
     Attributes:
@@ -32,13 +32,13 @@ class StackWithin(Kind):
 
     timeout = ""
 
-    async def given_for(self, job: Job) -> Given:
+    async def inputs_for(self, job: Job) -> StackInputs:
         """Return the nested stack's template and parameters."""
         raise NotImplementedError
 
     async def create(self, job: Job) -> str:
         """Start creating the nested stack."""
-        return await job.children.create(job.full_name, await self.given_for(job))
+        return await job.children.create(job.full_name, await self.inputs_for(job))
 
     async def find(self, job: Job) -> str:
         """Return the id of the nested stack that belongs to this resource, if any."""
@@ -46,7 +46,7 @@ class StackWithin(Kind):
 
     async def update(self, job: Job) -> None:
         """Start updating the nested stack."""
-        await job.children.update(job.id, await self.given_for(job))
+        await job.children.update(job.id, await self.inputs_for(job))
 
     async def settle(self, job: Job) -> bool:
         """Return whether the nested stack's action is complete.
@@ -54,7 +54,7 @@ class StackWithin(Kind):
         Raises:
             ConflictError: the action failed or timed out.
         """
-        child = await self._look(job)
+        child = await self._get_child(job)
         if child.status == "FAILED":
             raise ConflictError(child.reason)
         minutes = job[self.timeout] if self.timeout else None
@@ -78,14 +78,14 @@ class StackWithin(Kind):
             await job.note(is_leaving=True)
         return False
 
-    async def _look(self, job: Job) -> Child:
+    async def _get_child(self, job: Job) -> Child:
         child = await job.children.look(job.id)
         if child is None:
             raise ConflictError("The nested stack no longer exists.")
         return child
 
 
-class Stack(StackWithin):
+class Stack(NestedStack):
     """OS::Heat::Stack."""
 
     type = "OS::Heat::Stack"
@@ -94,14 +94,14 @@ class Stack(StackWithin):
     properties: Mapping[str, Property] = {
         "template": Property(type=ANY, is_required=True, is_updatable=True, about="Its template."),
         "parameters": Property(type=MAP, default={}, is_updatable=True, about="Its parameters."),
-        "timeout": Property(type=WHOLE, is_updatable=True, about="Its timeout in minutes."),
+        "timeout": Property(type=INTEGER, is_updatable=True, about="Its timeout in minutes."),
     }
     attributes: Mapping[str, str] = {
         "outputs": "Its outputs.",
         "stack_name": "Its name.",
     }
 
-    async def given_for(self, job: Job) -> Given:
+    async def inputs_for(self, job: Job) -> StackInputs:
         """Return the template and parameters from the properties."""
         return replace(
             job.given, template=job["template"], parameters=job["parameters"], defaults={}
@@ -109,10 +109,10 @@ class Stack(StackWithin):
 
     async def show(self, job: Job) -> Mapping[str, Any]:
         """Return the nested stack's outputs and name."""
-        return {"outputs": dict((await self._look(job)).outputs), "stack_name": job.full_name}
+        return {"outputs": dict((await self._get_child(job)).outputs), "stack_name": job.full_name}
 
 
-class AwsStack(StackWithin):
+class AwsStack(NestedStack):
     """AWS::CloudFormation::Stack, whose template is in this cloud's object store."""
 
     type = "AWS::CloudFormation::Stack"
@@ -123,11 +123,11 @@ class AwsStack(StackWithin):
             is_required=True, is_updatable=True, about="An object of this cloud's store."
         ),
         "Parameters": Property(type=MAP, default={}, is_updatable=True, about="Its parameters."),
-        "TimeoutInMinutes": Property(type=WHOLE, is_updatable=True),
+        "TimeoutInMinutes": Property(type=INTEGER, is_updatable=True),
         "Tags": Property(type=LIST, default=[], is_updatable=True),
     }
 
-    async def given_for(self, job: Job) -> Given:
+    async def inputs_for(self, job: Job) -> StackInputs:
         """Download the template, and return it with the parameters."""
         if job["Tags"] and not job.given.is_lenient:
             raise InvalidError("Tags of a nested stack are not supported.")
@@ -140,7 +140,7 @@ class AwsStack(StackWithin):
 
     async def show(self, job: Job) -> Mapping[str, Any]:
         """Return the nested stack's outputs as `Outputs.NAME`."""
-        outputs = (await self._look(job)).outputs
+        outputs = (await self._get_child(job)).outputs
         return {f"Outputs.{name}": value for name, value in outputs.items()}
 
     def has_attribute(self, name: str) -> bool:
@@ -151,7 +151,7 @@ class AwsStack(StackWithin):
 _TYPES: Final = {STRING: "string", NUMBER: "number", BOOLEAN: "boolean", TEXTS: "list", JSON: "map"}
 
 
-class TemplateKind(StackWithin):
+class TemplateResource(NestedStack):
     """A template as a resource type: parameters are its properties, and outputs its attributes."""
 
     def __init__(self, name: str) -> None:
@@ -159,9 +159,9 @@ class TemplateKind(StackWithin):
         self.type = name
         self.about = "A resource type that a template defines."
 
-    def schema(self, given: Given) -> Properties:
+    def schema(self, inputs: StackInputs) -> Properties:
         """Return a property for each of the template's parameters."""
-        template = given.template_in(self.type)
+        template = inputs.template_in(self.type)
         return {
             name: Property(
                 type=ANY if one.type == JSON else _TYPES[one.type],
@@ -172,13 +172,13 @@ class TemplateKind(StackWithin):
             for name, one in template.parameters.items()
         }
 
-    async def given_for(self, job: Job) -> Given:
+    async def inputs_for(self, job: Job) -> StackInputs:
         """Return the template, with the properties as its parameters."""
         return replace(job.given, template=job.given.files[self.type], parameters=job.properties)
 
     async def show(self, job: Job) -> Mapping[str, Any]:
         """Return the nested stack's outputs."""
-        return dict((await self._look(job)).outputs)
+        return dict((await self._get_child(job)).outputs)
 
     def has_attribute(self, _name: str) -> bool:
         """Return True: an attribute that is not an output is null."""
@@ -193,7 +193,7 @@ class TemplateKind(StackWithin):
         return True
 
 
-def group_of(job: Job, names: list[str], definition: Mapping[str, Any], word: str) -> Given:
+def group_of(job: Job, names: list[str], definition: Mapping[str, Any], word: str) -> StackInputs:
     """Return the inputs of a group's nested stack.
 
     Args:
@@ -205,4 +205,4 @@ def group_of(job: Job, names: list[str], definition: Mapping[str, Any], word: st
     return replace(job.given, template=template, parameters={}, defaults={})
 
 
-KINDS: Final = (Stack, AwsStack)
+TYPES: Final = (Stack, AwsStack)

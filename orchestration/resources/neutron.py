@@ -8,16 +8,16 @@ from typing import Any, Final
 
 from orchestration.resources.managed import managing
 from orchestration.resources.marks import find_tagged
-from orchestration.resources.properties import LIST, MAP, TRUTH, WHOLE, Properties, Property
-from orchestration.resources.resource_type import Job, Kind, RefusedError
+from orchestration.resources.properties import BOOLEAN, INTEGER, LIST, MAP, Properties, Property
+from orchestration.resources.resource_type import Job, RefusedError, ResourceType
 from orchestration.resources.unmarked import Unmarked
 
 _SERVICE: Final = "network"
-_NAME: Final = Property(
-    about="Its name; by default a generated, unique one.", is_updatable=True
-)
+_NAME: Final = Property(about="Its name; by default a generated, unique one.", is_updatable=True)
 _ABOUT: Final = Property(about="Its description.", is_updatable=True)
-_UP: Final = Property(type=TRUTH, default=True, about="Its administrative state.", is_updatable=True)
+_UP: Final = Property(
+    type=BOOLEAN, default=True, about="Its administrative state.", is_updatable=True
+)
 _MORE: Final = Property(
     type=MAP, default={}, about="Extra fields for the request to Neutron.", is_updatable=True
 )
@@ -25,11 +25,11 @@ _NETWORK: Final = Property(names="network", about="The network that it is in.")
 _SHARED: Final = ("name", "status", "tenant_id", "project_id", "created_at", "updated_at", "tags")
 
 
-def _told(*more: str) -> dict[str, str]:
+def _attributes(*more: str) -> dict[str, str]:
     return {name: f"Its {name.replace('_', ' ')}." for name in (*_SHARED, *more)}
 
 
-class NeutronThing(Kind):
+class NeutronResource(ResourceType):
     """Base class of the types that map to one collection of Neutron's API.
 
     Attributes:
@@ -46,9 +46,9 @@ class NeutronThing(Kind):
 
     def body(self, job: Job, names: Mapping[str, Any]) -> dict[str, Any]:
         """Convert properties into the fields of a request."""
-        found = {self.renamed.get(name, name): value for name, value in names.items()}
-        more: dict[str, Any] = found.pop("value_specs", {})
-        return found | more
+        fields = {self.renamed.get(name, name): value for name, value in names.items()}
+        more: dict[str, Any] = fields.pop("value_specs", {})
+        return fields | more
 
     def path(self, job: Job) -> str:
         """Return the resource's URL path."""
@@ -60,12 +60,12 @@ class NeutronThing(Kind):
 
     async def create(self, job: Job) -> str:
         """Create the resource, tagged with the job's mark."""
-        asked = self.body(job, job.properties)
+        fields = self.body(job, job.properties)
         if self.has_name:
-            asked.setdefault("name", job.full_name)
-        asked["tags"] = [*asked.get("tags", ()), job.mark]
-        made = await job.ask(_SERVICE, "POST", self._list, {self.member: asked})
-        return str(made[self.member]["id"])
+            fields.setdefault("name", job.full_name)
+        fields["tags"] = [*fields.get("tags", ()), job.mark]
+        created = await job.ask(_SERVICE, "POST", self._list, {self.member: fields})
+        return str(created[self.member]["id"])
 
     async def find(self, job: Job) -> str:
         """Search for a resource that is tagged with the job's mark."""
@@ -79,23 +79,23 @@ class NeutronThing(Kind):
         changed = {name: job.properties.get(name) for name in names if name != "tags"}
         if "name" in changed and changed["name"] is None:
             changed["name"] = job.full_name
-        if asked := self.body(job, changed):
-            await job.ask(_SERVICE, "PUT", self.path(job), {self.member: asked})
+        if fields := self.body(job, changed):
+            await job.ask(_SERVICE, "PUT", self.path(job), {self.member: fields})
         if "tags" in names:
             tags = [*(job["tags"] or ()), job.mark]
             await job.ask(_SERVICE, "PUT", f"{self.path(job)}/tags", {"tags": tags})
 
     async def show(self, job: Job) -> Mapping[str, Any]:
         """Return Neutron's view of the resource, without the mark."""
-        shown: dict[str, Any] = (await job.ask(_SERVICE, "GET", self.path(job)))[self.member]
-        return {**shown, "tags": [one for one in shown.get("tags", ()) if one != job.mark]}
+        resource: dict[str, Any] = (await job.ask(_SERVICE, "GET", self.path(job)))[self.member]
+        return {**resource, "tags": [one for one in resource.get("tags", ()) if one != job.mark]}
 
     async def delete(self, job: Job) -> bool:
         """Delete the resource."""
-        return await gone(job, _SERVICE, self.path(job))
+        return await delete_if_present(job, _SERVICE, self.path(job))
 
 
-async def gone(
+async def delete_if_present(
     job: Job, service: str, path: str, body: object = None, method: str = "DELETE"
 ) -> bool:
     """Send a request that deletes something, ignoring a 404; always return True."""
@@ -107,7 +107,7 @@ async def gone(
     return True
 
 
-class Net(NeutronThing):
+class Net(NeutronResource):
     """OS::Neutron::Net."""
 
     type = "OS::Neutron::Net"
@@ -116,12 +116,16 @@ class Net(NeutronThing):
     properties: Mapping[str, Property] = {
         "name": _NAME,
         "admin_state_up": _UP,
-        "shared": Property(type=TRUTH, default=False, about="Whether all projects can use it.", is_updatable=True),
-        "port_security_enabled": Property(type=TRUTH, about="The default port security of its ports.", is_updatable=True),
+        "shared": Property(
+            type=BOOLEAN, default=False, about="Whether all projects can use it.", is_updatable=True
+        ),
+        "port_security_enabled": Property(
+            type=BOOLEAN, about="The default port security of its ports.", is_updatable=True
+        ),
         "tags": Property(type=LIST, default=[], is_updatable=True),
         "value_specs": _MORE,
     }
-    attributes = _told("admin_state_up", "subnets", "mtu", "shared", "port_security_enabled")
+    attributes = _attributes("admin_state_up", "subnets", "mtu", "shared", "port_security_enabled")
 
 
 _POOL: Final = Property(
@@ -133,7 +137,7 @@ _ROUTE: Final = Property(
 )
 
 
-class Subnet(NeutronThing):
+class Subnet(NeutronResource):
     """OS::Neutron::Subnet."""
 
     type = "OS::Neutron::Subnet"
@@ -146,18 +150,20 @@ class Subnet(NeutronThing):
         "network_id": _NETWORK,
         "name": _NAME,
         "cidr": Property(about="The CIDR, such as 10.0.0.0/24."),
-        "ip_version": Property(type=WHOLE, default=4, choices=(4, 6)),
+        "ip_version": Property(type=INTEGER, default=4, choices=(4, 6)),
         "gateway_ip": Property(about="The gateway's address.", is_updatable=True),
-        "enable_dhcp": Property(type=TRUTH, default=True, is_updatable=True),
+        "enable_dhcp": Property(type=BOOLEAN, default=True, is_updatable=True),
         "allocation_pools": Property(type=LIST, entries=_POOL, is_updatable=True),
         "dns_nameservers": Property(type=LIST, default=[], is_updatable=True),
         "host_routes": Property(type=LIST, entries=_ROUTE, is_updatable=True),
         "subnetpool": Property(about="The subnet pool to allocate the CIDR from."),
-        "prefixlen": Property(type=WHOLE, about="The prefix length to allocate from the subnet pool."),
+        "prefixlen": Property(
+            type=INTEGER, about="The prefix length to allocate from the subnet pool."
+        ),
         "tags": Property(type=LIST, default=[], is_updatable=True),
         "value_specs": _MORE,
     }
-    attributes = _told(
+    attributes = _attributes(
         "allocation_pools",
         "cidr",
         "dns_nameservers",
@@ -183,19 +189,19 @@ _PAIR: Final = Property(
 )
 
 
-def _fixed_ips(told: Any) -> list[dict[str, Any]]:
+def _fixed_ips(entries: Any) -> list[dict[str, Any]]:
     """Convert the property `fixed_ips` to Neutron's format."""
-    found = []
-    for one in told or ():
+    fixed_ips = []
+    for item in entries or ():
         entry = {
-            "subnet_id": one.get("subnet") or one.get("subnet_id"),
-            "ip_address": one.get("ip_address"),
+            "subnet_id": item.get("subnet") or item.get("subnet_id"),
+            "ip_address": item.get("ip_address"),
         }
-        found.append({name: value for name, value in entry.items() if value})
-    return found
+        fixed_ips.append({name: value for name, value in entry.items() if value})
+    return fixed_ips
 
 
-class Port(NeutronThing):
+class Port(NeutronResource):
     """OS::Neutron::Port."""
 
     type = "OS::Neutron::Port"
@@ -214,12 +220,12 @@ class Port(NeutronThing):
             type=LIST, entries=Property(names="security_group"), is_updatable=True
         ),
         "allowed_address_pairs": Property(type=LIST, entries=_PAIR, is_updatable=True),
-        "port_security_enabled": Property(type=TRUTH, is_updatable=True),
+        "port_security_enabled": Property(type=BOOLEAN, is_updatable=True),
         "mac_address": Property(is_updatable=True),
         "tags": Property(type=LIST, default=[], is_updatable=True),
         "value_specs": _MORE,
     }
-    attributes = _told(
+    attributes = _attributes(
         "admin_state_up",
         "allowed_address_pairs",
         "device_id",
@@ -233,10 +239,10 @@ class Port(NeutronThing):
 
     def body(self, job: Job, names: Mapping[str, Any]) -> dict[str, Any]:
         """Convert properties into request fields, including `fixed_ips`."""
-        found = super().body(job, names)
-        if "fixed_ips" in found:
-            found["fixed_ips"] = _fixed_ips(found["fixed_ips"])
-        return found
+        fields = super().body(job, names)
+        if "fixed_ips" in fields:
+            fields["fixed_ips"] = _fixed_ips(fields["fixed_ips"])
+        return fields
 
 
 _GATEWAY: Final = Property(
@@ -244,13 +250,13 @@ _GATEWAY: Final = Property(
     is_updatable=True,
     members={
         "network": Property(names="network", is_required=True),
-        "enable_snat": Property(type=TRUTH),
+        "enable_snat": Property(type=BOOLEAN),
         "external_fixed_ips": Property(type=LIST, entries=_FIXED_IP),
     },
 )
 
 
-class Router(NeutronThing):
+class Router(NeutronResource):
     """OS::Neutron::Router."""
 
     type = "OS::Neutron::Router"
@@ -263,19 +269,19 @@ class Router(NeutronThing):
         "tags": Property(type=LIST, default=[], is_updatable=True),
         "value_specs": _MORE,
     }
-    attributes = _told("admin_state_up", "external_gateway_info")
+    attributes = _attributes("admin_state_up", "external_gateway_info")
 
     def body(self, job: Job, names: Mapping[str, Any]) -> dict[str, Any]:
         """Convert properties into request fields, including `external_gateway_info`."""
-        found = super().body(job, names)
-        if gateway := found.get("external_gateway_info"):
-            way = {"network_id": gateway["network"]}
+        fields = super().body(job, names)
+        if gateway := fields.get("external_gateway_info"):
+            target = {"network_id": gateway["network"]}
             if "enable_snat" in gateway:
-                way["enable_snat"] = gateway["enable_snat"]
+                target["enable_snat"] = gateway["enable_snat"]
             if "external_fixed_ips" in gateway:
-                way["external_fixed_ips"] = _fixed_ips(gateway["external_fixed_ips"])
-            found["external_gateway_info"] = way
-        return found
+                target["external_fixed_ips"] = _fixed_ips(gateway["external_fixed_ips"])
+            fields["external_gateway_info"] = target
+        return fields
 
 
 class RouterInterface(Unmarked):
@@ -295,15 +301,15 @@ class RouterInterface(Unmarked):
 
     async def add(self, job: Job) -> str:
         """Add the interface to the router."""
-        router, way = self._ends(job)
-        await job.ask(_SERVICE, "PUT", f"/v2.0/routers/{router}/add_router_interface", way)
-        ((name, value),) = way.items()
+        router, target = self._endpoints(job)
+        await job.ask(_SERVICE, "PUT", f"/v2.0/routers/{router}/add_router_interface", target)
+        ((name, value),) = target.items()
         return f"{router}:{name}={value}"
 
     async def existing(self, job: Job) -> str:
         """Return the interface's id if the router is already connected to the subnet or port."""
-        router, way = self._ends(job)
-        ((name, value),) = way.items()
+        router, target = self._endpoints(job)
+        ((name, value),) = target.items()
         query = f"id={value}" if name == "port_id" else f"fixed_ips=subnet_id%3D{value}"
         ports = (await job.ask(_SERVICE, "GET", f"/v2.0/ports?device_id={router}&{query}"))["ports"]
         # Any tenant can set device_id, and any owner but the exact names that Neutron reserves.
@@ -312,12 +318,12 @@ class RouterInterface(Unmarked):
 
     async def delete(self, job: Job) -> bool:
         """Remove the interface from the router."""
-        router, _, way = job.id.partition(":")
-        name, _, value = way.partition("=")
+        router, _, target = job.id.partition(":")
+        name, _, value = target.partition("=")
         path = f"/v2.0/routers/{router}/remove_router_interface"
-        return await gone(job, _SERVICE, path, {name: value}, "PUT")
+        return await delete_if_present(job, _SERVICE, path, {name: value}, "PUT")
 
-    def _ends(self, job: Job) -> tuple[str, dict[str, str]]:
+    def _endpoints(self, job: Job) -> tuple[str, dict[str, str]]:
         router, port = job["router"] or job["router_id"], job["port"] or job["port_id"]
         subnet = job["subnet"] or job["subnet_id"]
         if not router or not (port or subnet):
@@ -325,7 +331,7 @@ class RouterInterface(Unmarked):
         return router, {"port_id": port} if port else {"subnet_id": subnet}
 
 
-class FloatingIp(NeutronThing):
+class FloatingIp(NeutronResource):
     """OS::Neutron::FloatingIP."""
 
     type = "OS::Neutron::FloatingIP"
@@ -343,11 +349,15 @@ class FloatingIp(NeutronThing):
         "floating_network_id": Property(names="network", about="The external network."),
         "floating_subnet": Property(names="subnet", about="The subnet to allocate it from."),
         "floating_ip_address": Property(about="A specific address to allocate."),
-        "port_id": Property(names="port", about="The port to associate it with.", is_updatable=True),
-        "fixed_ip_address": Property(about="The port's fixed IP to associate it with.", is_updatable=True),
+        "port_id": Property(
+            names="port", about="The port to associate it with.", is_updatable=True
+        ),
+        "fixed_ip_address": Property(
+            about="The port's fixed IP to associate it with.", is_updatable=True
+        ),
         "value_specs": _MORE,
     }
-    attributes = _told(
+    attributes = _attributes(
         "fixed_ip_address",
         "floating_ip_address",
         "floating_network_id",
@@ -356,7 +366,7 @@ class FloatingIp(NeutronThing):
     )
 
 
-class FloatingIpAssociation(Kind):
+class FloatingIpAssociation(ResourceType):
     """OS::Neutron::FloatingIPAssociation."""
 
     type = "OS::Neutron::FloatingIPAssociation"
@@ -366,7 +376,9 @@ class FloatingIpAssociation(Kind):
     properties: Mapping[str, Property] = {
         "floatingip_id": Property(is_required=True, about="Id of the floating IP."),
         "port_id": Property(names="port", is_required=True, about="The port.", is_updatable=True),
-        "fixed_ip_address": Property(about="The port's fixed IP to associate it with.", is_updatable=True),
+        "fixed_ip_address": Property(
+            about="The port's fixed IP to associate it with.", is_updatable=True
+        ),
     }
 
     async def create(self, job: Job) -> str:
@@ -376,9 +388,9 @@ class FloatingIpAssociation(Kind):
 
     async def update(self, job: Job) -> None:
         """Associate the floating IP with the port that the properties now name."""
-        way = {"port_id": job["port_id"], "fixed_ip_address": job["fixed_ip_address"]}
+        target = {"port_id": job["port_id"], "fixed_ip_address": job["fixed_ip_address"]}
         path = f"/v2.0/floatingips/{job['floatingip_id']}"
-        await job.ask(_SERVICE, "PUT", path, {"floatingip": way})
+        await job.ask(_SERVICE, "PUT", path, {"floatingip": target})
 
     async def delete(self, job: Job) -> bool:
         """Disassociate the address, unless somebody has associated it with another port."""
@@ -386,20 +398,22 @@ class FloatingIpAssociation(Kind):
         port_id = (await job.ask(_SERVICE, "GET", path))["floatingip"]["port_id"]
         if job["port_id"] not in (None, port_id):
             return True
-        return await gone(job, _SERVICE, path, {"floatingip": {"port_id": None}}, "PUT")
+        return await delete_if_present(
+            job, _SERVICE, path, {"floatingip": {"port_id": None}}, "PUT"
+        )
 
 
 _RULE: Final[Properties] = {
     "direction": Property(default="ingress", choices=("ingress", "egress")),
     "ethertype": Property(default="IPv4", choices=("IPv4", "IPv6")),
     "protocol": Property(about="Such as tcp; by default any."),
-    "port_range_min": Property(type=WHOLE),
-    "port_range_max": Property(type=WHOLE),
+    "port_range_min": Property(type=INTEGER),
+    "port_range_max": Property(type=INTEGER),
     "remote_ip_prefix": Property(about="The remote CIDR that it matches."),
 }
 
 
-class SecurityGroup(NeutronThing):
+class SecurityGroup(NeutronResource):
     """OS::Neutron::SecurityGroup, with its rules."""
 
     type = "OS::Neutron::SecurityGroup"
@@ -425,7 +439,7 @@ class SecurityGroup(NeutronThing):
             ),
         ),
     }
-    attributes = _told("description", "security_group_rules")
+    attributes = _attributes("description", "security_group_rules")
 
     def body(self, job: Job, names: Mapping[str, Any]) -> dict[str, Any]:
         """Convert properties into request fields; `settle` creates the rules separately."""
@@ -437,24 +451,24 @@ class SecurityGroup(NeutronThing):
             return True
         path = "/v2.0/security-group-rules"
         listed = await job.ask(_SERVICE, "GET", f"{path}?security_group_id={job.id}")
-        there = {_key(one): one for one in listed["security_group_rules"]}
+        current = {_key(one): one for one in listed["security_group_rules"]}
         has_egress = any(one["direction"] == "egress" for one in job["rules"])
         rules = [self._rule(job, one) for one in (*job["rules"], *(() if has_egress else _EGRESS))]
-        wanted = {_key(one): one for one in rules}
+        desired = {_key(one): one for one in rules}
         async with managing(job, "rules") as dropped:
             ours = {_key(self._rule(job, one)) for one in (*dropped, *_EGRESS)}
             is_new = not job.former and job.name not in job.given.things  # not adopted
-            for key in list(there) if is_new else there.keys() & ours:
-                text = there[key].get("description") or ""  # a rule cannot be edited
-                if key not in wanted or wanted[key].get("description", "") != text:
-                    await gone(job, _SERVICE, f"{path}/{there.pop(key)['id']}")
-            for key, rule in wanted.items():
-                if key not in there:
+            for key in list(current) if is_new else current.keys() & ours:
+                text = current[key].get("description") or ""  # a rule cannot be edited
+                if key not in desired or desired[key].get("description", "") != text:
+                    await delete_if_present(job, _SERVICE, f"{path}/{current.pop(key)['id']}")
+            for key, rule in desired.items():
+                if key not in current:
                     await job.ask(_SERVICE, "POST", path, {"security_group_rule": rule})
         return True
 
-    def _rule(self, job: Job, told: Mapping[str, Any]) -> dict[str, Any]:
-        rule = {**told, "security_group_id": job.id}
+    def _rule(self, job: Job, entry: Mapping[str, Any]) -> dict[str, Any]:
+        rule = {**entry, "security_group_id": job.id}
         if rule.pop("remote_mode", None) == "remote_group_id":
             rule["remote_group_id"] = rule.get("remote_group_id") or job.id
         return rule
@@ -484,7 +498,7 @@ _EGRESS: Final = tuple({"direction": "egress", "ethertype": one} for one in ("IP
 """The default egress rules, which apply if the template has no egress rule."""
 
 
-class SecurityGroupRule(Unmarked, NeutronThing):
+class SecurityGroupRule(Unmarked, NeutronResource):
     """OS::Neutron::SecurityGroupRule."""
 
     type = "OS::Neutron::SecurityGroupRule"
@@ -496,32 +510,34 @@ class SecurityGroupRule(Unmarked, NeutronThing):
     }
     properties: Mapping[str, Property] = {
         "security_group": Property(names="security_group", is_required=True),
-        "remote_group": Property(names="security_group", about="The remote security group that it matches."),
+        "remote_group": Property(
+            names="security_group", about="The remote security group that it matches."
+        ),
         "description": Property(about="Its description."),
         **_RULE,
     }
-    attributes = _told("direction", "protocol", "port_range_min", "port_range_max")
+    attributes = _attributes("direction", "protocol", "port_range_min", "port_range_max")
 
     async def add(self, job: Job) -> str:
         """Create the rule. Rules have no tags, so it gets no mark."""
         body = {self.member: self.body(job, job.properties)}
-        made = await job.ask(_SERVICE, "POST", "/v2.0/security-group-rules", body)
-        return str(made[self.member]["id"])
+        created = await job.ask(_SERVICE, "POST", "/v2.0/security-group-rules", body)
+        return str(created[self.member]["id"])
 
     async def existing(self, job: Job) -> str:
         """Return the id of an equal rule in the group, if any; Neutron allows no duplicates."""
-        wanted = self.body(job, job.properties)
-        path = f"/v2.0/security-group-rules?security_group_id={wanted['security_group_id']}"
-        there = (await job.ask(_SERVICE, "GET", path))["security_group_rules"]
-        return str(next((one["id"] for one in there if _key(one) == _key(wanted)), ""))
+        desired = self.body(job, job.properties)
+        path = f"/v2.0/security-group-rules?security_group_id={desired['security_group_id']}"
+        current = (await job.ask(_SERVICE, "GET", path))["security_group_rules"]
+        return str(next((one["id"] for one in current if _key(one) == _key(desired)), ""))
 
     async def show(self, job: Job) -> Mapping[str, Any]:
         """Return Neutron's view of the rule."""
-        shown: dict[str, Any] = (await job.ask(_SERVICE, "GET", self.path(job)))[self.member]
-        return shown
+        resource: dict[str, Any] = (await job.ask(_SERVICE, "GET", self.path(job)))[self.member]
+        return resource
 
 
-KINDS: Final = (
+TYPES: Final = (
     Net,
     Subnet,
     Port,

@@ -12,17 +12,17 @@ from orchestration.errors import StackValidationFailed
 from orchestration.resources import interfaces
 from orchestration.resources.managed import claim_entries, managing
 from orchestration.resources.marks import MARK, find_marked
-from orchestration.resources.neutron import gone
+from orchestration.resources.neutron import delete_if_present
 from orchestration.resources.properties import (
+    BOOLEAN,
+    INTEGER,
     LIST,
     MAP,
     NUMBER,
-    TRUTH,
-    WHOLE,
     Property,
 )
-from orchestration.resources.resource_type import Job, Kind, RefusedError
-from orchestration.resources.unmarked import NamedThing
+from orchestration.resources.resource_type import Job, RefusedError, ResourceType
+from orchestration.resources.unmarked import NamedResource
 
 _SERVICE: Final = "compute"
 _SERVERS: Final = "/v2.1/servers"
@@ -43,18 +43,18 @@ _DISK: Final = Property(
         "device_name": Property(),
         "device_type": Property(),
         "disk_bus": Property(),
-        "boot_index": Property(type=WHOLE),
+        "boot_index": Property(type=INTEGER),
         "volume_id": Property(names="volume"),
         "image": Property(names="image"),
         "image_id": Property(names="image"),
         "snapshot_id": Property(names="snapshot"),
-        "volume_size": Property(type=WHOLE),
-        "delete_on_termination": Property(type=TRUTH),
+        "volume_size": Property(type=INTEGER),
+        "delete_on_termination": Property(type=BOOLEAN),
     },
 )
 
 
-class Server(Kind):
+class Server(ResourceType):
     """OS::Nova::Server."""
 
     type = "OS::Nova::Server"
@@ -63,15 +63,15 @@ class Server(Kind):
     survives_failed_creation = True
     properties: Mapping[str, Property] = {
         "name": Property(about="Its name.", is_updatable=True),
-        "image": Property(
-            names="image", is_updatable=True, about="The image to boot from."
-        ),
+        "image": Property(names="image", is_updatable=True, about="The image to boot from."),
         "image_update_policy": Property(
             choices=("REBUILD", "REPLACE"),
             is_updatable=True,
             about="Another image rebuilds the root disk (the default), or replaces the server.",
         ),
-        "flavor": Property(names="flavor", is_required=True, is_updatable=True, about="Its flavor."),
+        "flavor": Property(
+            names="flavor", is_required=True, is_updatable=True, about="Its flavor."
+        ),
         "flavor_update_policy": Property(
             default="RESIZE",
             choices=("RESIZE", "REPLACE"),
@@ -101,14 +101,19 @@ class Server(Kind):
             about="Guests get the user data as it is written.",
         ),
         "metadata": Property(
-            type=MAP, default={}, about="Metadata, which the guest can also read.", is_updatable=True
+            type=MAP,
+            default={},
+            about="Metadata, which the guest can also read.",
+            is_updatable=True,
         ),
         "availability_zone": Property(about="Its availability zone."),
         "admin_pass": Property(
             is_immutable=True, about="The password of the guest's administrator."
         ),
-        "config_drive": Property(type=TRUTH),
-        "scheduler_hints": Property(type=MAP, about="Hints for the scheduler, such as a server group."),
+        "config_drive": Property(type=BOOLEAN),
+        "scheduler_hints": Property(
+            type=MAP, about="Hints for the scheduler, such as a server group."
+        ),
     }
     attributes: Mapping[str, str] = {
         "name": "Its name.",
@@ -146,8 +151,8 @@ class Server(Kind):
             disks = [_disk(one) for one in job["block_device_mapping_v2"]]
             server["block_device_mapping_v2"] = disks
         hints = {"os:scheduler_hints": job["scheduler_hints"]} if job["scheduler_hints"] else {}
-        made = await job.ask(_SERVICE, "POST", _SERVERS, {"server": server, **hints})
-        return str(made["server"]["id"])
+        created = await job.ask(_SERVICE, "POST", _SERVERS, {"server": server, **hints})
+        return str(created["server"]["id"])
 
     async def find(self, job: Job) -> str:
         """Search for a server with the job's mark; if there is none, delete its leftover ports."""
@@ -158,7 +163,7 @@ class Server(Kind):
 
     async def check_health(self, job: Job) -> None:
         """Fail if the server has status ERROR or is being deleted."""
-        server = await self._look(job)
+        server = await self._get(job)
         if server["status"] == "ERROR":
             raise ConflictError(f"Server {job.id} has status ERROR: {_fault(server)}")
         if server["OS-EXT-STS:task_state"] == "deleting":
@@ -170,7 +175,7 @@ class Server(Kind):
         Raises:
             ConflictError: the server has status ERROR, or a resize or rebuild failed.
         """
-        server = await self._look(job)
+        server = await self._get(job)
         if server["status"] == "ERROR":
             raise ConflictError(f"The server went to status ERROR: {_fault(server)}")
         if server["status"] in ("BUILD", "REBUILD") or server["OS-EXT-STS:task_state"]:
@@ -242,12 +247,14 @@ class Server(Kind):
 
     async def show(self, job: Job) -> Mapping[str, Any]:
         """Return Nova's view of the server, plus Heat's attributes for its addresses."""
-        server = await self._look(job)
-        found = {name: [one["addr"] for one in some] for name, some in server["addresses"].items()}
-        every = [address for some in found.values() for address in some]
+        server = await self._get(job)
+        networks = {
+            name: [one["addr"] for one in some] for name, some in server["addresses"].items()
+        }
+        every = [address for some in networks.values() for address in some]
         return {
             **server,
-            "networks": found,
+            "networks": networks,
             "first_address": every[0] if every else "",
             "instance_name": server.get("OS-EXT-SRV-ATTR:instance_name") or server["id"],
             "metadata": {k: v for k, v in server["metadata"].items() if k != MARK},
@@ -256,7 +263,7 @@ class Server(Kind):
     async def delete(self, job: Job) -> bool:
         """Delete the server, and return whether it is gone."""
         try:
-            if (await self._look(job))["OS-EXT-STS:task_state"] != "deleting":
+            if (await self._get(job))["OS-EXT-STS:task_state"] != "deleting":
                 await job.ask(_SERVICE, "DELETE", f"{_SERVERS}/{job.id}")
         except RefusedError as error:
             if error.status != 404:
@@ -265,9 +272,9 @@ class Server(Kind):
             return True
         return False
 
-    async def _look(self, job: Job) -> dict[str, Any]:
-        shown: dict[str, Any] = await job.ask(_SERVICE, "GET", f"{_SERVERS}/{job.id}")
-        server: dict[str, Any] = shown["server"]
+    async def _get(self, job: Job) -> dict[str, Any]:
+        response: dict[str, Any] = await job.ask(_SERVICE, "GET", f"{_SERVERS}/{job.id}")
+        server: dict[str, Any] = response["server"]
         return server
 
 
@@ -279,23 +286,28 @@ def _fault(server: Mapping[str, Any]) -> str:
     return str((server.get("fault") or {}).get("message") or "Nova reported no reason")
 
 
-def _disk(told: Mapping[str, Any]) -> dict[str, Any]:
+def _disk(entry: Mapping[str, Any]) -> dict[str, Any]:
     """Convert an entry of `block_device_mapping_v2` to Nova's format."""
     names = ("device_name", "device_type", "disk_bus", "boot_index", "volume_size")
-    found = {name: told[name] for name in names if name in told}
-    found["delete_on_termination"] = told.get("delete_on_termination", False)
-    image = told.get("image") or told.get("image_id")
-    for kind, id_ in (
-        ("volume", told.get("volume_id")),
-        ("snapshot", told.get("snapshot_id")),
+    mapping = {name: entry[name] for name in names if name in entry}
+    mapping["delete_on_termination"] = entry.get("delete_on_termination", False)
+    image = entry.get("image") or entry.get("image_id")
+    for source_type, id_ in (
+        ("volume", entry.get("volume_id")),
+        ("snapshot", entry.get("snapshot_id")),
         ("image", image),
     ):
         if id_:
-            return {**found, "source_type": kind, "destination_type": "volume", "uuid": id_}
-    return {**found, "source_type": "blank", "destination_type": "volume"}
+            return {
+                **mapping,
+                "source_type": source_type,
+                "destination_type": "volume",
+                "uuid": id_,
+            }
+    return {**mapping, "source_type": "blank", "destination_type": "volume"}
 
 
-class KeyPair(NamedThing):
+class KeyPair(NamedResource):
     """OS::Nova::KeyPair."""
 
     type = "OS::Nova::KeyPair"
@@ -304,7 +316,7 @@ class KeyPair(NamedThing):
         "name": Property(is_required=True, about="Its name."),
         "public_key": Property(about="The public key; if omitted, a key pair is generated."),
         "save_private_key": Property(
-            type=TRUTH, default=False, about="Whether a new private key is kept, as an attribute."
+            type=BOOLEAN, default=False, about="Whether a new private key is kept, as an attribute."
         ),
     }
     attributes: Mapping[str, str] = {
@@ -312,7 +324,7 @@ class KeyPair(NamedThing):
         "private_key": "The private key, if it was kept.",
     }
 
-    async def look(self, job: Job, name: str) -> str:
+    async def find_named(self, job: Job, name: str) -> str:
         """Return the name if such a key pair exists, or else an empty string."""
         path = f"/v2.1/os-keypairs/{quote(name, safe='')}"
         try:
@@ -323,34 +335,36 @@ class KeyPair(NamedThing):
             return ""
         return name
 
-    async def make(self, job: Job, name: str) -> str:
+    async def create_named(self, job: Job, name: str) -> str:
         """Create the key pair, and store the private key if `save_private_key` is set."""
-        asked = {"name": name, **({"public_key": job["public_key"]} if job["public_key"] else {})}
-        made = (await job.ask(_SERVICE, "POST", "/v2.1/os-keypairs", {"keypair": asked}))["keypair"]
+        body = {"name": name, **({"public_key": job["public_key"]} if job["public_key"] else {})}
+        created = (await job.ask(_SERVICE, "POST", "/v2.1/os-keypairs", {"keypair": body}))[
+            "keypair"
+        ]
         if job["save_private_key"]:
-            await job.note(private_key=made.get("private_key", ""))
+            await job.note(private_key=created.get("private_key", ""))
         return name
 
     async def find(self, job: Job) -> str:
         """Search by name. If a crash lost the private key, delete the pair to recreate it."""
-        found = await super().find(job)
+        name = await super().find(job)
         is_lost = job["save_private_key"] and "private_key" not in job.memory
-        if found and is_lost:
-            await gone(job, _SERVICE, f"/v2.1/os-keypairs/{quote(found, safe='')}")
+        if name and is_lost:
+            await delete_if_present(job, _SERVICE, f"/v2.1/os-keypairs/{quote(name, safe='')}")
             return ""
-        return found
+        return name
 
     async def show(self, job: Job) -> Mapping[str, Any]:
         """Return the public key, and the private key if it was saved."""
-        shown = await job.ask(_SERVICE, "GET", f"/v2.1/os-keypairs/{quote(job.id, safe='')}")
-        return {**shown["keypair"], "private_key": job.memory.get("private_key", "")}
+        response = await job.ask(_SERVICE, "GET", f"/v2.1/os-keypairs/{quote(job.id, safe='')}")
+        return {**response["keypair"], "private_key": job.memory.get("private_key", "")}
 
     async def delete(self, job: Job) -> bool:
         """Delete the key pair."""
-        return await gone(job, _SERVICE, f"/v2.1/os-keypairs/{quote(job.id, safe='')}")
+        return await delete_if_present(job, _SERVICE, f"/v2.1/os-keypairs/{quote(job.id, safe='')}")
 
 
-class Flavor(NamedThing):
+class Flavor(NamedResource):
     """OS::Nova::Flavor, which only administrators may create."""
 
     type = "OS::Nova::Flavor"
@@ -358,13 +372,13 @@ class Flavor(NamedThing):
     unique = ("name", "flavorid")
     properties: Mapping[str, Property] = {
         "name": Property(about="Its name."),
-        "ram": Property(type=WHOLE, is_required=True, about="Memory in MiB."),
-        "vcpus": Property(type=WHOLE, is_required=True, about="Number of vCPUs."),
-        "disk": Property(type=WHOLE, default=0, about="Root disk in GiB."),
-        "ephemeral": Property(type=WHOLE, default=0, about="Ephemeral disk in GiB."),
-        "swap": Property(type=WHOLE, default=0, about="Swap in MiB."),
+        "ram": Property(type=INTEGER, is_required=True, about="Memory in MiB."),
+        "vcpus": Property(type=INTEGER, is_required=True, about="Number of vCPUs."),
+        "disk": Property(type=INTEGER, default=0, about="Root disk in GiB."),
+        "ephemeral": Property(type=INTEGER, default=0, about="Ephemeral disk in GiB."),
+        "swap": Property(type=INTEGER, default=0, about="Swap in MiB."),
         "rxtx_factor": Property(type=NUMBER, default=1.0),
-        "is_public": Property(type=TRUTH, default=True, about="Whether all projects see it."),
+        "is_public": Property(type=BOOLEAN, default=True, about="Whether all projects see it."),
         "flavorid": Property(about="Its id."),
         "extra_specs": Property(type=MAP, default={}, is_updatable=True, about="Its extra specs."),
     }
@@ -373,45 +387,45 @@ class Flavor(NamedThing):
         "is_public": "Whether all projects see it.",
     }
 
-    async def look(self, job: Job, name: str) -> str:
+    async def find_named(self, job: Job, name: str) -> str:
         """Return the id of the flavor with a name."""
         listed = await job.ask(_SERVICE, "GET", "/v2.1/flavors?is_public=None")
         return str(next((one["id"] for one in listed["flavors"] if one["name"] == name), ""))
 
-    async def make(self, job: Job, name: str) -> str:
+    async def create_named(self, job: Job, name: str) -> str:
         """Create the flavor."""
-        asked = {one: job[one] for one in ("ram", "vcpus", "disk", "swap", "rxtx_factor")}
-        asked |= {
+        body = {one: job[one] for one in ("ram", "vcpus", "disk", "swap", "rxtx_factor")}
+        body |= {
             "name": name,
             "id": job["flavorid"] or "auto",
             "OS-FLV-EXT-DATA:ephemeral": job["ephemeral"],
             "os-flavor-access:is_public": job["is_public"],
         }
-        made = await job.ask(_SERVICE, "POST", "/v2.1/flavors", {"flavor": asked})
-        return str(made["flavor"]["id"])
+        created = await job.ask(_SERVICE, "POST", "/v2.1/flavors", {"flavor": body})
+        return str(created["flavor"]["id"])
 
     async def settle(self, job: Job) -> bool:
         """Set the extra specs, and delete those that the template dropped."""
         path = f"{self._path(job)}/os-extra_specs"
         async with managing(job, "extra_specs") as dropped:
             for key in dropped:
-                await gone(job, _SERVICE, f"{path}/{quote(key, safe='')}")
+                await delete_if_present(job, _SERVICE, f"{path}/{quote(key, safe='')}")
             if job["extra_specs"]:
                 await job.ask(_SERVICE, "POST", path, {"extra_specs": job["extra_specs"]})
         return True
 
     async def show(self, job: Job) -> Mapping[str, Any]:
         """Return Nova's view of the flavor."""
-        shown = (await job.ask(_SERVICE, "GET", self._path(job)))["flavor"]
-        is_public = shown["os-flavor-access:is_public"]
-        return {**shown, "extra_specs": job["extra_specs"], "is_public": is_public}
+        response = (await job.ask(_SERVICE, "GET", self._path(job)))["flavor"]
+        is_public = response["os-flavor-access:is_public"]
+        return {**response, "extra_specs": job["extra_specs"], "is_public": is_public}
 
     async def delete(self, job: Job) -> bool:
         """Delete the flavor."""
-        return await gone(job, _SERVICE, self._path(job))
+        return await delete_if_present(job, _SERVICE, self._path(job))
 
     def _path(self, job: Job) -> str:
         return f"/v2.1/flavors/{quote(job.id, safe='')}"
 
 
-KINDS: Final = (Server, KeyPair, Flavor)
+TYPES: Final = (Server, KeyPair, Flavor)

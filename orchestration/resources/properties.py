@@ -9,12 +9,13 @@ from typing import Any, Final
 import trio
 
 from orchestration.errors import StackValidationFailed, at
-from orchestration.template.parameters import read_json, read_list, read_number, read_truth
+from orchestration.template.parameters import read_boolean, read_json, read_list, read_number
 from orchestration.template.secrecy import masked, redacting
 from orchestration.template.values import UNKNOWN, as_text, derived
 
-TEXT, WHOLE, NUMBER, TRUTH = "string", "integer", "number", "boolean"
-#ALIAS
+TEXT, INTEGER, NUMBER, BOOLEAN = "string", "integer", "number", "boolean"
+WHOLE, TRUTH = INTEGER, BOOLEAN
+"""The released names, which plug-ins may still use."""
 LIST, MAP, ANY = "list", "map", "any"
 UNCERTAIN: Final = "\0uncertain"
 """The former value of a property that a failed update may or may not have changed."""
@@ -53,49 +54,49 @@ class Property:
 Properties = Mapping[str, Property]
 
 
-def read_properties(properties: Properties, given: Mapping[str, Any]) -> dict[str, Any]:
+def read_properties(properties: Properties, values: Mapping[str, Any]) -> dict[str, Any]:
     """Validate and convert property values, and apply defaults. Unset properties are omitted.
 
     Raises:
         StackValidationFailed: a property is missing, unknown or invalid.
     """
-    unknown = [name for name in given if name not in properties]
+    unknown = [name for name in values if name not in properties]
     if unknown:
         raise StackValidationFailed(f"Unknown Property {masked(unknown[0])}")
-    found = {}
-    for name, one in properties.items():
-        value = given.get(name)
-        if value is None and one.is_required:
+    converted = {}
+    for name, schema in properties.items():
+        value = values.get(name)
+        if value is None and schema.is_required:
             raise StackValidationFailed(f"Property {name} not assigned")
         if value is None:
-            value = one.default
+            value = schema.default
         if value is not None:
             with at(name), redacting(value):
-                found[name] = _read(one, value)
-    return found
+                converted[name] = _read(schema, value)
+    return converted
 
 
 def _read(property_: Property, value: Any) -> Any:
     if value is UNKNOWN:
         return value
     try:
-        found = _READERS[property_.type](value)
+        converted = _READERS[property_.type](value)
     except (ValueError, TypeError) as error:
         raise StackValidationFailed(
             f"Value '{as_text(value)[:100]}' is not {_WORDS[property_.type]}"
         ) from error
-    if property_.choices and found not in property_.choices:
+    if property_.choices and converted not in property_.choices:
         known = ", ".join(map(as_text, property_.choices))
-        raise StackValidationFailed(f'"{as_text(found)}" is not an allowed value [{known}]')
+        raise StackValidationFailed(f'"{as_text(converted)}" is not an allowed value [{known}]')
     if property_.type == LIST and property_.entries:
         entries = []
-        for place, one in enumerate(found):
-            with at(place):
-                entries.append(_read(property_.entries, one))
+        for index, entry in enumerate(converted):
+            with at(index):
+                entries.append(_read(property_.entries, entry))
         return entries
     if property_.type == MAP and property_.members:
-        return read_properties(property_.members, found)
-    return found
+        return read_properties(property_.members, converted)
+    return converted
 
 
 def _read_text(value: Any) -> str:
@@ -104,7 +105,7 @@ def _read_text(value: Any) -> str:
     return as_text(value)
 
 
-def _read_whole(value: Any) -> int:
+def _read_integer(value: Any) -> int:
     number = read_number(value)
     if number != int(number):
         raise ValueError("not an integer")
@@ -112,26 +113,26 @@ def _read_whole(value: Any) -> int:
 
 
 def _read_map(value: Any) -> dict[str, Any]:
-    found = read_json(value)
-    if not isinstance(found, dict):
+    parsed = read_json(value)
+    if not isinstance(parsed, dict):
         raise TypeError("not a mapping")
-    return found
+    return parsed
 
 
 _READERS: Final[Mapping[str, Callable[[Any], Any]]] = {
     TEXT: _read_text,
-    WHOLE: _read_whole,
+    INTEGER: _read_integer,
     NUMBER: read_number,
-    TRUTH: read_truth,
+    BOOLEAN: read_boolean,
     LIST: read_list,
     MAP: _read_map,
     ANY: lambda value: value,
 }
 _WORDS: Final = {
     TEXT: "a string",
-    WHOLE: "an integer",
+    INTEGER: "an integer",
     NUMBER: "a number",
-    TRUTH: "true or false",
+    BOOLEAN: "true or false",
     LIST: "a list",
     MAP: "a mapping",
     ANY: "a value",
@@ -147,11 +148,11 @@ async def with_ids(properties: Properties, values: Mapping[str, Any], find: Find
     Raises:
         StackValidationFailed: a name is unknown or ambiguous.
     """
-    found = {}
+    resolved = {}
     for name, value in values.items():
         with at(name), redacting(value):
-            found[name] = await _with_ids(properties[name], value, find)
-    return found
+            resolved[name] = await _with_ids(properties[name], value, find)
+    return resolved
 
 
 async def _with_ids(property_: Property, value: Any, find: Find) -> Any:
@@ -161,11 +162,11 @@ async def _with_ids(property_: Property, value: Any, find: Find) -> Any:
         return await find(property_.names, value)
     if property_.type == LIST and property_.entries:
         entries = []
-        for place, one in enumerate(value):
-            if place % 100 == 99:  # entries that name nothing would never yield
+        for index, entry in enumerate(value):
+            if index % 100 == 99:  # entries that name nothing would never yield
                 await trio.lowlevel.checkpoint()
-            with at(place):
-                entries.append(await _with_ids(property_.entries, one, find))
+            with at(index):
+                entries.append(await _with_ids(property_.entries, entry, find))
         return entries
     if property_.type == MAP and property_.members:
         return await with_ids(property_.members, value, find)
@@ -177,15 +178,19 @@ def schema_of(properties: Properties) -> dict[str, Any]:
     return {name: _schema(one) for name, one in properties.items()}
 
 
-def _schema(one: Property) -> dict[str, Any]:
-    inner = {"*": _schema(one.entries)} if one.entries else schema_of(one.members)
+def _schema(property_: Property) -> dict[str, Any]:
+    inner = {"*": _schema(property_.entries)} if property_.entries else schema_of(property_.members)
     return {
-        "type": one.type,
-        "required": one.is_required,
-        "update_allowed": one.is_updatable,
-        "immutable": one.is_immutable,
-        **({"description": one.about} if one.about else {}),
-        **({} if one.default is None else {"default": one.default}),
-        **({"constraints": [{"allowed_values": list(one.choices)}]} if one.choices else {}),
+        "type": property_.type,
+        "required": property_.is_required,
+        "update_allowed": property_.is_updatable,
+        "immutable": property_.is_immutable,
+        **({"description": property_.about} if property_.about else {}),
+        **({} if property_.default is None else {"default": property_.default}),
+        **(
+            {"constraints": [{"allowed_values": list(property_.choices)}]}
+            if property_.choices
+            else {}
+        ),
         **({"schema": inner} if inner else {}),
     }

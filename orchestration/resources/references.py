@@ -14,7 +14,7 @@ from orchestration.resources.resource_type import RefusedError
 
 _ID: Final = re.compile(r"[0-9a-fA-F]{8}(?:-?[0-9a-fA-F]{4}){3}-?[0-9a-fA-F]{12}")
 
-Ask = Callable[[str, str, str], Awaitable[Any]]
+Request = Callable[[str, str, str], Awaitable[Any]]
 """Sends a request, given the service, method and path, and returns the JSON body."""
 
 
@@ -76,7 +76,7 @@ KEY: Final = "key"
 """The collection of key pairs, which are identified by name alone."""
 
 
-async def find_id(ask: Ask, project_id: str, kind: str, named: Any) -> str:
+async def find_id(request: Request, project_id: str, collection: str, named: Any) -> str:
     """Resolve a name or id to an id.
 
     Args:
@@ -87,30 +87,30 @@ async def find_id(ask: Ask, project_id: str, kind: str, named: Any) -> str:
         RefusedError: the service rejected the lookup, or failed.
     """
     name = str(named)
-    if kind == KEY:
-        if await _is_there(ask, "compute", f"/v2.1/os-keypairs/{quote(name, safe='')}"):
+    if collection == KEY:
+        if await _exists(request, "compute", f"/v2.1/os-keypairs/{quote(name, safe='')}"):
             return name
         raise StackValidationFailed(f"The Key ({name}) could not be found.")
-    where = COLLECTIONS[kind]
+    where = COLLECTIONS[collection]
     path = where.path.format(project_id=project_id)
     may_be_id = where.has_free_ids or _ID.fullmatch(name)
-    if may_be_id and await _is_there(ask, where.service, f"{path}/{quote(name, safe='')}"):
+    if may_be_id and await _exists(request, where.service, f"{path}/{quote(name, safe='')}"):
         return name
     query = f"?name={quote(name, safe='')}" if where.filters_names else ""
-    listed = (await ask(where.service, "GET", f"{path}{query}"))[where.members]
-    found = [one["id"] for one in listed if one.get("name") == name]
-    if len(found) > 1:
+    listed = (await request(where.service, "GET", f"{path}{query}"))[where.members]
+    ids = [one["id"] for one in listed if one.get("name") == name]
+    if len(ids) > 1:
         raise StackValidationFailed(
             f"Multiple {where.word} were found with name ({name}); use an id."
         )
-    if not found:
+    if not ids:
         raise StackValidationFailed(f"The {where.word} ({name}) could not be found.")
-    return str(found[0])
+    return str(ids[0])
 
 
-async def _is_there(ask: Ask, service: str, path: str) -> bool:
+async def _exists(request: Request, service: str, path: str) -> bool:
     try:
-        await ask(service, "GET", path)
+        await request(service, "GET", path)
     except RefusedError as error:
         if error.status != 404:
             raise

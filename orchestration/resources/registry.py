@@ -20,9 +20,9 @@ from orchestration.resources import (
     scaling,
     swift,
 )
-from orchestration.resources.nested import TemplateKind
-from orchestration.resources.resource_type import Kind
-from orchestration.template.design import Given
+from orchestration.resources.nested import TemplateResource
+from orchestration.resources.resource_type import ResourceType
+from orchestration.template.design import StackInputs
 
 GROUP = "atoll.resources"
 """The entry point group for plug-ins."""
@@ -32,45 +32,46 @@ log = get_logger()
 
 
 @cache
-def every_kind() -> Mapping[str, Kind]:
+def all_types() -> Mapping[str, ResourceType]:
     """Return all resource types by name. A plug-in that fails to load is skipped."""
     return {
-        kind.type: kind for kind in (*_added(), *(one() for some in _OWN for one in some.KINDS))
+        resource_type.type: resource_type
+        for resource_type in (*_added(), *(one() for some in _OWN for one in some.TYPES))
     }
 
 
-def _added() -> Iterator[Kind]:
+def _added() -> Iterator[ResourceType]:
     for point in entry_points(group=GROUP):
         try:
-            kind = point.load()()
+            resource_type = point.load()()
         except Exception as error:  # a broken plug-in must not stop the service
             log.error("a type of resources cannot be loaded", error, type=point.name)
             continue
-        kind.type = point.name
-        yield kind
+        resource_type.type = point.name
+        yield resource_type
 
 
-def resolve(type_: str, given: Given) -> str:
+def resolve(type_: str, inputs: StackInputs) -> str:
     """Apply the stack's `resource_registry`; return the final type name or template file."""
     name, seen = type_, set[str]()
-    while name in given.types and name not in seen:
+    while name in inputs.types and name not in seen:
         seen.add(name)
-        name = given.types[name]
+        name = inputs.types[name]
     return name
 
 
-def kind_of(type_: str, given: Given) -> Kind:
+def type_of(type_: str, inputs: StackInputs) -> ResourceType:
     """Return the resource type for a name in a template, which may also name a template file.
 
     Raises:
         EntityNotFound: the type is unknown.
     """
-    name = resolve(type_, given)
-    if name not in given.files and name not in every_kind():
+    name = resolve(type_, inputs)
+    if name not in inputs.files and name not in all_types():
         raise EntityNotFound("Resource Type", type_)
-    return TemplateKind(name) if name in given.files else kind_named(name)
+    return TemplateResource(name) if name in inputs.files else type_named(name)
 
 
-def kind_named(name: str) -> Kind:
+def type_named(name: str) -> ResourceType:
     """Return the type of a stored resource, by the name that `resolve` returned for it."""
-    return every_kind().get(name) or TemplateKind(name)
+    return all_types().get(name) or TemplateResource(name)

@@ -28,7 +28,7 @@ from atoll.failures import Failure, InvalidError
 from atoll.world import Random
 from orchestration.errors import StackValidationFailed
 from orchestration.resources.properties import Properties, Property
-from orchestration.template.design import Given
+from orchestration.template.design import StackInputs
 from orchestration.template.evaluator import pick
 
 T = TypeVar("T")
@@ -65,13 +65,13 @@ class Child:
 class Children(Protocol):
     """Operations on the nested stack of a resource."""
 
-    async def create(self, name: str, given: Given) -> str:
+    async def create(self, name: str, inputs: StackInputs) -> str:
         """Start creating the nested stack, unless it exists; return its id."""
 
     async def find(self) -> str:
         """Return the id of the nested stack, or an empty string."""
 
-    async def update(self, stack_id: str, given: Given) -> None:
+    async def update(self, stack_id: str, inputs: StackInputs) -> None:
         """Start updating the nested stack, if its inputs have changed or it has failed."""
 
     async def delete(self, stack_id: str) -> None:
@@ -80,7 +80,7 @@ class Children(Protocol):
     async def look(self, stack_id: str) -> Child | None:
         """Return the nested stack's status, outputs and resources; None if it is deleted."""
 
-    async def given(self, stack_id: str) -> Given | None:
+    async def given(self, stack_id: str) -> StackInputs | None:
         """Return a stack's desired state; None if there is no such stack."""
 
 
@@ -149,7 +149,7 @@ class Job(Protocol):
     properties: Mapping[str, Any]
     former: Mapping[str, Any]
     update_policy: Mapping[str, Any]
-    given: Given
+    given: StackInputs
     children: Children
     store: Store
     random: Random
@@ -181,13 +181,13 @@ class Job(Protocol):
     async def compute(self, function: Callable[..., T], *arguments: object) -> T:
         """Run a function off the event loop; use it where the cost grows with the user's input."""
 
-    async def note(self, **facts: Any) -> None:
+    async def note(self, **values: Any) -> None:
         """Store values in `memory`. They are committed before this returns."""
 
     async def recall(self, thing_id: str) -> Mapping[str, Any]:
         """Return the `memory` of the resource in this stack that has the reference `thing_id`."""
 
-    async def pass_on(self, thing_id: str, told: Mapping[str, Any]) -> None:
+    async def pass_on(self, thing_id: str, body: Mapping[str, Any]) -> None:
         """Forward a signal to the resource in this stack that has the reference `thing_id`."""
 
     def now_s(self) -> float:
@@ -200,7 +200,7 @@ class Job(Protocol):
         """Return the signed URL that signals the resource without a token."""
 
 
-class Kind:
+class ResourceType:
     """Base class of resource types.
 
     Attributes:
@@ -269,7 +269,7 @@ class Kind:
         """
         return True
 
-    async def signal(self, job: Job, told: Mapping[str, Any]) -> None:
+    async def signal(self, job: Job, body: Mapping[str, Any]) -> None:
         """Handle a signal to the resource.
 
         Raises:
@@ -285,7 +285,7 @@ class Kind:
         """Return the value of `get_attr` and `Fn::GetAtt`."""
         return pick(attributes, [name])
 
-    def schema(self, given: Given) -> Properties:
+    def schema(self, inputs: StackInputs) -> Properties:
         """Return the property schema, which may depend on the stack's files."""
         return self.properties
 

@@ -9,9 +9,9 @@ from typing import Any, Final
 from atoll.failures import ConflictError, InvalidError
 from orchestration.resources.groups import COUNT_MAX, ROLLING, ResourceGroup, members_of
 from orchestration.resources.nested import group_of
-from orchestration.resources.properties import MAP, WHOLE, Property, read_properties
-from orchestration.resources.resource_type import Job, Kind
-from orchestration.template.design import Given
+from orchestration.resources.properties import INTEGER, MAP, Property, read_properties
+from orchestration.resources.resource_type import Job, ResourceType
+from orchestration.template.design import StackInputs
 
 CHANGE, EXACT, PERCENT = "change_in_capacity", "exact_capacity", "percent_change_in_capacity"
 
@@ -22,12 +22,18 @@ class AutoScalingGroup(ResourceGroup):
     type = "OS::Heat::AutoScalingGroup"
     about = "A group of identical resources that scaling policies resize."
     properties: Mapping[str, Property] = {
-        "resource": Property(type=MAP, is_required=True, is_updatable=True, about="The members' definition."),
-        "min_size": Property(type=WHOLE, is_required=True, is_updatable=True, about="Minimum size."),
-        "max_size": Property(type=WHOLE, is_required=True, is_updatable=True, about="Maximum size."),
-        "desired_capacity": Property(type=WHOLE, is_updatable=True, about="The initial size."),
+        "resource": Property(
+            type=MAP, is_required=True, is_updatable=True, about="The members' definition."
+        ),
+        "min_size": Property(
+            type=INTEGER, is_required=True, is_updatable=True, about="Minimum size."
+        ),
+        "max_size": Property(
+            type=INTEGER, is_required=True, is_updatable=True, about="Maximum size."
+        ),
+        "desired_capacity": Property(type=INTEGER, is_updatable=True, about="The initial size."),
         "cooldown": Property(
-            type=WHOLE, default=0, is_updatable=True, about="Minimum seconds between resizes."
+            type=INTEGER, default=0, is_updatable=True, about="Minimum seconds between resizes."
         ),
         "rolling_updates": ROLLING,
     }
@@ -42,13 +48,13 @@ class AutoScalingGroup(ResourceGroup):
 
     def size(self, job: Job, present: int | None = None) -> int:
         """Return the desired number of members; `present` is the current number, if known."""
-        asked, desired = job.memory.get("size", present), job["desired_capacity"]
+        size, desired = job.memory.get("size", present), job["desired_capacity"]
         is_new = job.former and "desired_capacity" in self.changes(job.former, job.properties)
         if desired is not None and (
-            asked is None or is_new
+            size is None or is_new
         ):  # a new desired_capacity overrides earlier signals
-            asked = desired
-        return self.clamped(job, job["min_size"] if asked is None else int(asked))
+            size = desired
+        return self.clamped(job, job["min_size"] if size is None else int(size))
 
     def clamped(self, job: Job, size: int) -> int:
         """Clamp a size to the range from `min_size` to `max_size`.
@@ -68,10 +74,10 @@ class AutoScalingGroup(ResourceGroup):
             names = sorted(present, key=int)
         size = self.size(job, len(names) if job.id else None)
         first = int(names[-1]) + 1 if names else 0
-        added = [str(first + place) for place in range(size - len(names))]
+        added = [str(first + index) for index in range(size - len(names))]
         return {"size": size, "members": [*names[max(0, len(names) - size) :], *added]}
 
-    def stack_of(self, job: Job, names: list[str]) -> Given:
+    def stack_of(self, job: Job, names: list[str]) -> StackInputs:
         """Return the inputs of a nested stack with the named members."""
         return group_of(job, names, job["resource"], "%index%")
 
@@ -80,23 +86,23 @@ class AutoScalingGroup(ResourceGroup):
         written = job["rolling_updates"]  # earlier releases stored it without the defaults
         return None if written is None else read_properties(ROLLING.members, written)
 
-    async def signal(self, job: Job, told: Mapping[str, Any]) -> None:
+    async def signal(self, job: Job, body: Mapping[str, Any]) -> None:
         """Resize the group as a scaling policy requests, unless the cooldown is still running.
 
         Raises:
             ConflictError: the group is still being updated.
         """
         now_s = job.now_s()
-        if now_s - job.memory.get("changed_s", 0.0) < max(job["cooldown"], told.get("cooldown", 0)):
+        if now_s - job.memory.get("changed_s", 0.0) < max(job["cooldown"], body.get("cooldown", 0)):
             return
         child = await job.children.look(job.id)
         if child is None or child.status == "IN_PROGRESS" or job.memory.get("batches"):
             raise ConflictError(f"The group {job.name} is still changing.")
-        size = self.clamped(job, adjusted(self.size(job), told))
+        size = self.clamped(job, adjusted(self.size(job), body))
         if size != self.size(job):
             await job.note(size=size, changed_s=now_s)
             await job.note(**await self.membership(job))
-            await job.children.update(job.id, await self.given_for(job))
+            await job.children.update(job.id, await self.inputs_for(job))
 
     def attribute(self, attributes: Mapping[str, Any], name: str) -> Any:
         """Return an attribute of the group, of one member, or of every member."""
@@ -108,27 +114,27 @@ class AutoScalingGroup(ResourceGroup):
         return super().attribute(attributes, "attributes" if name == "outputs" else name)
 
 
-def adjusted(size: int, told: Mapping[str, Any]) -> int:
+def adjusted(size: int, body: Mapping[str, Any]) -> int:
     """Apply a scaling policy's adjustment to a group's size.
 
     Raises:
         InvalidError: the signal has no adjustment.
     """
-    by = told.get("adjustment")
+    by = body.get("adjustment")
     if not isinstance(by, int | float):
         raise InvalidError("To resize a group, signal one of its scaling policies.")
-    match told.get("adjustment_type", CHANGE):
+    match body.get("adjustment_type", CHANGE):
         case "exact_capacity":
             return int(by)
         case "percent_change_in_capacity":
             exact = size * by / 100
-            step = max(1, math.floor(abs(exact)), int(told.get("min_adjustment_step") or 0))
+            step = max(1, math.floor(abs(exact)), int(body.get("min_adjustment_step") or 0))
             return size + int(math.copysign(step, by)) if by else size
         case _:
             return size + int(by)
 
 
-class ScalingPolicy(Kind):
+class ScalingPolicy(ResourceType):
     """OS::Heat::ScalingPolicy."""
 
     type = "OS::Heat::ScalingPolicy"
@@ -139,11 +145,13 @@ class ScalingPolicy(Kind):
             is_required=True, is_updatable=True, choices=(CHANGE, EXACT, PERCENT)
         ),
         "scaling_adjustment": Property(
-            type=WHOLE, is_required=True, is_updatable=True, about="The size of the adjustment."
+            type=INTEGER, is_required=True, is_updatable=True, about="The size of the adjustment."
         ),
-        "min_adjustment_step": Property(type=WHOLE, is_updatable=True, about="The smallest step."),
+        "min_adjustment_step": Property(
+            type=INTEGER, is_updatable=True, about="The smallest step."
+        ),
         "cooldown": Property(
-            type=WHOLE, default=0, is_updatable=True, about="Minimum seconds between resizes."
+            type=INTEGER, default=0, is_updatable=True, about="Minimum seconds between resizes."
         ),
     }
     attributes: Mapping[str, str] = {
@@ -160,9 +168,9 @@ class ScalingPolicy(Kind):
         url = job.signal_url()
         return {"alarm_url": url, "signal_url": url}
 
-    async def signal(self, job: Job, told: Mapping[str, Any]) -> None:
+    async def signal(self, job: Job, body: Mapping[str, Any]) -> None:
         """Send the adjustment to the group, unless the signal has a state other than "alarm"."""
-        if told.get("current", told.get("state", "alarm")) != "alarm":
+        if body.get("current", body.get("state", "alarm")) != "alarm":
             return
         adjustment = {
             "adjustment": job["scaling_adjustment"],
@@ -173,4 +181,4 @@ class ScalingPolicy(Kind):
         await job.pass_on(job["auto_scaling_group_id"], adjustment)
 
 
-KINDS: Final = (AutoScalingGroup, ScalingPolicy)
+TYPES: Final = (AutoScalingGroup, ScalingPolicy)

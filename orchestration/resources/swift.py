@@ -10,16 +10,16 @@ from xml.sax.saxutils import escape
 
 from atoll.failures import ConflictError
 from orchestration.resources.managed import managing
-from orchestration.resources.properties import ANY, LIST, MAP, TRUTH, Property
+from orchestration.resources.properties import ANY, BOOLEAN, LIST, MAP, Property
 from orchestration.resources.resource_type import Job, RefusedError
-from orchestration.resources.unmarked import NamedThing, Unmarked
+from orchestration.resources.unmarked import NamedResource, Unmarked
 from orchestration.template.values import as_text
 
 OBJECTS_AT_ONCE: Final = 1000
 _ACLS: Final = ("X-Container-Read", "X-Container-Write")
 
 
-class Container(NamedThing):
+class Container(NamedResource):
     """OS::Swift::Container."""
 
     type = "OS::Swift::Container"
@@ -30,7 +30,10 @@ class Container(NamedThing):
         "X-Container-Write": Property(is_updatable=True, about="The write ACL."),
         "X-Container-Meta": Property(type=MAP, default={}, is_updatable=True, about="Metadata."),
         "PurgeOnDelete": Property(
-            type=TRUTH, default=False, is_updatable=True, about="Whether to delete its objects with it."
+            type=BOOLEAN,
+            default=False,
+            is_updatable=True,
+            about="Whether to delete its objects with it.",
         ),
     }
     attributes: Mapping[str, str] = {
@@ -42,12 +45,12 @@ class Container(NamedThing):
         "HeadContainer": "Its HTTP headers.",
     }
 
-    async def look(self, job: Job, name: str) -> str:
+    async def find_named(self, job: Job, name: str) -> str:
         """Return the name if such a container exists, or else an empty string."""
         answer = await job.store.swift("HEAD", quote(name, safe=""))
         return "" if answer.status == 404 else name
 
-    async def make(self, job: Job, name: str) -> str:
+    async def create_named(self, job: Job, name: str) -> str:
         """Create the container."""
         await job.store.swift("PUT", quote(name, safe=""), self._headers(job))
         return name
@@ -101,9 +104,9 @@ class Container(NamedThing):
         return {"DomainName": host, "RootURL": url, "WebsiteURL": f"{url}/{quote(job.id, safe='')}"}
 
     def _headers(self, job: Job) -> dict[str, str]:
-        found = {name: job[name] for name in _ACLS if job[name]}
+        acls = {name: job[name] for name in _ACLS if job[name]}
         metadata = job["X-Container-Meta"]
-        return found | {f"X-Container-Meta-{name}": as_text(one) for name, one in metadata.items()}
+        return acls | {f"X-Container-Meta-{name}": as_text(one) for name, one in metadata.items()}
 
 
 _TAG: Final = Property(
@@ -132,7 +135,7 @@ _RENAMED: Final = {
 """Key in a template → element in S3's XML, where the names differ."""
 
 
-class Bucket(NamedThing):
+class Bucket(NamedResource):
     """AWS::S3::Bucket."""
 
     type = "AWS::S3::Bucket"
@@ -155,11 +158,11 @@ class Bucket(NamedThing):
         "WebsiteURL": "Its URL.",
     }
 
-    def thing_name(self, job: Job) -> str:
+    def physical_name(self, job: Job) -> str:
         """Return the bucket's name; the default is lower-cased and shortened as S3 requires."""
         return str(job["BucketName"] or job.full_name.lower().replace("_", "-")[-63:].strip("-."))
 
-    async def look(self, job: Job, name: str) -> str:
+    async def find_named(self, job: Job, name: str) -> str:
         """Return the name if the user has such a bucket. S3 refuses to create another's."""
         try:
             answer = await job.store.s3("HEAD", name)
@@ -169,7 +172,7 @@ class Bucket(NamedThing):
             return ""
         return "" if answer.status == 404 else name
 
-    async def make(self, job: Job, name: str) -> str:
+    async def create_named(self, job: Job, name: str) -> str:
         """Create the bucket."""
         await job.store.s3("PUT", name, headers=self._acl(job) if job["AccessControl"] else {})
         return name
@@ -187,11 +190,11 @@ class Bucket(NamedThing):
     async def settle(self, job: Job) -> bool:
         """Put the bucket's configurations and tags, and delete those that the template dropped."""
         for name, (subresource, document) in _CONFIGURATIONS.items():
-            wanted, is_dropped = job[name], job.former.get(name) is not None
-            if wanted is None and is_dropped and name == "VersioningConfiguration":
-                wanted = {"Status": "Suspended"}  # versioning cannot be switched off
-            if wanted is not None:
-                body = f"<{document}>{_as_xml(wanted)}</{document}>".encode()
+            desired, is_dropped = job[name], job.former.get(name) is not None
+            if desired is None and is_dropped and name == "VersioningConfiguration":
+                desired = {"Status": "Suspended"}  # versioning cannot be switched off
+            if desired is not None:
+                body = f"<{document}>{_as_xml(desired)}</{document}>".encode()
                 await job.store.s3("PUT", job.id, {subresource: ""}, body)
             elif is_dropped:
                 await job.store.s3("DELETE", job.id, {subresource: ""})
@@ -234,14 +237,14 @@ def _as_xml(value: Any) -> str:
     """Convert a property's value to S3's XML elements."""
     if not isinstance(value, dict):
         return escape(as_text(value))
-    found = []
-    for name, one in value.items():
+    elements = []
+    for name, content in value.items():
         element = _RENAMED.get(name) or str(name)
         if not element.isalnum():
             raise ConflictError(f"There is no {element!r} in a bucket's configuration.")
-        entries = one if isinstance(one, list) else [one]
-        found += [f"<{element}>{_as_xml(entry)}</{element}>" for entry in entries]
-    return "".join(found)
+        entries = content if isinstance(content, list) else [content]
+        elements += [f"<{element}>{_as_xml(entry)}</{element}>" for entry in entries]
+    return "".join(elements)
 
 
 class BucketPolicy(Unmarked):
@@ -279,4 +282,4 @@ class BucketPolicy(Unmarked):
         return True
 
 
-KINDS: Final = (Container, Bucket, BucketPolicy)
+TYPES: Final = (Container, Bucket, BucketPolicy)

@@ -6,10 +6,10 @@ from collections.abc import Mapping
 from typing import Any
 
 from atoll.failures import ConflictError
-from orchestration.resources.resource_type import Job, Kind, RefusedError
+from orchestration.resources.resource_type import Job, RefusedError, ResourceType
 
 
-class Unmarked(Kind):
+class Unmarked(ResourceType):
     """A resource that is recognised by its properties.
 
     Before creating it, the type records that it does not exist. Only with that record does `find`
@@ -37,8 +37,10 @@ class Unmarked(Kind):
             ConflictError: it already exists.
         """
         if not job.memory.get("is_free"):
-            if found := await self.existing(job):
-                raise ConflictError(f"The {self.type} {found} already exists outside this stack.")
+            if existing_id := await self.existing(job):
+                raise ConflictError(
+                    f"The {self.type} {existing_id} already exists outside this stack."
+                )
             await job.note(is_free=True)
         try:
             return await self.add(job)
@@ -53,7 +55,7 @@ class Unmarked(Kind):
         return await self.existing(job) if is_ours else ""
 
 
-class NamedThing(Unmarked):
+class NamedResource(Unmarked):
     """A resource with a unique name.
 
     Attributes:
@@ -63,25 +65,25 @@ class NamedThing(Unmarked):
     had_no_record = False
     unique: tuple[str, ...] = ("name",)
 
-    def thing_name(self, job: Job) -> str:
+    def physical_name(self, job: Job) -> str:
         """Return the physical resource's name."""
         return str(job["name"] or job.full_name)
 
-    async def look(self, job: Job, name: str) -> str:
+    async def find_named(self, job: Job, name: str) -> str:
         """Return the id of the resource with this name, or an empty string."""
         raise NotImplementedError
 
-    async def make(self, job: Job, name: str) -> str:
+    async def create_named(self, job: Job, name: str) -> str:
         """Create the resource with this name, and return its id."""
         raise NotImplementedError
 
     async def existing(self, job: Job) -> str:
         """Search for the resource by its name."""
-        return await self.look(job, self.thing_name(job))
+        return await self.find_named(job, self.physical_name(job))
 
     async def add(self, job: Job) -> str:
         """Create the resource under its name."""
-        return await self.make(job, self.thing_name(job))
+        return await self.create_named(job, self.physical_name(job))
 
     def collides(self, former: Mapping[str, Any], properties: Mapping[str, Any]) -> bool:
         """Return whether the name stays. If not, the old resource is kept for a rollback."""

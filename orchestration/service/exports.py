@@ -13,7 +13,7 @@ from orchestration.model import StackRow
 from orchestration.model import stacks as table
 from orchestration.service import stacks
 from orchestration.service.transaction import Transaction
-from orchestration.template.design import Design, Facts, Later
+from orchestration.template.design import StackDefinition, StackIdentity, UnknownResources
 
 
 def check_delete(tx: Transaction, region: str, project_id: str, stack_id: str) -> None:
@@ -31,7 +31,11 @@ def check_delete(tx: Transaction, region: str, project_id: str, stack_id: str) -
 
 
 def check_update(
-    tx: Transaction, region: str, project_id: str, stack: StackRow | None, wanted: Mapping[str, Any]
+    tx: Transaction,
+    region: str,
+    project_id: str,
+    stack: StackRow | None,
+    desired: Mapping[str, Any],
 ) -> None:
     """Check that a stack, or a new stack, may change its exports to these names and values.
 
@@ -40,13 +44,13 @@ def check_update(
         ExportInUse: an export that another stack imports would change or disappear.
     """
     own = stack["exports"] if stack else {}
-    if not own and not wanted:
+    if not own and not desired:
         return
-    if taken := (wanted.keys() - own.keys()) & stacks.exports(tx, project_id).keys():
+    if taken := (desired.keys() - own.keys()) & stacks.exports(tx, project_id).keys():
         raise StackValidationFailed(f"Export with name {min(taken)} is already exported.")
     if stack:
         values = stacks.outputs_of(tx, stack)[0]
-        changed = {name for name, output in own.items() if wanted.get(name) != values.get(output)}
+        changed = {name for name, output in own.items() if desired.get(name) != values.get(output)}
         _check_unused(tx, region, project_id, changed, {stack["id"]})
 
 
@@ -76,11 +80,13 @@ def _imports(
         names.add(name)
         return exported.get(name)
 
-    facts = Facts(name=stack["name"], id=stack["id"], project_id=stack["project_id"], region=region)
-    for given in (stacks.given_of(tx, stack), stacks.given_of(tx, stack, "sealed_settled")):
-        if given is not None and "ImportValue" in str(given.template):
+    identity = StackIdentity(
+        name=stack["name"], id=stack["id"], project_id=stack["project_id"], region=region
+    )
+    for inputs in (stacks.inputs_of(tx, stack), stacks.inputs_of(tx, stack, "sealed_settled")):
+        if inputs is not None and "ImportValue" in str(inputs.template):
             with suppress(StackValidationFailed):  # the stack's own status reports that
-                design = Design(given, facts, record)
-                for output in design.outputs():
-                    design.output(output, Later())
+                definition = StackDefinition(inputs, identity, record)
+                for output in definition.outputs():
+                    definition.output(output, UnknownResources())
     return names

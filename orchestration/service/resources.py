@@ -8,21 +8,28 @@ from typing import Any
 
 from sqlalchemy import delete, select, update
 
-from orchestration.engine.planner import Action, Do, Row, State, Status, Step
+from orchestration.engine.planner import (
+    Action,
+    ResourceState,
+    StackResource,
+    Status,
+    Step,
+    StepType,
+)
 from orchestration.model import ResourceRow, StackRow, resources
 from orchestration.resources.registry import resolve
 from orchestration.service import events
 from orchestration.service.transaction import Transaction
-from orchestration.template.design import Design
+from orchestration.template.design import StackDefinition
 from orchestration.template.secrecy import mark_echoes, masked, redact
 from orchestration.template.values import has_secret
 
 
-def of_stack(tx: Transaction, stack_id: str) -> list[Row]:
+def of_stack(tx: Transaction, stack_id: str) -> list[StackResource]:
     """Return a stack's resources, oldest first."""
     mine = select(resources).where(resources.c.stack_id == stack_id)
-    found = tx.rows(mine.order_by(resources.c.created_at, resources.c.id), ResourceRow)
-    return [read(tx, row) for row in found]
+    rows = tx.rows(mine.order_by(resources.c.created_at, resources.c.id), ResourceRow)
+    return [read(tx, row) for row in rows]
 
 
 def find(tx: Transaction, resource_id: str) -> ResourceRow | None:
@@ -30,10 +37,10 @@ def find(tx: Transaction, resource_id: str) -> ResourceRow | None:
     return tx.find(resources, resource_id)
 
 
-def read(tx: Transaction, row: ResourceRow) -> Row:
+def read(tx: Transaction, row: ResourceRow) -> StackResource:
     """Decrypt a resource's row."""
-    state = State(**tx.open(row["sealed_state"], row["id"]))
-    return Row(
+    state = ResourceState(**tx.open(row["sealed_state"], row["id"]))
+    return StackResource(
         id=row["id"],
         name=row["name"],
         type=row["type"],
@@ -50,47 +57,50 @@ def read(tx: Transaction, row: ResourceRow) -> Row:
     )
 
 
-def apply(tx: Transaction, stack: StackRow, design: Design, step: Step) -> None:
+def apply(tx: Transaction, stack: StackRow, definition: StackDefinition, step: Step) -> None:
     """Record a planned step: start the resource's action, or complete it if it needs no request."""
     begun: dict[str, Any] = {"revision": stack["revision"], "begun_ms": tx.now_ms, "reason": ""}
-    wanted: dict[str, Any] = {"needs": sorted(step.needs), "extra_metadata": _shown(step.metadata)}
-    wanted["is_kept"] = step.policies.retains
+    desired: dict[str, Any] = {
+        "needs": sorted(step.needs),
+        "extra_metadata": _masked(step.metadata),
+    }
+    desired["is_kept"] = step.policies.retains
     match step:
-        case Step(do=Do.CREATE):
-            _create(tx, stack, design, step, {**begun, **wanted})
-        case Step(do=Do.REFUSE, row=None):
+        case Step(type=StepType.CREATE):
+            _create(tx, stack, definition, step, {**begun, **desired})
+        case Step(type=StepType.REFUSE, row=None):
             failed = {**begun, "status": Status.FAILED, "reason": step.reason}
-            _create(tx, stack, design, step, {**failed, "needs": sorted(step.needs)})
-        case Step(do=Do.UPDATE, row=Row() as row):
-            type_ = design.resources[step.name].type  # a nested template may have another name
+            _create(tx, stack, definition, step, {**failed, "needs": sorted(step.needs)})
+        case Step(type=StepType.UPDATE, row=StackResource() as row):
+            type_ = definition.resources[step.name].type  # a nested template may have another name
             change(
                 tx,
                 row.id,
-                _begun(Action.UPDATE) | begun | wanted | {"type": type_},
-                kind=resolve(type_, design.given),
+                _in_progress(Action.UPDATE) | begun | desired | {"type": type_},
+                kind=resolve(type_, definition.inputs),
                 properties=step.properties,
                 update_policy=step.policies.update,
             )
-        case Step(do=Do.KEEP, row=Row() as row):
-            kept = {**wanted, "revision": stack["revision"]}
+        case Step(type=StepType.KEEP, row=StackResource() as row):
+            kept = {**desired, "revision": stack["revision"]}
             update_silently(tx, row.id, kept, **_remarked(row, step))
-        case Step(do=Do.RETIRE, row=Row()):
+        case Step(type=StepType.RETIRE, row=StackResource()):
             _retire(tx, stack, step)
-        case Step(do=Do.RESTORE, row=Row() as row):
+        case Step(type=StepType.RESTORE, row=StackResource() as row):
             _retire(tx, stack, step)
-            change(tx, row.id, _begun(Action.CHECK) | begun | wanted | {"is_former": False})
-        case Step(do=Do.DELETE, row=Row() as row):
-            change(tx, row.id, _begun(Action.DELETE) | begun)
-        case Step(do=Do.FORGET, row=Row() as row):
+            change(tx, row.id, _in_progress(Action.CHECK) | begun | desired | {"is_former": False})
+        case Step(type=StepType.DELETE, row=StackResource() as row):
+            change(tx, row.id, _in_progress(Action.DELETE) | begun)
+        case Step(type=StepType.FORGET, row=StackResource() as row):
             forget(tx, row.id)
-        case Step(do=Do.CHECK, row=Row() as row):
-            change(tx, row.id, _begun(Action.CHECK) | begun)
-        case Step(do=Do.REFUSE, row=Row() as row):
+        case Step(type=StepType.CHECK, row=StackResource() as row):
+            change(tx, row.id, _in_progress(Action.CHECK) | begun)
+        case Step(type=StepType.REFUSE, row=StackResource() as row):
             failed = {**begun, "status": Status.FAILED, "reason": step.reason}
             change(tx, row.id, {"action": Action.UPDATE, **failed})
 
 
-def _shown(metadata: Mapping[str, Any]) -> dict[str, Any]:
+def _masked(metadata: Mapping[str, Any]) -> dict[str, Any]:
     """Return metadata for its column, which is not encrypted."""
     return {masked(name): masked(value) for name, value in metadata.items()}
 
@@ -103,34 +113,38 @@ def _retire(tx: Transaction, stack: StackRow, step: Step) -> None:
         update_silently(tx, row["id"], {"is_former": True, "is_kept": is_kept})
 
 
-def _remarked(row: Row, step: Step) -> dict[str, Any]:
+def _remarked(row: StackResource, step: Step) -> dict[str, Any]:
     """Return the state that hides the values of an unchanged resource which have become secret."""
     if step.properties != row.state.properties or not has_secret(step.properties):
         return {}
     return {"properties": step.properties, "attributes": row.state.attributes}
 
 
-def _begun(action: Action) -> dict[str, Any]:
+def _in_progress(action: Action) -> dict[str, Any]:
     return {"action": action, "status": Status.IN_PROGRESS}
 
 
 def _create(
-    tx: Transaction, stack: StackRow, design: Design, step: Step, facts: Mapping[str, Any]
+    tx: Transaction,
+    stack: StackRow,
+    definition: StackDefinition,
+    step: Step,
+    values: Mapping[str, Any],
 ) -> None:
-    left = design.given.things.get(step.name, {})
+    left = definition.inputs.things.get(step.name, {})
     row = {
         "id": tx.new_id(),
         "stack_id": stack["id"],
         "name": step.name,
-        "type": design.resources[step.name].type,
+        "type": definition.resources[step.name].type,
         "thing_id": left.get("id", ""),
         "created_at": tx.now(),
         "updated_at": tx.now(),
-        **_begun(Action.CREATE),
-        **facts,
+        **_in_progress(Action.CREATE),
+        **values,
     }
-    state = State(
-        kind=resolve(row["type"], design.given),
+    state = ResourceState(
+        kind=resolve(row["type"], definition.inputs),
         properties=step.properties,
         memory=left.get("memory", {}),
         update_policy=step.policies.update,
@@ -169,12 +183,12 @@ def update_silently(
         tx.connection.execute(update(resources).where(is_it).values(values))
 
 
-def remember(tx: Transaction, resource_id: str, facts: Mapping[str, Any]) -> dict[str, Any]:
+def update_memory(tx: Transaction, resource_id: str, values: Mapping[str, Any]) -> dict[str, Any]:
     """Merge values into a resource's memory, and return the whole memory."""
     row = find(tx, resource_id)
     if row is None:
-        return dict(facts)
-    memory = {**tx.open(row["sealed_state"], resource_id)["memory"], **facts}
+        return dict(values)
+    memory = {**tx.open(row["sealed_state"], resource_id)["memory"], **values}
     update_silently(tx, resource_id, {}, memory=memory)
     return memory
 

@@ -15,7 +15,7 @@ from orchestration.model import SUMMARY, StackRow, StackSummaryRow, change_sets,
 from orchestration.service import events, tree
 from orchestration.service.transaction import Transaction
 from orchestration.service.trusts import Rights, read_rights
-from orchestration.template.design import NOTHING, Given
+from orchestration.template.design import EMPTY_STACK, StackInputs
 from orchestration.template.secrecy import masked
 
 TIMEOUT_MIN: Final = 60
@@ -26,17 +26,17 @@ REVISION_HEADER: Final = "x-atoll-stack-revision"
 InputsColumn: TypeAlias = Literal["sealed_wanted", "sealed_settled"]
 
 
-def given_of(
+def inputs_of(
     tx: Transaction, stack: StackRow, column: InputsColumn = "sealed_wanted"
-) -> Given | None:
+) -> StackInputs | None:
     """Return a stack's desired inputs or, from `sealed_settled`, its last successful ones."""
     stored = tx.open(stack[column], stack["id"])
-    return None if stored is None else Given(**{"is_lenient": True} | stored)
+    return None if stored is None else StackInputs(**{"is_lenient": True} | stored)
 
 
-def stored(given: Given) -> dict[str, Any]:
+def stored(inputs: StackInputs) -> dict[str, Any]:
     """Return a stack's inputs in their stored form."""
-    return asdict(given)
+    return asdict(inputs)
 
 
 def rights_of(stack: StackRow) -> Rights:
@@ -51,13 +51,13 @@ def find(tx: Transaction, project_id: str, identity: str) -> StackRow:
         EntityNotFound: the project has no such stack.
     """
     mine = stacks.c.project_id == project_id
-    found = tx.row(select(stacks).where(mine, stacks.c.id == identity), StackRow)
-    if found is None:
+    stack = tx.row(select(stacks).where(mine, stacks.c.id == identity), StackRow)
+    if stack is None:
         named = (stacks.c.name == identity) & (stacks.c.deleted_at == "")
-        found = tx.row(select(stacks).where(mine, named), StackRow)
-    if found is None:
+        stack = tx.row(select(stacks).where(mine, named), StackRow)
+    if stack is None:
         raise EntityNotFound("Stack", identity)
-    return found
+    return stack
 
 
 def get(tx: Transaction, stack_id: str) -> StackRow | None:
@@ -67,13 +67,13 @@ def get(tx: Transaction, stack_id: str) -> StackRow | None:
 
 def create(
     tx: Transaction,
-    given: Given,
+    inputs: StackInputs,
     rights: Rights,
     *,
     stack_id: str,
     name: str,
     about: str = "",
-    **facts: Any,
+    **columns: Any,
 ) -> StackRow:
     """Insert a stack, and start its creation or adoption.
 
@@ -89,22 +89,22 @@ def create(
         "about": about,
         "project_id": rights.project_id,
         "created_at": tx.now(),
-        "sealed_wanted": tx.seal(stored(given), stack_id),
+        "sealed_wanted": tx.seal(stored(inputs), stack_id),
         "timeout_min": TIMEOUT_MIN,
-        **facts,
+        **columns,
     }
     tx.connection.execute(insert(stacks).values(row))
-    action = Action.ADOPT if given.things else Action.CREATE
-    return begin(tx, _found(tx, stack_id), action, rights)
+    action = Action.ADOPT if inputs.things else Action.CREATE
+    return start_action(tx, _require(tx, stack_id), action, rights)
 
 
-def begin(
+def start_action(
     tx: Transaction,
     stack: StackRow,
     action: Action,
     rights: Rights | None = None,
-    given: Given | None = None,
-    **facts: Any,
+    inputs: StackInputs | None = None,
+    **columns: Any,
 ) -> StackRow:
     """Start an action on a stack, superseding the one in progress.
 
@@ -112,7 +112,7 @@ def begin(
         rights: replace the stack's rights, unless None.
         inputs: replace the stack's desired inputs, unless None.
     """
-    minutes = int(facts.get("timeout_min", stack["timeout_min"]))
+    minutes = int(columns.get("timeout_min", stack["timeout_min"]))
     changes = {
         "action": action,
         "status": Status.IN_PROGRESS,
@@ -121,7 +121,7 @@ def begin(
         "cause": "",
         "revision": stack["revision"] + 1,
         "deadline_ms": tx.now_ms + minutes * 60_000,
-        **facts,
+        **columns,
     }
     if action not in (Action.CREATE, Action.ADOPT):
         changes["updated_at"] = tx.now()
@@ -129,8 +129,8 @@ def begin(
         changes["rights"] = rights.stored()
         if stack["rights"].get("is_own"):
             changes["former_rights"] = [*stack["former_rights"], stack["rights"]]
-    if given is not None:
-        changes["sealed_wanted"] = tx.seal(stored(given), stack["id"])
+    if inputs is not None:
+        changes["sealed_wanted"] = tx.seal(stored(inputs), stack["id"])
     events.prune(tx, stack["id"])
     return change(tx, stack["id"], changes)
 
@@ -138,7 +138,7 @@ def begin(
 def change(tx: Transaction, stack_id: str, changes: Mapping[str, Any]) -> StackRow:
     """Update a stack, record an event, and wake the engine for it and its parent."""
     tx.connection.execute(update(stacks).where(stacks.c.id == stack_id).values(changes))
-    stack = _found(tx, stack_id)
+    stack = _require(tx, stack_id)
     events.record_stack(tx, stack)
     tx.stale.add(stack_id)
     if stack["parent_id"]:
@@ -169,15 +169,15 @@ def remove(tx: Transaction, stack: StackRow, rights: Rights | None = None) -> St
         return stack
     below = stacks.c.id.in_(tree.ids(stack["id"])) & (stacks.c.id != stack["id"])
     unfinished = select(*SUMMARY).where(below, stacks.c.status != Status.COMPLETE)
-    for one in tx.rows(unfinished, StackSummaryRow):
-        if one["action"] != Action.DELETE and one["status"] == Status.IN_PROGRESS:
-            stop(tx, one, f"Stack {one['action']} was stopped to delete the parent stack")
+    for nested in tx.rows(unfinished, StackSummaryRow):
+        if nested["action"] != Action.DELETE and nested["status"] == Status.IN_PROGRESS:
+            stop(tx, nested, f"Stack {nested['action']} was stopped to delete the parent stack")
         elif (
-            one["action"] == Action.DELETE
+            nested["action"] == Action.DELETE
         ):  # an earlier attempt, whose trust is about to be deleted
             lent = rights and replace(rights, is_own=False)
-            begin(tx, _found(tx, one["id"]), Action.DELETE, lent)
-    return begin(tx, stack, Action.DELETE, rights, NOTHING)
+            start_action(tx, _require(tx, nested["id"]), Action.DELETE, lent)
+    return start_action(tx, stack, Action.DELETE, rights, EMPTY_STACK)
 
 
 def stop(tx: Transaction, stack: StackSummaryRow, reason: str) -> None:
@@ -210,13 +210,13 @@ def purge(tx: Transaction, project_id: str) -> None:
 def exports(tx: Transaction, project_id: str) -> dict[str, Any]:
     """Return a project's exports: name → value."""
     mine = (stacks.c.project_id == project_id) & (stacks.c.deleted_at == "")
-    found: dict[str, Any] = {}
+    exported: dict[str, Any] = {}
     live = select(stacks.c.id, stacks.c.exports).where(mine, stacks.c.action != Action.DELETE)
     for stack in tx.rows(live):
-        values = outputs_of(tx, _found(tx, stack["id"]))[0] if stack["exports"] else {}
+        values = outputs_of(tx, _require(tx, stack["id"]))[0] if stack["exports"] else {}
         for name, output in stack["exports"].items():
-            found[name] = values.get(output)
-    return found
+            exported[name] = values.get(output)
+    return exported
 
 
 def shown_outputs_of(tx: Transaction, stack: StackRow) -> tuple[dict[str, Any], dict[str, str]]:
@@ -233,12 +233,12 @@ def shown_outputs_of(tx: Transaction, stack: StackRow) -> tuple[dict[str, Any], 
 
 def outputs_of(tx: Transaction, stack: StackRow) -> tuple[dict[str, Any], dict[str, str]]:
     """Return the values of a stack's outputs, and the errors of those that failed to evaluate."""
-    found = tx.open(stack["sealed_outputs"], stack["id"])
-    return (found["values"], found["errors"]) if found else ({}, {})
+    outputs = tx.open(stack["sealed_outputs"], stack["id"])
+    return (outputs["values"], outputs["errors"]) if outputs else ({}, {})
 
 
-def _found(tx: Transaction, stack_id: str) -> StackRow:
-    found = get(tx, stack_id)
-    if found is None:
+def _require(tx: Transaction, stack_id: str) -> StackRow:
+    stack = get(tx, stack_id)
+    if stack is None:
         raise EntityNotFound("Stack", stack_id)
-    return found
+    return stack

@@ -48,12 +48,12 @@ def check_limits(*, depth: int = 0, resource_count: int = 0, size_bytes: int = 0
 
 def lineage(tx: Transaction, stack_id: str) -> list[Ancestor]:
     """Return a stack and its ancestors, ending with the top-level stack."""
-    found: list[Ancestor] = []
+    ancestors: list[Ancestor] = []
     columns = select(stacks.c.id, stacks.c.parent_id, stacks.c.action)
     while stack_id and (row := tx.row(columns.where(stacks.c.id == stack_id), Ancestor)):
-        found.append(row)
+        ancestors.append(row)
         stack_id = row["parent_id"]
-    return found
+    return ancestors
 
 
 def ids(stack_id: str) -> Select[Any]:
@@ -71,9 +71,9 @@ def check(tx: Transaction, stack_id: str) -> None:
     """
     above = lineage(tx, stack_id)
     members, execute = ids(above[-1]["id"]), tx.connection.execute
-    given = select(func.sum(func.length(stacks.c.sealed_wanted))).where(stacks.c.id.in_(members))
+    inputs = select(func.sum(func.length(stacks.c.sealed_wanted))).where(stacks.c.id.in_(members))
     states = select(func.count(), func.sum(func.length(resources.c.sealed_state)))
     is_current = resources.c.stack_id.in_(members) & ~resources.c.is_former
     count, state_bytes = execute(states.where(is_current)).one()
-    size_bytes = int(execute(given).scalar() or 0) + int(state_bytes or 0)
+    size_bytes = int(execute(inputs).scalar() or 0) + int(state_bytes or 0)
     check_limits(depth=len(above) - 1, resource_count=count, size_bytes=size_bytes)

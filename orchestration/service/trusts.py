@@ -51,7 +51,7 @@ def read_rights(stored: Mapping[str, Any]) -> Rights:
     return Rights(**stored)
 
 
-def held_by(caller: Caller) -> Rights:
+def rights_of_caller(caller: Caller) -> Rights:
     """Return the caller's rights, for use during the current request.
 
     Raises:
@@ -69,17 +69,17 @@ def held_by(caller: Caller) -> Rights:
     )
 
 
-async def hand_over(identity: Identity, caller: Caller) -> Rights:
+async def delegate(identity: Identity, caller: Caller) -> Rights:
     """Return rights that outlast the request: a new trust, or the caller's existing delegation.
 
     Raises:
         ForbiddenError: the caller is an OAuth consumer.
     """
-    held = held_by(caller)
-    if held.trust_id or held.credential_id:
-        return held
-    trust_id = await identity.create_trust(held.delegation, caller.roles)
-    return replace(held, trust_id=trust_id, is_own=True)
+    rights = rights_of_caller(caller)
+    if rights.trust_id or rights.credential_id:
+        return rights
+    trust_id = await identity.create_trust(rights.delegation, caller.roles)
+    return replace(rights, trust_id=trust_id, is_own=True)
 
 
 def token_of(identity: Identity, rights: Rights) -> str:
@@ -99,7 +99,7 @@ async def key_of(identity: Identity, rights: Rights) -> AccessKey:
     return await identity.access_key(rights.delegation)
 
 
-async def give_back(identity: Identity, rights: Rights) -> None:
+async def release(identity: Identity, rights: Rights) -> None:
     """Delete a stack's own trust and its access keys; idempotent."""
     if rights.is_own:
         await identity.delete_trust(rights.user_id, rights.trust_id)

@@ -15,11 +15,18 @@ from typing import Any, Final
 
 from orchestration.errors import StackValidationFailed
 from orchestration.template.evaluator import INDEX, Evaluator, Function, eager, expect, pick
-from orchestration.template.hot import all_hold, any_holds, choose, equals, holding, negate
+from orchestration.template.hot import (
+    all_true,
+    any_true,
+    choose,
+    equals,
+    evaluate_condition,
+    negate,
+)
 from orchestration.template.substitution import join, replace, split
 from orchestration.template.values import UNKNOWN, as_text, derived, has_unknown
 
-_PLACE: Final = re.compile(r"\$\{([^{}]*)\}")
+_PLACEHOLDER: Final = re.compile(r"\$\{([^{}]*)\}")
 BLOCKS_MAX: Final = 256
 
 
@@ -38,10 +45,10 @@ def _get_att(evaluate: Evaluator, arguments: Any) -> Any:
 
 def _sub(evaluate: Evaluator, arguments: Any) -> Any:
     is_pair = isinstance(arguments, list) and len(arguments) == 2
-    text, given = arguments if is_pair else (arguments, {})
-    is_form = isinstance(text, str) and isinstance(given, dict)
+    text, variables = arguments if is_pair else (arguments, {})
+    is_form = isinstance(text, str) and isinstance(variables, dict)
     expect(is_form, "it needs a string, and optionally a mapping")
-    values = evaluate(given)
+    values = evaluate(variables)
     if values is UNKNOWN:
         return UNKNOWN
     expect(isinstance(values, dict), "it needs a string, and optionally a mapping")
@@ -56,7 +63,7 @@ def _sub(evaluate: Evaluator, arguments: Any) -> Any:
         is_attribute = bool(dot) and evaluate.scope.has_resource(resource)
         return _get_att(evaluate, name) if is_attribute else _ref(evaluate, name)
 
-    pieces = _PLACE.split(text)  # literal text and names, alternating
+    pieces = _PLACEHOLDER.split(text)  # literal text and names, alternating
     pieces[1::2] = [evaluate.produced(value(name.strip())) for name in pieces[1::2]]
     return UNKNOWN if has_unknown(pieces) else derived(join("", pieces), text)
 
@@ -69,13 +76,13 @@ def _join(values: Any) -> str:
 
 def _select(values: Any) -> Any:
     expect(isinstance(values, list) and len(values) == 2, "it needs an index and a list")
-    place, found = values
-    if isinstance(found, dict):  # as Heat takes it
-        return pick(found, [place])
-    is_place = isinstance(found, list) and bool(INDEX.fullmatch(as_text(place)))
-    is_there = is_place and 0 <= int(place) < len(found)
-    expect(is_there, f"there is no entry {as_text(place)[:20]!r}")
-    return found[int(place)]
+    index, entries = values
+    if isinstance(entries, dict):  # as Heat takes it
+        return pick(entries, [index])
+    is_place = isinstance(entries, list) and bool(INDEX.fullmatch(as_text(index)))
+    is_there = is_place and 0 <= int(index) < len(entries)
+    expect(is_there, f"there is no entry {as_text(index)[:20]!r}")
+    return entries[int(index)]
 
 
 def _split(values: Any) -> list[str]:
@@ -92,19 +99,19 @@ def _find_in_map(evaluate: Evaluator, arguments: Any) -> Any:
     if has_unknown([first, second]):
         return UNKNOWN
     table = evaluate.scope.mapping(as_text(name))
-    found = pick(table, [as_text(first), as_text(second)])
-    if found is None and others and isinstance(others[0], dict):
+    value = pick(table, [as_text(first), as_text(second)])
+    if value is None and others and isinstance(others[0], dict):
         return others[0].get("DefaultValue")
     expect(
-        found is not None, f"the mapping {as_text(name)} has no {as_text(first)}.{as_text(second)}"
+        value is not None, f"the mapping {as_text(name)} has no {as_text(first)}.{as_text(second)}"
     )
-    return found
+    return value
 
 
 def _condition(evaluate: Evaluator, name: Any) -> Any:
     if not isinstance(name, str):  # IAM policy statements also have a key "Condition"
         return {"Condition": evaluate(name)}
-    return holding(evaluate, name)
+    return evaluate_condition(evaluate, name)
 
 
 def _base64(value: Any) -> str:
@@ -136,10 +143,10 @@ def _cidr(values: Any) -> list[str]:
     except (ValueError, TypeError) as error:
         raise StackValidationFailed(str(error)[:200]) from error
     size = 1 << bits if 0 <= bits < block.max_prefixlen else 0
-    has_room = 0 < count <= BLOCKS_MAX and 0 < count * size <= block.num_addresses
-    expect(has_room, "the block is too small")
+    fits = 0 < count <= BLOCKS_MAX and 0 < count * size <= block.num_addresses
+    expect(fits, "the block is too small")
     prefix, first = block.max_prefixlen - bits, block.network_address
-    return [f"{first + place * size}/{prefix}" for place in range(count)]
+    return [f"{first + index * size}/{prefix}" for index in range(count)]
 
 
 def _replace(evaluate: Evaluator, arguments: Any) -> Any:
@@ -164,8 +171,8 @@ FUNCTIONS: Final[Mapping[str, Function]] = MappingProxyType(
         "Fn::If": choose,
         "Fn::Equals": eager(equals),
         "Fn::Not": negate,
-        "Fn::And": all_hold,
-        "Fn::Or": any_holds,
+        "Fn::And": all_true,
+        "Fn::Or": any_true,
         "Fn::FindInMap": _find_in_map,
         "Fn::Base64": eager(_base64),
         "Fn::GetAZs": eager(_get_azs),

@@ -21,8 +21,8 @@ from orchestration.template.parameters import (
     STRING,
     Constraint,
     Parameter,
+    read_boolean,
     read_number,
-    read_truth,
 )
 from orchestration.template.values import as_text
 
@@ -44,17 +44,19 @@ def check_counts(parameters: Mapping[str, Any]) -> None:
 
 
 def renamed(
-    members: Mapping[str, Any], names: Mapping[str, str], silent: frozenset[str] = frozenset()
+    members: Mapping[str, Any], names: Mapping[str, str], ignored: frozenset[str] = frozenset()
 ) -> dict[str, Any]:
     """Rename a mapping's keys to their internal names, dropping the `ignored` ones.
 
     Raises:
         InvalidTemplateSection: a key is unknown.
     """
-    unknown = [name for name in members if name not in names and name not in silent]
+    unknown = [name for name in members if name not in names and name not in ignored]
     if unknown:
         known = ", ".join(names)
-        raise InvalidTemplateSection(f'"{unknown[0]}" is not a valid keyword; valid ones are {known}')
+        raise InvalidTemplateSection(
+            f'"{unknown[0]}" is not a valid keyword; valid ones are {known}'
+        )
     return {names[name]: value for name, value in members.items() if name in names}
 
 
@@ -82,29 +84,29 @@ _HOT_PARAMETER: Final = {
 
 def hot_parameter(name: str, members: Mapping[str, Any]) -> Parameter:
     """Parse a parameter of a HOT template."""
-    found = renamed(members, _HOT_PARAMETER)
-    type_ = as_text(found.get("type")).strip().lower()
+    fields = renamed(members, _HOT_PARAMETER)
+    type_ = as_text(fields.get("type")).strip().lower()
     if type_ not in HOT_TYPES:
         known = ", ".join(HOT_TYPES)
-        raise StackValidationFailed(f"Invalid type ({found.get('type')}); valid types are {known}")
-    written = found.get("constraints") or []
+        raise StackValidationFailed(f"Invalid type ({fields.get('type')}); valid types are {known}")
+    written = fields.get("constraints") or []
     if not isinstance(written, list):
         raise StackValidationFailed("it must be a list", "constraints")
     constraints = []
-    for place, one in enumerate(written):
-        with at("constraints", place):
-            constraints.append(_hot_constraint(one))
+    for index, entry in enumerate(written):
+        with at("constraints", index):
+            constraints.append(_hot_constraint(entry))
     return Parameter(
         name=name,
         type=HOT_TYPES[type_],
-        default=found.get("default"),
-        has_default="default" in found,
-        about=as_text(found.get("description")),
-        label=as_text(found.get("label")),
-        is_hidden=_truth(found.get("hidden"), "hidden"),
-        is_fixed=_truth(found.get("immutable"), "immutable"),
+        default=fields.get("default"),
+        has_default="default" in fields,
+        about=as_text(fields.get("description")),
+        label=as_text(fields.get("label")),
+        is_hidden=_boolean(fields.get("hidden"), "hidden"),
+        is_fixed=_boolean(fields.get("immutable"), "immutable"),
         constraints=constraints,
-        tags=found.get("tags") or (),
+        tags=fields.get("tags") or (),
     )
 
 
@@ -156,8 +158,8 @@ _AWS_PARAMETER: Final = {
 
 def aws_parameter(name: str, members: Mapping[str, Any]) -> Parameter:
     """Parse a parameter of a CloudFormation template."""
-    found = renamed(members, _AWS_PARAMETER)
-    written = as_text(found.get("Type")).strip()
+    fields = renamed(members, _AWS_PARAMETER)
+    written = as_text(fields.get("Type")).strip()
     type_ = LIST if written.startswith("List<") else _AWS_TYPES.get(written.lower())
     if written.startswith("AWS::") and not written.startswith("AWS::SSM::"):
         type_ = STRING  # resource ids, such as AWS::EC2::Image::Id
@@ -165,42 +167,42 @@ def aws_parameter(name: str, members: Mapping[str, Any]) -> Parameter:
         raise StackValidationFailed(
             f"Invalid type ({written}); valid types are {', '.join(_AWS_TYPES.values())}"
         )
-    pattern = found.get("AllowedPattern")
-    choices = found.get("AllowedValues") or ()
+    pattern = fields.get("AllowedPattern")
+    choices = fields.get("AllowedValues") or ()
     if not isinstance(choices, list | tuple):
         raise StackValidationFailed("it must be a list", "AllowedValues")
     constraint = Constraint(
         choices=choices,
         pattern=None if pattern is None else _pattern(as_text(pattern)),
-        length=_limits(found, "MinLength", "MaxLength"),
-        range=_limits(found, "MinValue", "MaxValue"),
-        about=as_text(found.get("ConstraintDescription")),
+        length=_limits(fields, "MinLength", "MaxLength"),
+        range=_limits(fields, "MinValue", "MaxValue"),
+        about=as_text(fields.get("ConstraintDescription")),
     )
     return Parameter(
         name=name,
         type=type_,
-        default=found.get("Default"),
-        has_default="Default" in found,
-        about=as_text(found.get("Description")),
-        label=as_text(found.get("Label")),
-        is_hidden=_truth(found.get("NoEcho"), "NoEcho"),
+        default=fields.get("Default"),
+        has_default="Default" in fields,
+        about=as_text(fields.get("Description")),
+        label=as_text(fields.get("Label")),
+        is_hidden=_boolean(fields.get("NoEcho"), "NoEcho"),
         constraints=(constraint,),
     )
 
 
 def _limits(members: Mapping[str, Any], low: str, high: str) -> tuple[float | None, float | None]:
-    found: list[float | None] = []
+    bounds: list[float | None] = []
     for name in (low, high):
         try:
-            found.append(read_number(members[name]) if name in members else None)
+            bounds.append(read_number(members[name]) if name in members else None)
         except ValueError as error:
             raise StackValidationFailed("it must be a number", name) from error
-    return found[0], found[1]
+    return bounds[0], bounds[1]
 
 
-def _truth(value: Any, name: str) -> bool:
+def _boolean(value: Any, name: str) -> bool:
     try:
-        return value is not None and read_truth(value)
+        return value is not None and read_boolean(value)
     except ValueError as error:
         raise StackValidationFailed("it must be true or false", name) from error
 

@@ -11,7 +11,7 @@ from typing import Any, Final, Protocol
 
 from orchestration.errors import RequestLimitExceeded, StackValidationFailed, at
 from orchestration.template.evaluator import Evaluator, expect
-from orchestration.template.hot import holding
+from orchestration.template.hot import evaluate_condition
 from orchestration.template.limits import Budget, check
 from orchestration.template.parameters import values_of
 from orchestration.template.secrecy import redacting
@@ -23,7 +23,7 @@ NESTED_CHARACTERS_MAX: Final = 2**20
 
 
 @dataclass(frozen=True, kw_only=True)
-class Given:
+class StackInputs:
     """What the user submits for a stack. The field names are the stored format.
 
     Attributes:
@@ -61,7 +61,7 @@ class Given:
             self._parsed[name] = parse(self.files[name])
         return self._parsed[name]
 
-    def concealing(self, template: Template) -> Given:
+    def concealing(self, template: Template) -> StackInputs:
         """Return a copy with the values of the template's hidden parameters marked secret."""
         hidden = {name for name, one in template.parameters.items() if one.is_hidden}
 
@@ -71,12 +71,12 @@ class Given:
         return replace(self, parameters=marked(self.parameters), defaults=marked(self.defaults))
 
 
-NOTHING = Given(template={"heat_template_version": "2021-04-16"})
+EMPTY_STACK = StackInputs(template={"heat_template_version": "2021-04-16"})
 """The inputs of an empty stack, to which a deletion converges."""
 
 
 @dataclass(frozen=True, kw_only=True)
-class Facts:
+class StackIdentity:
     """The identity of a stack, from which the pseudo parameters are derived."""
 
     name: str
@@ -90,7 +90,7 @@ class Facts:
         return f"arn:openstack:heat::{self.project_id}:stacks/{self.name}/{self.id}"
 
 
-class Things(Protocol):
+class ResourceValues(Protocol):
     """Supplies the values of `get_resource` and `get_attr` to the evaluator."""
 
     def reference(self, name: str) -> Any:
@@ -100,7 +100,7 @@ class Things(Protocol):
         """Return one attribute of a resource, or all of them; UNKNOWN until it exists."""
 
 
-class Later:
+class UnknownResources:
     """`ResourceValues` for evaluating a template before any resource exists."""
 
     def reference(self, _name: str) -> Any:
@@ -112,7 +112,7 @@ class Later:
         return UNKNOWN
 
 
-class Design:
+class StackDefinition:
     """A parsed template with its parameter values, conditions and dependencies.
 
     Attributes:
@@ -125,8 +125,8 @@ class Design:
 
     def __init__(
         self,
-        given: Given,
-        facts: Facts,
+        inputs: StackInputs,
+        identity: StackIdentity,
         imported: Callable[[str], Any] | None = None,
     ) -> None:
         """Parse and check the inputs; `imported` looks up another stack's export by name.
@@ -134,12 +134,12 @@ class Design:
         Raises:
             StackValidationFailed: the template or a parameter is invalid.
         """
-        self.template: Template = parse(given.template)
-        self.given = given.concealing(self.template)
-        self.facts = facts
+        self.template: Template = parse(inputs.template)
+        self.inputs = inputs.concealing(self.template)
+        self.identity = identity
         self.budget = Budget()
         declared = self.template.parameters
-        self.values = values_of(declared, given.parameters, given.defaults, self.budget)
+        self.values = values_of(declared, inputs.parameters, inputs.defaults, self.budget)
         self._imported = imported
         self._conditions: dict[str, bool] = {}
         for name in self.template.conditions:
@@ -148,15 +148,15 @@ class Design:
         self.resources = {
             name: one
             for name, one in every.items()
-            if self._holds(one.condition, "resources", name)
+            if self._is_true(one.condition, "resources", name)
         }
         outputs = self.template.outputs.items()
         self._outputs = {
-            name: one for name, one in outputs if self._holds(one.condition, "outputs", name)
+            name: one for name, one in outputs if self._is_true(one.condition, "outputs", name)
         }
-        self.before = {name: self._needs(one) for name, one in self.resources.items()}
+        self.dependencies = {name: self._needs(one) for name, one in self.resources.items()}
         try:
-            TopologicalSorter(self.before).prepare()
+            TopologicalSorter(self.dependencies).prepare()
         except CycleError as error:
             ring = " → ".join(error.args[1])
             raise StackValidationFailed(f"Circular Dependency Found: {ring}") from error
@@ -168,16 +168,16 @@ class Design:
             follows: returns the resource types that a type implicitly depends on.
         """
         # Bit sets with one bit for each resource: its transitive dependencies, and itself.
-        bits = {name: 1 << place for place, name in enumerate(self.resources)}
+        bits = {name: 1 << path for path, name in enumerate(self.resources)}
         reach = dict(bits)
         for name in self.order():
-            for other in self.before[name]:
+            for other in self.dependencies[name]:
                 reach[name] |= reach[other]
         for name, resource in self.resources.items():
             types, gained = follows(resource.type), 0
-            for other, one in self.resources.items() if types else ():
-                if one.type in types and not reach[other] & bits[name]:
-                    self.before[name].add(other)
+            for other, candidate in self.resources.items() if types else ():
+                if candidate.type in types and not reach[other] & bits[name]:
+                    self.dependencies[name].add(other)
                     gained |= reach[other]
             for other in reach if gained else ():
                 if reach[other] & bits[name]:
@@ -185,19 +185,19 @@ class Design:
 
     def order(self) -> list[str]:
         """Return the resource names in dependency order."""
-        return list(TopologicalSorter(self.before).static_order())
+        return list(TopologicalSorter(self.dependencies).static_order())
 
-    def properties(self, name: str, things: Things) -> dict[str, Any]:
+    def properties(self, name: str, resolver: ResourceValues) -> dict[str, Any]:
         """Evaluate a resource's properties."""
-        return self._mapping(name, "properties", _Scope(self, things))
+        return self._mapping(name, "properties", _Scope(self, resolver))
 
-    def metadata(self, name: str, things: Things) -> dict[str, Any]:
+    def metadata(self, name: str, resolver: ResourceValues) -> dict[str, Any]:
         """Evaluate a resource's metadata."""
-        return self._mapping(name, "metadata", _Scope(self, things))
+        return self._mapping(name, "metadata", _Scope(self, resolver))
 
     def policy(self, name: str, word: str, expression: Any) -> Any:
         """Return the value of a resource's policy, which cannot depend on any resource."""
-        with self._evaluating(Later(), "resources", name, word) as evaluate:
+        with self._evaluating(UnknownResources(), "resources", name, word) as evaluate:
             value = check(evaluate(expression))
         return None if value is ABSENT else value
 
@@ -205,9 +205,9 @@ class Design:
         """Return the outputs whose conditions are true."""
         return self._outputs
 
-    def output(self, name: str, things: Things) -> Any:
+    def output(self, name: str, resolver: ResourceValues) -> Any:
         """Return the value of an output."""
-        with self._evaluating(things, "outputs", name, "value") as evaluate:
+        with self._evaluating(resolver, "outputs", name, "value") as evaluate:
             value = check(evaluate(self.template.outputs[name].value))
         return None if value is ABSENT else value
 
@@ -216,30 +216,30 @@ class Design:
         written = self.template.outputs[name].export
         if written is None:
             return ""
-        with self._evaluating(Later(), "outputs", name, "Export", "Name") as evaluate:
+        with self._evaluating(UnknownResources(), "outputs", name, "Export", "Name") as evaluate:
             return str(evaluate(written))
 
-    def asked(self, output: str) -> set[str]:
+    def referenced(self, output: str) -> set[str]:
         """Return the names of the resources that an output refers to."""
-        scope = _Scope(self, Later())
+        scope = _Scope(self, UnknownResources())
         with self._evaluating(scope, "outputs", output, "value") as evaluate:
             evaluate(self.template.outputs[output].value)
-        return scope.asked
+        return scope.referenced
 
     def pseudo_parameters(self) -> dict[str, Any]:
         """Return the pseudo parameters, such as `OS::stack_name` or `AWS::Region`."""
-        facts = self.facts
+        identity = self.identity
         if self.template.is_hot:
             return {
-                "OS::stack_name": facts.name,
-                "OS::stack_id": facts.id,
-                "OS::project_id": facts.project_id,
+                "OS::stack_name": identity.name,
+                "OS::stack_id": identity.id,
+                "OS::project_id": identity.project_id,
             }
         return {
-            "AWS::StackName": facts.name,
-            "AWS::StackId": facts.arn,
-            "AWS::Region": facts.region,
-            "AWS::AccountId": facts.project_id,
+            "AWS::StackName": identity.name,
+            "AWS::StackId": identity.arn,
+            "AWS::Region": identity.region,
+            "AWS::AccountId": identity.project_id,
             "AWS::Partition": "aws",
             "AWS::URLSuffix": "amazonaws.com",
             "AWS::NoValue": ABSENT,
@@ -259,34 +259,38 @@ class Design:
         if name not in self._conditions:
             self._conditions[name] = False  # ends the recursion if the condition refers to itself
             with self.budget, self._evaluating(None, "conditions", name) as evaluate:
-                self._conditions[name] = holding(evaluate, self.template.conditions[name])
+                self._conditions[name] = evaluate_condition(
+                    evaluate, self.template.conditions[name]
+                )
         return self._conditions[name]
 
-    def _holds(self, condition: Any, section: str, name: str) -> bool:
+    def _is_true(self, condition: Any, section: str, name: str) -> bool:
         if condition is None:
             return True
         with self._evaluating(None, section, name, "condition") as evaluate:
-            return holding(evaluate, condition)
+            return evaluate_condition(evaluate, condition)
 
     @contextmanager
-    def _evaluating(self, things: Things | _Scope | None, *place: str) -> Iterator[Evaluator]:
+    def _evaluating(
+        self, resolver: ResourceValues | _Scope | None, *path: str
+    ) -> Iterator[Evaluator]:
         """Evaluate one part of the template; errors get its path, and have secrets redacted."""
-        scope = things if isinstance(things, _Scope) else _Scope(self, things)
+        scope = resolver if isinstance(resolver, _Scope) else _Scope(self, resolver)
         evaluate = Evaluator(self.template.functions, scope, self.budget)
-        with self.budget.part(place), at(*place), redacting(evaluate.results, self.values):
+        with self.budget.part(path), at(*path), redacting(evaluate.results, self.values):
             yield evaluate
 
     def _mapping(self, name: str, part: str, scope: _Scope) -> dict[str, Any]:
         """Return a resource's properties or metadata."""
         word = part if self.template.is_hot else part.capitalize()
         with self._evaluating(scope, "resources", name, word) as evaluate:
-            found = check(evaluate(getattr(self.resources[name], part)))
-            expect(isinstance(found, dict), "it must be a mapping")
-        return dict(found)
+            mapping = check(evaluate(getattr(self.resources[name], part)))
+            expect(isinstance(mapping, dict), "it must be a mapping")
+        return dict(mapping)
 
     def _needs(self, resource: Resource) -> set[str]:
         """Return a resource's explicit dependencies, from its expressions and `depends_on`."""
-        scope = _Scope(self, Later())
+        scope = _Scope(self, UnknownResources())
         self._mapping(resource.name, "properties", scope)
         self._mapping(resource.name, "metadata", scope)
         with at("resources", resource.name):
@@ -294,58 +298,58 @@ class Design:
             for name in resource.depends_on:
                 if name not in self.template.resources:
                     raise StackValidationFailed(f'The specified reference "{name}" is incorrect.')
-        return (scope.asked | set(resource.depends_on)) & self.resources.keys()
+        return (scope.referenced | set(resource.depends_on)) & self.resources.keys()
 
 
 class _Scope:
     """Implements `evaluator.Scope`, and records which resources an expression refers to."""
 
-    def __init__(self, design: Design, things: Things | None) -> None:
-        """Resolve resources through `values`, which is None in conditions."""
-        self._design = design
-        self._things = things
-        self.asked: set[str] = set()
+    def __init__(self, definition: StackDefinition, resolver: ResourceValues | None) -> None:
+        """Resolve resources through `resolver`, which is None in conditions."""
+        self._definition = definition
+        self._resolver = resolver
+        self.referenced: set[str] = set()
 
     def parameter(self, name: str) -> Any:
-        if name in self._design.values:
-            return self._design.values[name]
-        pseudo = self._design.pseudo_parameters()
+        if name in self._definition.values:
+            return self._definition.values[name]
+        pseudo = self._definition.pseudo_parameters()
         if name not in pseudo:
             raise StackValidationFailed(f"The Parameter ({name}) was not defined in template.")
         return pseudo[name]
 
     def has_resource(self, name: str) -> bool:
-        return name in self._design.template.resources
+        return name in self._definition.template.resources
 
     def reference(self, name: str) -> Any:
-        return self._found(name).reference(name)
+        return self._values_for(name).reference(name)
 
     def attribute(self, name: str, attribute: str) -> Any:
-        return self._found(name).attribute(name, attribute)
+        return self._values_for(name).attribute(name, attribute)
 
     def condition(self, name: str) -> bool:
-        return self._design.condition(name)
+        return self._definition.condition(name)
 
     def mapping(self, name: str) -> Mapping[str, Any]:
-        found = self._design.template.mappings.get(name)
-        if not isinstance(found, dict):
+        mapping = self._definition.template.mappings.get(name)
+        if not isinstance(mapping, dict):
             raise StackValidationFailed(f"There is no mapping {name!r}")
-        return found
+        return mapping
 
     def file(self, name: str) -> str:
-        if name not in self._design.given.files:
+        if name not in self._definition.inputs.files:
             raise StackValidationFailed(f'No content found in the "files" section for {name}')
-        return self._design.given.files[name]
+        return self._definition.inputs.files[name]
 
     def imported(self, name: str) -> Any:
-        return self._design.imported(name)
+        return self._definition.imported(name)
 
-    def _found(self, name: str) -> Things:
-        if self._things is None:
+    def _values_for(self, name: str) -> ResourceValues:
+        if self._resolver is None:
             raise StackValidationFailed("Conditions cannot refer to resources")
-        if name not in self._design.template.resources:
+        if name not in self._definition.template.resources:
             raise StackValidationFailed(f'The specified reference "{name}" is incorrect.')
-        if name not in self._design.resources:
+        if name not in self._definition.resources:
             raise StackValidationFailed(f'"{name}" does not exist, because its condition is false')
-        self.asked.add(name)
-        return self._things
+        self.referenced.add(name)
+        return self._resolver

@@ -82,18 +82,18 @@ class Evaluator:
                 ((name, arguments),) = expression.items()
                 if name in self.functions:
                     return self._at(name, self._call, name, arguments)
-            found = {name: self._at(name, self, one) for name, one in expression.items()}
-            return {name: one for name, one in found.items() if one is not ABSENT}
+            members = {name: self._at(name, self, one) for name, one in expression.items()}
+            return {name: one for name, one in members.items() if one is not ABSENT}
         if isinstance(expression, list):
             every = [self._at(place, self, one) for place, one in enumerate(expression)]
             return [one for one in every if one is not ABSENT]
         return expression
 
-    def _at(self, place: str | int, work: Callable[..., Any], *arguments: Any) -> Any:
+    def _at(self, key: str | int, compute: Callable[..., Any], *arguments: Any) -> Any:
         try:
-            return work(*arguments)
+            return compute(*arguments)
         except StackValidationFailed as failure:
-            failure.place = (place, *failure.place)
+            failure.path = (key, *failure.path)
             raise
 
 
@@ -101,7 +101,7 @@ Function: TypeAlias = Callable[[Evaluator, Any], Any]
 """An intrinsic function. It gets its arguments unevaluated, so that `if` can skip a branch."""
 
 
-def eager(work: Callable[[Any], Any], *, selects: bool = False) -> Function:
+def eager(compute: Callable[[Any], Any], *, selects: bool = False) -> Function:
     """Wrap a function that takes evaluated arguments. The result is UNKNOWN if any argument is.
 
     Args:
@@ -113,7 +113,7 @@ def eager(work: Callable[[Any], Any], *, selects: bool = False) -> Function:
         values = evaluator(arguments)
         if has_unknown(values):
             return UNKNOWN
-        return work(values) if selects else derived(work(values), values)
+        return compute(values) if selects else derived(compute(values), values)
 
     return function
 
@@ -124,14 +124,14 @@ def pick(value: Any, path: list[Any]) -> Any:
         if isinstance(value, dict):
             value = value.get(as_text(step))
         elif isinstance(value, list) and INDEX.fullmatch(as_text(step)):
-            place = int(step)
-            value = value[place] if -len(value) <= place < len(value) else None
+            index = int(step)
+            value = value[index] if -len(value) <= index < len(value) else None
         else:
             return value if value is UNKNOWN else None
     return value
 
 
-def expect(is_so: bool, sentence: str) -> None:
+def expect(is_valid: bool, message: str) -> None:
     """Raise a validation error unless a condition on a function's arguments is true."""
-    if not is_so:
-        raise StackValidationFailed(sentence)
+    if not is_valid:
+        raise StackValidationFailed(message)

@@ -51,7 +51,7 @@ def _get_file(evaluate: Evaluator, arguments: Any) -> Any:
 
 
 def _str_replace(*, is_strict: bool = False, forbids_empty: bool = False) -> Function:
-    def work(evaluate: Evaluator, arguments: Any) -> Any:
+    def function(evaluate: Evaluator, arguments: Any) -> Any:
         values = evaluate(arguments)
         if has_unknown(values):
             return UNKNOWN
@@ -68,7 +68,7 @@ def _str_replace(*, is_strict: bool = False, forbids_empty: bool = False) -> Fun
             texts[name] = as_text(value)
         return replace(evaluate.budget, text, texts)
 
-    return work
+    return function
 
 
 def _list_join(values: Any) -> str:
@@ -93,27 +93,31 @@ def _repeat(evaluate: Evaluator, arguments: Any) -> Any:
     if has_unknown(loops):
         return UNKNOWN
     expect(isinstance(loops, dict), '"for_each" must be a mapping')
-    lists = [list(one) if isinstance(one, list | dict) else None for one in loops.values()]
+    lists = [
+        list(entries) if isinstance(entries, list | dict) else None for entries in loops.values()
+    ]
     expect(None not in lists, '"for_each" must contain lists')
-    every = [one for one in lists if one is not None]
+    every = [entries for entries in lists if entries is not None]
     count = 1
-    for one in every:
-        count = count * len(one) if is_mixed else max(len(one), 1)
+    for entries in every:
+        count = count * len(entries) if is_mixed else max(len(entries), 1)
     if count > COPIES_MAX:
         raise RequestLimitExceeded(f"it makes more than {COPIES_MAX} copies")
-    expect(bool(is_mixed) or len({len(one) for one in every}) < 2, "lists must have one length")
+    expect(
+        bool(is_mixed) or len({len(entries) for entries in every}) < 2, "lists must have one length"
+    )
     rows = product(*every) if is_mixed else zip_longest(*every)
     template, budget = arguments["template"], evaluate.budget
-    found = [evaluate(fill(budget, template, dict(zip(loops, row, strict=True)))) for row in rows]
-    return [one for one in found if one is not ABSENT]
+    copies = [evaluate(fill(budget, template, dict(zip(loops, row, strict=True)))) for row in rows]
+    return [entries for entries in copies if entries is not ABSENT]
 
 
 def _map_merge(values: Any) -> dict[str, Any]:
     expect(isinstance(values, list), "it needs a list of mappings")
     merged: dict[str, Any] = {}
-    for one in values:
-        expect(isinstance(one, dict | None), "only mappings can be merged")
-        merged |= one or {}
+    for mapping in values:
+        expect(isinstance(mapping, dict | None), "only mappings can be merged")
+        merged |= mapping or {}
     return merged
 
 
@@ -121,10 +125,14 @@ def _map_replace(values: Any) -> dict[str, Any]:
     is_form = isinstance(values, list) and len(values) == 2
     expect(is_form and all(isinstance(one, dict) for one in values), "it needs two mappings")
     source, changes = values
-    names, found = changes.get("keys") or {}, changes.get("values") or {}
-    expect(isinstance(names, dict) and isinstance(found, dict), "keys and values are mappings")
+    names, replacements = changes.get("keys") or {}, changes.get("values") or {}
+    expect(
+        isinstance(names, dict) and isinstance(replacements, dict), "keys and values are mappings"
+    )
     return {
-        as_text(names.get(name, name)): found.get(value, value) if isinstance(value, str) else value
+        as_text(names.get(name, name)): replacements.get(value, value)
+        if isinstance(value, str)
+        else value
         for name, value in source.items()
     }
 
@@ -134,11 +142,11 @@ def choose(evaluate: Evaluator, arguments: Any) -> Any:
     is_form = isinstance(arguments, list) and len(arguments) in (2, 3)
     expect(is_form, 'it must be of the form ["condition", value, other value]')
     condition, *ways = arguments
-    holds = holding(evaluate, condition)
+    holds = evaluate_condition(evaluate, condition)
     return evaluate(ways[0]) if holds else evaluate(ways[1]) if len(ways) > 1 else ABSENT
 
 
-def holding(evaluate: Evaluator, condition: Any) -> bool:
+def evaluate_condition(evaluate: Evaluator, condition: Any) -> bool:
     """Evaluate a condition, given as an expression or by its name."""
     value = (
         evaluate.scope.condition(condition) if isinstance(condition, str) else evaluate(condition)
@@ -158,19 +166,19 @@ def equals(values: Any) -> bool:
 def negate(evaluate: Evaluator, arguments: Any) -> bool:
     """Implement `not`."""
     is_one = isinstance(arguments, list) and len(arguments) == 1
-    return not holding(evaluate, arguments[0] if is_one else arguments)
+    return not evaluate_condition(evaluate, arguments[0] if is_one else arguments)
 
 
-def all_hold(evaluate: Evaluator, arguments: Any) -> bool:
+def all_true(evaluate: Evaluator, arguments: Any) -> bool:
     """Implement `and`."""
     expect(isinstance(arguments, list) and len(arguments) > 1, "it needs two conditions or more")
-    return all(holding(evaluate, one) for one in arguments)
+    return all(evaluate_condition(evaluate, one) for one in arguments)
 
 
-def any_holds(evaluate: Evaluator, arguments: Any) -> bool:
+def any_true(evaluate: Evaluator, arguments: Any) -> bool:
     """Implement `or`."""
     expect(isinstance(arguments, list) and len(arguments) > 1, "it needs two conditions or more")
-    return any(holding(evaluate, one) for one in arguments)
+    return any(evaluate_condition(evaluate, one) for one in arguments)
 
 
 def _digest(values: Any) -> str:
@@ -193,13 +201,13 @@ def _key(value: Any) -> str:
 
 
 def _list_concat(*, is_unique: bool) -> Function:
-    def work(values: Any) -> list[Any]:
+    def function(values: Any) -> list[Any]:
         is_form = isinstance(values, list) and all(isinstance(one, list | None) for one in values)
         expect(is_form, "it needs lists")
-        found = [one for some in values for one in some or ()]
-        return list({_key(one): one for one in found}.values()) if is_unique else found
+        entries = [one for some in values for one in some or ()]
+        return list({_key(one): one for one in entries}.values()) if is_unique else entries
 
-    return eager(work, selects=True)
+    return eager(function, selects=True)
 
 
 def _contains(values: Any) -> bool:
@@ -250,8 +258,8 @@ FUNCTIONS: Final[Mapping[str, Function]] = MappingProxyType(
         "if": choose,
         "equals": eager(equals),
         "not": negate,
-        "and": all_hold,
-        "or": any_holds,
+        "and": all_true,
+        "or": any_true,
         "contains": eager(_contains),
         "digest": eager(_digest),
         "filter": eager(_filter, selects=True),

@@ -12,7 +12,7 @@ from math import isfinite
 from typing import Any, Final, TypeVar
 
 from orchestration.errors import RequestLimitExceeded, StackValidationFailed
-from orchestration.template.values import Written
+from orchestration.template.values import DecimalNumber
 
 DEPTH_MAX: Final = 100
 VALUES_MAX: Final = 100_000
@@ -50,21 +50,21 @@ def measure(value: Any) -> tuple[int, int]:
     level, values, characters, depth = [value], 1, 0, 0
     while level:
         below: list[Any] = []
-        for one in level:
-            if isinstance(one, str):
-                characters += len(one)
-            elif isinstance(one, dict | list):
-                values += len(one)
+        for part in level:
+            if isinstance(part, str):
+                characters += len(part)
+            elif isinstance(part, dict | list):
+                values += len(part)
                 check_size(values=values)
-                if isinstance(one, dict):
-                    characters += sum(map(len, one))
-                below += one.values() if isinstance(one, dict) else one
-            elif isinstance(one, int):
-                characters += one.bit_length() // 3
-            elif isinstance(one, float):
-                if not isfinite(one):
+                if isinstance(part, dict):
+                    characters += sum(map(len, part))
+                below += part.values() if isinstance(part, dict) else part
+            elif isinstance(part, int):
+                characters += part.bit_length() // 3
+            elif isinstance(part, float):
+                if not isfinite(part):
                     raise StackValidationFailed("A number is too large for JSON.")
-                characters += len(one.text) if isinstance(one, Written) else 0
+                characters += len(part.text) if isinstance(part, DecimalNumber) else 0
         check_size(characters=characters, depth=depth)
         level, depth = below, depth + 1
     return values, characters

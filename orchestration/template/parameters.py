@@ -22,7 +22,7 @@ from orchestration.template.limits import Budget, check, measure
 from orchestration.template.secrecy import HIDDEN
 from orchestration.template.substitution import split
 from orchestration.template.values import (
-    Written,
+    DecimalNumber,
     as_text,
     conceal,
     derived,
@@ -63,29 +63,29 @@ class Constraint:
     custom: str = ""
     about: str = ""
 
-    def complaint(self, value: Any) -> str:
+    def violation(self, value: Any) -> str:
         """Return the error message for a value that violates the constraint, or an empty string."""
         try:
-            found = self._complaint(value)
+            message = self._violation(value)
         except InvalidError as error:  # the value is too long for the pattern
             return str(error)
         except (TypeError, ValueError, OverflowError):  # such as the length of a number
             return "a constraint does not apply to this value"
-        return (self.about or found) if found else ""
+        return (self.about or message) if message else ""
 
-    def _complaint(self, value: Any) -> str:
+    def _violation(self, value: Any) -> str:
         if self.choices:
-            known = [as_text(one) for one in self.choices]
+            known = [as_text(entry) for entry in self.choices]
             allowed = set(known)
-            for one in value if isinstance(value, list) else [value]:
-                if as_text(one) not in allowed:
-                    return f'"{as_text(one)}" is not an allowed value [{", ".join(known)}]'
+            for entry in value if isinstance(value, list) else [value]:
+                if as_text(entry) not in allowed:
+                    return f'"{as_text(entry)}" is not an allowed value [{", ".join(known)}]'
         if self.pattern and not self.pattern.fullmatch(as_text(value)):
             return f'"{as_text(value)}" does not match pattern "{self.pattern.text}"'
         if self.length != (None, None) and not _is_within(len(value), self.length):
-            return f"length ({len(value)}) is out of range (min: {_shown(self.length)})"
+            return f"length ({len(value)}) is out of range (min: {_format_limits(self.length)})"
         if self.range != (None, None) and not _is_within(float(value), self.range):
-            return f"{as_text(value)} is out of range (min: {_shown(self.range)})"
+            return f"{as_text(value)} is out of range (min: {_format_limits(self.range)})"
         if self.step and (float(value) - self.offset) % self.step:
             return (
                 f"{as_text(value)} is not a multiple of {self.step} with an offset of {self.offset}"
@@ -115,19 +115,19 @@ class Parameter:
     constraints: Sequence[Constraint] = ()
     tags: Sequence[str] = ()
 
-    def read(self, given: Any) -> Any:
+    def read(self, raw: Any) -> Any:
         """Convert a value to the parameter's type, and check the constraints.
 
         Raises:
             StackValidationFailed: the value has the wrong type, or violates a constraint.
         """
-        is_secret = self.is_hidden or has_secret(given)
-        value = self._typed(conceal(given) if self.is_hidden else given)
+        is_secret = self.is_hidden or has_secret(raw)
+        value = self._typed(conceal(raw) if self.is_hidden else raw)
         for constraint in self.constraints:
-            if complaint := constraint.complaint(value):
-                shown = constraint.about or "the value is not allowed"
+            if violation := constraint.violation(value):
+                generic = constraint.about or "the value is not allowed"
                 raise StackValidationFailed(
-                    f"Parameter '{self.name}' is invalid: {shown if is_secret else complaint}"
+                    f"Parameter '{self.name}' is invalid: {generic if is_secret else violation}"
                 )
         return value
 
@@ -135,11 +135,11 @@ class Parameter:
         """Return a value for display, masked if it is secret."""
         return HIDDEN if self.is_hidden or has_secret(value) else value
 
-    def _typed(self, given: Any) -> Any:
+    def _typed(self, raw: Any) -> Any:
         try:
-            return _READERS[self.type](given)
+            return _READERS[self.type](raw)
         except (ValueError, TypeError) as error:
-            what = "" if self.is_hidden or has_secret(given) else f" {as_text(given)[:100]!r}"
+            what = "" if self.is_hidden or has_secret(raw) else f" {as_text(raw)[:100]!r}"
             raise StackValidationFailed(
                 f"Parameter '{self.name}' is invalid: the value{what} is not a valid {self.type}"
             ) from error
@@ -147,7 +147,7 @@ class Parameter:
 
 def values_of(
     parameters: Mapping[str, Parameter],
-    given: Mapping[str, Any],
+    raw: Mapping[str, Any],
     fallback: Mapping[str, Any],
     budget: Budget,
 ) -> dict[str, Any]:
@@ -159,106 +159,106 @@ def values_of(
     Raises:
         StackValidationFailed: a value is missing, unknown or not allowed.
     """
-    unknown = sorted(given.keys() - parameters.keys())
+    unknown = sorted(raw.keys() - parameters.keys())
     if unknown:
         raise UnknownUserParameter(f"The Parameter ({unknown[0]}) was not defined in template.")
-    found = {}
+    values = {}
     for name, parameter in parameters.items():
-        if given.get(name) is not None:
-            found[name] = _read(parameter, given[name], budget)
+        if raw.get(name) is not None:
+            values[name] = _read(parameter, raw[name], budget)
         elif name in fallback:
-            found[name] = _read(parameter, fallback[name], budget)
+            values[name] = _read(parameter, fallback[name], budget)
         elif parameter.has_default:
             with at("parameters", name, "default"):
-                found[name] = (
+                values[name] = (
                     None
                     if parameter.default is None
                     else _read(parameter, parameter.default, budget)
                 )
         else:
             raise UserParameterMissing(f"The Parameter ({name}) was not provided.")
-    return found
+    return values
 
 
-def _read(parameter: Parameter, given: Any, budget: Budget) -> Any:
-    if has_unknown(given):  # a nested stack is checked before its parent's resources exist
-        return given
-    values, characters = measure(given)
+def _read(parameter: Parameter, raw: Any, budget: Budget) -> Any:
+    if has_unknown(raw):  # a nested stack is checked before its parent's resources exist
+        return raw
+    values, characters = measure(raw)
     if parameter.type != STRING:  # a string may be parsed into many values
         values += characters // 8
     budget.spend(values)
     for constraint in parameter.constraints:
         budget.spend(values + characters // 512)
         budget.spend(min(4 * characters, _MATCH_STEPS_MAX) if constraint.pattern else 0)
-    return parameter.read(given)
+    return parameter.read(raw)
 
 
-def read_truth(given: Any) -> bool:
+def read_boolean(raw: Any) -> bool:
     """Convert a value to a boolean.
 
     Raises:
         ValueError: it is not a boolean.
     """
-    if (value := parse_boolean(str(given).strip())) is None:
+    if (value := parse_boolean(str(raw).strip())) is None:
         raise ValueError("neither true nor false")
     return value
 
 
-def read_number(given: Any) -> Any:
+def read_number(raw: Any) -> Any:
     """Convert a value to an integer if possible, or else to a decimal number.
 
     Raises:
         ValueError: it is not a finite number.
     """
-    if isinstance(given, bool):
+    if isinstance(raw, bool):
         raise ValueError("a boolean is not a number")
-    if isinstance(given, int | Written):
-        return given
-    text = str(given).strip()
+    if isinstance(raw, int | DecimalNumber):
+        return raw
+    text = str(raw).strip()
     try:
-        return derived(int(text), given)
+        return derived(int(text), raw)
     except ValueError:
-        number = Written(text)
+        number = DecimalNumber(text)
         if number != number or number in (float("inf"), float("-inf")):
             raise ValueError("not a finite number") from None
-        return derived(number, given)
+        return derived(number, raw)
 
 
-def read_list(given: Any) -> list[Any]:
+def read_list(raw: Any) -> list[Any]:
     """Return a list as it is, or split a comma-separated string.
 
     Raises:
         ValueError: the value is neither a list nor a string.
     """
-    if isinstance(given, list):
-        return given
-    if not isinstance(given, str):
+    if isinstance(raw, list):
+        return raw
+    if not isinstance(raw, str):
         raise ValueError("not a list")
-    return derived([part.strip() for part in split(given, ",")], given) if given.strip() else []
+    return derived([part.strip() for part in split(raw, ",")], raw) if raw.strip() else []
 
 
-def read_json(given: Any) -> Any:
+def read_json(raw: Any) -> Any:
     """Return a mapping or list as it is, or parse one from a JSON string.
 
     Raises:
         ValueError: the value is not a mapping or list.
     """
-    value = given or {}
-    if isinstance(given, str) and given.strip():
+    value = raw or {}
+    if isinstance(raw, str) and raw.strip():
         try:
-            check_json(given, "The value")
+            check_json(raw, "The value")
         except (InvalidError, TooLargeError) as error:
             raise StackValidationFailed(str(error)) from error
-        value = derived(check(from_json(given)), given)
+        value = derived(check(from_json(raw)), raw)
     if not isinstance(value, dict | list):
         raise ValueError("neither a mapping nor a list")
     return value
 
 
-def _read_text(given: Any) -> str:
-    if isinstance(given, dict | list):
+def _read_text(raw: Any) -> str:
+    if isinstance(raw, dict | list):
         raise ValueError("not a string")
-    return as_text(given)
+    return as_text(raw)
 
 
 _READERS: Final = {
@@ -266,7 +266,7 @@ _READERS: Final = {
     NUMBER: read_number,
     LIST: read_list,
     JSON: read_json,
-    BOOLEAN: read_truth,
+    BOOLEAN: read_boolean,
 }
 
 
@@ -275,5 +275,5 @@ def _is_within(size: float, limits: tuple[float | None, float | None]) -> bool:
     return (low is None or size >= low) and (high is None or size <= high)
 
 
-def _shown(limits: tuple[float | None, float | None]) -> str:
+def _format_limits(limits: tuple[float | None, float | None]) -> str:
     return f"{limits[0]}, max: {limits[1]}"

@@ -20,17 +20,17 @@ from atoll.failures import InvalidError, TooLargeError
 from atoll.json_input import check_json
 from orchestration.errors import RequestLimitExceeded, StackValidationFailed
 from orchestration.template.limits import DEPTH_MAX, check
-from orchestration.template.values import Written
+from orchestration.template.values import DecimalNumber
 
 SIZE_MAX: Final = 512 * 1024
 """Maximum characters of a template, as in Heat."""
 VALUES_MAX: Final = 50_000
 """Maximum values in a template, counting each use of an alias."""
 
-_TRUTHS: Final = {"true": True, "True": True, "TRUE": True} | dict.fromkeys(
+_BOOLEANS: Final = {"true": True, "True": True, "TRUE": True} | dict.fromkeys(
     ("false", "False", "FALSE"), False
 )
-_NOTHING: Final = frozenset(("", "~", "null", "Null", "NULL"))
+_NULLS: Final = frozenset(("", "~", "null", "Null", "NULL"))
 _INTEGER: Final = re.compile(r"-?(?:0|[1-9][0-9]{0,17})")
 _DECIMAL: Final = re.compile(r"-?(?:0|[1-9][0-9]{0,17})\.[0-9]{1,18}(?:[eE][-+]?[0-9]{1,3})?")
 _YAML: Final = "tag:yaml.org,2002:"
@@ -57,7 +57,7 @@ def read(text: str, tags: Mapping[str, str]) -> Any:
     if text.lstrip().startswith("{"):
         try:
             check_json(text)
-            value = json.loads(text, object_pairs_hook=_unique, parse_float=Written)
+            value = json.loads(text, object_pairs_hook=_unique, parse_float=DecimalNumber)
             to_json(value)  # an escape may be half of a surrogate pair, which cannot be stored
         except StackValidationFailed:
             raise
@@ -68,7 +68,7 @@ def read(text: str, tags: Mapping[str, str]) -> Any:
     try:
         _check_events(text)
         node = yaml.compose(text, Loader=yaml.CSafeLoader)
-        return None if node is None else check(_Reading(tags).value(node))
+        return None if node is None else check(_NodeReader(tags).value(node))
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
         where = f" at line {mark.line + 1}, column {mark.column + 1}" if mark else ""
@@ -102,20 +102,20 @@ def _check_events(text: str) -> None:
         count += isinstance(event, yaml.NodeEvent)
         if depth > DEPTH_MAX:
             reason = f"values are nested more than {DEPTH_MAX} deep"
-            raise _refusal(event, reason, RequestLimitExceeded)
+            raise _syntax_error(event, reason, RequestLimitExceeded)
         if count > 2 * VALUES_MAX:  # keys are events too
             raise _too_many(event)
 
 
 def _unique(pairs: Sequence[tuple[str, Any]]) -> dict[str, Any]:
-    found = dict(pairs)
-    if len(found) < len(pairs):
+    members = dict(pairs)
+    if len(members) < len(pairs):
         ((twice, _),) = Counter(name for name, _ in pairs).most_common(1)
         raise StackValidationFailed(f"Error parsing template: {twice!r} appears twice.")
-    return found
+    return members
 
 
-class _Reading:
+class _NodeReader:
     """Turns YAML's nodes into values."""
 
     def __init__(self, tags: Mapping[str, str]) -> None:
@@ -127,7 +127,7 @@ class _Reading:
     def value(self, node: yaml.Node) -> Any:
         """Return the value of a node. One that an alias repeats is read once."""
         if id(node) in self._open:
-            raise _refusal(node, "a value contains itself")
+            raise _syntax_error(node, "a value contains itself")
         if id(node) in self._read:
             value, size = self._read[id(node)]
             self._add(node, size)
@@ -151,7 +151,7 @@ class _Reading:
             return self._plain(node)
         name = self._tags.get(node.tag.removeprefix("!")) if node.tag.startswith("!") else None
         if name is None:
-            raise _refusal(node, f"there is no tag {node.tag}")
+            raise _syntax_error(node, f"there is no tag {node.tag}")
         value = self._plain(node)
         if name == "Fn::GetAtt" and isinstance(value, str):
             value = value.split(".", 1)
@@ -168,44 +168,44 @@ class _Reading:
         return _scalar(node.value)
 
     def _mapping(self, node: yaml.MappingNode) -> dict[str, Any]:
-        found: dict[str, Any] = {}
+        members: dict[str, Any] = {}
         merged: dict[str, Any] = {}
         for key, inner in node.value:
             if not isinstance(key, yaml.ScalarNode):
-                raise _refusal(key, "a key must be a string")
+                raise _syntax_error(key, "a key must be a string")
             value = self.value(inner)
             if key.tag == f"{_YAML}merge":
-                for one in value if isinstance(value, list) else [value]:
-                    if not isinstance(one, dict):
-                        raise _refusal(key, "only mappings can be merged")
-                    merged |= {name: one[name] for name in one if name not in merged}
-            elif key.value in found:
-                raise _refusal(key, f"{key.value!r} appears twice")
+                for source in value if isinstance(value, list) else [value]:
+                    if not isinstance(source, dict):
+                        raise _syntax_error(key, "only mappings can be merged")
+                    merged |= {name: source[name] for name in source if name not in merged}
+            elif key.value in members:
+                raise _syntax_error(key, f"{key.value!r} appears twice")
             else:
-                found[str(key.value)] = value
-        return {**merged, **found}
+                members[str(key.value)] = value
+        return {**merged, **members}
 
 
 def _scalar(text: str) -> Any:
     """Convert an unquoted scalar."""
-    if text in _TRUTHS:
-        return _TRUTHS[text]
-    if text in _NOTHING:
+    if text in _BOOLEANS:
+        return _BOOLEANS[text]
+    if text in _NULLS:
         return None
     if _INTEGER.fullmatch(text):
         return int(text)
-    return Written(text) if _DECIMAL.fullmatch(text) else text
+    return DecimalNumber(text) if _DECIMAL.fullmatch(text) else text
 
 
-def _too_many(place: Any) -> StackValidationFailed:
+def _too_many(node: Any) -> StackValidationFailed:
     reason = f"there are more than {VALUES_MAX} values up to here"
-    return _refusal(place, reason, RequestLimitExceeded)
+    return _syntax_error(node, reason, RequestLimitExceeded)
 
 
-def _refusal(
-    place: Any, reason: str, kind: type[StackValidationFailed] = StackValidationFailed
+def _syntax_error(
+    node: Any, reason: str, error_class: type[StackValidationFailed] = StackValidationFailed
 ) -> StackValidationFailed:
     """Return an error that names the line of a node or event."""
-    mark = place.start_mark
+    mark = node.start_mark
     where = f"line {mark.line + 1}, column {mark.column + 1}"
-    return kind(f"Error parsing template at {where}: {reason}")
+    return error_class(f"Error parsing template at {where}: {reason}")

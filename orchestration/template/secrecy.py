@@ -48,9 +48,9 @@ def secrets_in(value: Any, *path: str | int) -> Iterator[tuple[Path, Any]]:
     if _is_secret(value):
         yield list(path), value
     elif isinstance(value, dict | list | tuple):
-        for key, one in value.items() if isinstance(value, dict) else enumerate(value):
-            if isinstance(one, Secret | dict | list | tuple):
-                yield from secrets_in(one, *path, key)
+        for key, part in value.items() if isinstance(value, dict) else enumerate(value):
+            if isinstance(part, Secret | dict | list | tuple):
+                yield from secrets_in(part, *path, key)
 
 
 def pack(value: Any) -> bytes:
@@ -77,8 +77,8 @@ def _texts(value: Any) -> Iterator[str]:
     if isinstance(value, Secret):
         yield as_text(value)
     elif isinstance(value, dict | list | tuple):
-        for one in (*value, *value.values()) if isinstance(value, dict) else value:
-            yield from _texts(one)
+        for part in (*value, *value.values()) if isinstance(value, dict) else value:
+            yield from _texts(part)
 
 
 def redact(message: str, *values: Any) -> str:
@@ -103,8 +103,8 @@ def redact(message: str, *values: Any) -> str:
             is_secret[start : start + _FRAGMENT] = [True] * _FRAGMENT
     for form in forms:
         if 0 < len(form) < _FRAGMENT and form in message:
-            for found in re.finditer(rf"(?<![^\W_]){re.escape(form)}(?![^\W_])", message):
-                is_secret[found.start() : found.end()] = [True] * len(form)
+            for match in re.finditer(rf"(?<![^\W_]){re.escape(form)}(?![^\W_])", message):
+                is_secret[match.start() : match.end()] = [True] * len(form)
     blanked = "".join("\0" if hide else one for one, hide in zip(message, is_secret, strict=True))
     return re.sub("\0+", HIDDEN, blanked)
 
@@ -117,7 +117,7 @@ def redacting(*values: Any) -> Iterator[None]:
     except StackValidationFailed as failure:
         if not isinstance(failure, RequestLimitExceeded):  # these quote no value
             failure.reason = redact(failure.reason, *values)
-        failure.args, failure.place = (failure.reason,), tuple(map(masked, failure.place))
+        failure.args, failure.path = (failure.reason,), tuple(map(masked, failure.path))
         raise
 
 
@@ -129,20 +129,20 @@ def mark_echoes(value: Any, source: Any) -> Any:
     texts = set(_texts(source)) - {""}
     if not texts:
         return value
-    long = [one for one in texts if len(one) >= _FRAGMENT]
+    long = [part for part in texts if len(part) >= _FRAGMENT]
     left = 1000 * _SEARCHED_MAX
 
-    def mark(one: Any) -> Any:
+    def mark(part: Any) -> Any:
         nonlocal left
-        if isinstance(one, dict):
-            return {mark(key): mark(inner) for key, inner in one.items()}
-        if isinstance(one, list):
-            return [mark(inner) for inner in one]
-        if isinstance(one, Secret) or not isinstance(one, str | int | float):
-            return one
-        text = as_text(one)
+        if isinstance(part, dict):
+            return {mark(key): mark(inner) for key, inner in part.items()}
+        if isinstance(part, list):
+            return [mark(inner) for inner in part]
+        if isinstance(part, Secret) or not isinstance(part, str | int | float):
+            return part
+        text = as_text(part)
         left -= len(long) * (len(text) + 100)
         is_echo = text in texts or left < 0 or any(secret in text for secret in long)
-        return conceal(one) if is_echo else one
+        return conceal(part) if is_echo else part
 
     return mark(value)

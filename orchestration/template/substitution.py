@@ -32,11 +32,11 @@ def replace(budget: Budget, text: str, texts: Mapping[str, str]) -> str:
         budget.spend((len(pieces) + text.count(word)) // 4)
         used.append([word, texts[word]])
         pieces, before = [], pieces
-        for place, piece in enumerate(before):
-            first, *rest = [piece] if place % 2 else piece.split(word)
+        for index, piece in enumerate(before):
+            first, *rest = [piece] if index % 2 else piece.split(word)
             pieces.append(first)
-            for one in rest:
-                pieces += (texts[word], one)
+            for remainder in rest:
+                pieces += (texts[word], remainder)
     if not used:
         return text
     check_size(characters=sum(map(len, pieces)))

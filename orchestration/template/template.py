@@ -156,17 +156,17 @@ def _with_texts(value: Any) -> Any:
 
 
 @dataclass(frozen=True, kw_only=True)
-class _Words:
+class _Format:
     """The keywords and functions of a template format, HOT or CloudFormation."""
 
     functions: Mapping[str, Function]
     sections: Mapping[str, str]
-    silent: frozenset[str]
+    ignored: frozenset[str]
     resource: Mapping[str, str]
     output: Mapping[str, str]
 
 
-_HOT: Final = _Words(
+_HOT: Final = _Format(
     functions=hot.FUNCTIONS,
     sections={
         name: name
@@ -179,7 +179,7 @@ _HOT: Final = _Words(
             "outputs",
         )
     },
-    silent=frozenset(("heat_template_version",)),
+    ignored=frozenset(("heat_template_version",)),
     resource={
         name: name
         for name in (
@@ -195,7 +195,7 @@ _HOT: Final = _Words(
     },
     output={name: name for name in ("value", "description", "condition")},
 )
-_AWS: Final = _Words(
+_AWS: Final = _Format(
     functions=aws.FUNCTIONS,
     sections={
         "Description": "description",
@@ -205,7 +205,7 @@ _AWS: Final = _Words(
         "Resources": "resources",
         "Outputs": "outputs",
     },
-    silent=frozenset((*AWS_VERSIONS, "Metadata")),
+    ignored=frozenset((*AWS_VERSIONS, "Metadata")),
     resource={
         "Type": "type",
         "Properties": "properties",
@@ -227,86 +227,88 @@ _AWS: Final = _Words(
 )
 
 
-def _parse(tree: Mapping[str, Any], words: _Words) -> Template:
-    found = renamed(tree, words.sections, words.silent)
-    named = {name: _mapping(found, name) for name in ("parameters", "mappings", "conditions")}
+def _parse(tree: Mapping[str, Any], format_: _Format) -> Template:
+    sections = renamed(tree, format_.sections, format_.ignored)
+    named = {name: _mapping(sections, name) for name in ("parameters", "mappings", "conditions")}
     check_counts(named["parameters"])
-    read_parameter = hot_parameter if words is _HOT else aws_parameter
+    read_parameter = hot_parameter if format_ is _HOT else aws_parameter
     return Template(
-        is_hot=words is _HOT,
-        about=as_text(found.get("description")),
+        is_hot=format_ is _HOT,
+        about=as_text(sections.get("description")),
         parameters=_each(named["parameters"], "parameters", read_parameter),
-        groups=found.get("parameter_groups") or (),
+        groups=sections.get("parameter_groups") or (),
         mappings=named["mappings"],
         conditions=named["conditions"],
         resources=_each(
-            _mapping(found, "resources"), "resources", lambda *one: _resource(words, *one)
+            _mapping(sections, "resources"), "resources", lambda *one: _resource(format_, *one)
         ),
-        outputs=_each(_mapping(found, "outputs"), "outputs", lambda *one: _output(words, *one)),
-        functions=words.functions,
+        outputs=_each(
+            _mapping(sections, "outputs"), "outputs", lambda *one: _output(format_, *one)
+        ),
+        functions=format_.functions,
     )
 
 
-def _each(members: Mapping[str, Any], section: str, work: Any) -> dict[str, Any]:
-    found = {}
+def _each(members: Mapping[str, Any], section: str, parse_entry: Any) -> dict[str, Any]:
+    parsed = {}
     for name, member in members.items():
         with at(section, name):
             if not isinstance(member, dict):
                 raise StackValidationFailed("it must be a mapping")
-            found[name] = work(name, member)
-    return found
+            parsed[name] = parse_entry(name, member)
+    return parsed
 
 
-def _mapping(found: Mapping[str, Any], name: str) -> dict[str, Any]:
-    value = found.get(name) or {}
+def _mapping(fields: Mapping[str, Any], name: str) -> dict[str, Any]:
+    value = fields.get(name) or {}
     if not isinstance(value, dict):
         raise StackValidationFailed("it must be a mapping", name)
     return value
 
 
-def _resource(words: _Words, name: str, members: Mapping[str, Any]) -> Resource:
-    found = renamed(members, words.resource)
-    if not isinstance(found.get("type"), str) or not found["type"]:
+def _resource(format_: _Format, name: str, members: Mapping[str, Any]) -> Resource:
+    fields = renamed(members, format_.resource)
+    if not isinstance(fields.get("type"), str) or not fields["type"]:
         raise StackValidationFailed("it has no type")
     if "/" in name or len(name) > NAME_LENGTH_MAX:
         raise StackValidationFailed(
             f"a name of a resource has no slash, and at most {NAME_LENGTH_MAX} characters"
         )
-    before = found.get("depends_on") or ()
+    before = fields.get("depends_on") or ()
     before = [before] if isinstance(before, str) else before
     if not isinstance(before, list | tuple) or not all(isinstance(one, str) for one in before):
-        raise StackValidationFailed("it must name resources", words_of(words, "depends_on"))
+        raise StackValidationFailed("it must name resources", keyword_of(format_, "depends_on"))
     return Resource(
         name=name,
-        type=found["type"],
-        properties=_mapping(found, "properties"),
-        metadata=_mapping(found, "metadata"),
+        type=fields["type"],
+        properties=_mapping(fields, "properties"),
+        metadata=_mapping(fields, "metadata"),
         depends_on=tuple(before),
-        condition=found.get("condition"),
-        deletion=found.get("deletion_policy") or "delete",
-        replacement=found.get("replacement_policy"),
-        update_policy=found.get("update_policy"),
-        creation_policy=found.get("creation_policy"),
-        about=as_text(found.get("description")),
+        condition=fields.get("condition"),
+        deletion=fields.get("deletion_policy") or "delete",
+        replacement=fields.get("replacement_policy"),
+        update_policy=fields.get("update_policy"),
+        creation_policy=fields.get("creation_policy"),
+        about=as_text(fields.get("description")),
     )
 
 
-def words_of(words: _Words, name: str) -> str:
+def keyword_of(format_: _Format, name: str) -> str:
     """Return a format's spelling of a resource keyword, such as `DependsOn` for `depends_on`."""
-    return next(written for written, ours in words.resource.items() if ours == name)
+    return next(written for written, ours in format_.resource.items() if ours == name)
 
 
-def _output(words: _Words, name: str, members: Mapping[str, Any]) -> Output:
-    found = renamed(members, words.output)
-    if "value" not in found:
+def _output(format_: _Format, name: str, members: Mapping[str, Any]) -> Output:
+    fields = renamed(members, format_.output)
+    if "value" not in fields:
         raise StackValidationFailed("it has no value")
-    export = found.get("export")
+    export = fields.get("export")
     if export is not None and (not isinstance(export, dict) or set(export) != {"Name"}):
         raise StackValidationFailed("it needs a Name", "Export")
     return Output(
         name=name,
-        value=found["value"],
-        about=as_text(found.get("description")),
-        condition=found.get("condition"),
+        value=fields["value"],
+        about=as_text(fields.get("description")),
+        condition=fields.get("condition"),
         export=None if export is None else export["Name"],
     )

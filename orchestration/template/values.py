@@ -8,12 +8,12 @@ from typing import Any, Final, TypeVar, cast
 T = TypeVar("T")
 
 
-class Written(float):
+class DecimalNumber(float):
     """A decimal number that keeps its spelling, because as a string 1.30 differs from 1.3."""
 
     text: str
 
-    def __new__(cls, text: str) -> Written:
+    def __new__(cls, text: str) -> DecimalNumber:
         """Parse a decimal number."""
         number = super().__new__(cls, text)
         number.text = text
@@ -38,7 +38,7 @@ class _SecretInteger(Secret, int):
     pass
 
 
-class _SecretDecimal(Secret, Written):
+class _SecretDecimal(Secret, DecimalNumber):
     pass
 
 
@@ -71,7 +71,7 @@ def derived(result: T, *sources: object) -> T:
     return cast("T", conceal(result)) if any(map(has_secret, sources)) else result
 
 
-class _Special:
+class _Sentinel:
     """A named sentinel value."""
 
     def __init__(self, name: str) -> None:
@@ -81,9 +81,9 @@ class _Special:
         return self._name
 
 
-UNKNOWN: Final = _Special("(known later)")
+UNKNOWN: Final = _Sentinel("(known later)")
 """A value that depends on a resource that does not exist yet."""
-ABSENT: Final = _Special("(absent)")
+ABSENT: Final = _Sentinel("(absent)")
 """`AWS::NoValue`: the key or list entry is omitted."""
 
 
@@ -100,7 +100,7 @@ def as_text(value: object) -> str:
     """Convert a value to a string for substitution; lists and mappings become JSON."""
     if isinstance(value, str):
         return value
-    if isinstance(value, Written):
+    if isinstance(value, DecimalNumber):
         return derived(value.text, value)
     if isinstance(value, dict | list):
         return derived(json.dumps(value, default=repr), value)
@@ -113,4 +113,4 @@ def as_json(value: Any) -> Any:
         return {name: as_json(one) for name, one in value.items()}
     if isinstance(value, list):
         return [as_json(one) for one in value]
-    return repr(value) if isinstance(value, _Special) else value
+    return repr(value) if isinstance(value, _Sentinel) else value

@@ -39,7 +39,7 @@ async def test_all_services_wait_for_it(tmp_path: Path, monkeypatch: pytest.Monk
                 await trio.sleep(0.05)
 
     monkeypatch.setattr("compute.defaults.first_start.IMAGE_DEADLINE_S", 0)  # no store will take it
-    monkeypatch.setattr("orchestration.engine.runner.LOOK_S", 0.2)
+    monkeypatch.setattr("orchestration.engine.runner.POLL_S", 0.2)
     world, services = real_world(), {name: load(path) for name, (_, path) in SERVICES.items()}
     write_cluster(world.disk, tmp_path, create_cluster(world))
     config = Config().replace("the test", QUICK)

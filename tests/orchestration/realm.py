@@ -12,8 +12,8 @@ from atoll.failures import ConflictError
 from atoll.sql import BusyError
 from orchestration.engine.runner import Runner
 from orchestration.facade import Orchestration
-from orchestration.resources.properties import ANY, TRUTH, WHOLE, Property
-from orchestration.resources.resource_type import Job, Kind, RefusedError
+from orchestration.resources.properties import ANY, BOOLEAN, INTEGER, Property
+from orchestration.resources.resource_type import Job, RefusedError, ResourceType
 
 
 class Death(BaseException):
@@ -66,15 +66,15 @@ class Realm:
         return self.things[thing_id]
 
 
-class ThingKind(Kind):
+class ThingType(ResourceType):
     """Test::Thing."""
 
     type = "Test::Thing"
     properties: Mapping[str, Property] = {
         "color": Property(default="red"),
-        "size": Property(type=WHOLE, default=1, is_updatable=True),
+        "size": Property(type=INTEGER, default=1, is_updatable=True),
         "near": Property(type=ANY, is_updatable=True),
-        "is_cursed": Property(type=TRUTH, default=False, is_updatable=True),
+        "is_cursed": Property(type=BOOLEAN, default=False, is_updatable=True),
     }
     attributes: Mapping[str, str] = {"color": "Its color.", "size": "Its size."}
 

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from orchestration.cloudformation.context import Account
-from orchestration.engine.client import Asker
+from orchestration.engine.client import ServiceClient
 from orchestration.service.trusts import Rights
 from tests.orchestration.heat_cloud import Tenant
 
@@ -25,10 +25,10 @@ def aws(resources, **sections):
 
 
 def account_of(heat):
-    neighbours, project_id = heat.state.neighbours, heat.tenant.project_id
+    clients, project_id = heat.state.clients, heat.tenant.project_id
     rights = Rights(user_id="", project_id=project_id)
-    asker = Asker(neighbours.identity, neighbours.operations, rights, heat.tenant.token)
-    return Account(state=heat.state, asker=asker, project_id=project_id)
+    client = ServiceClient(clients.identity, clients.operations, rights, heat.tenant.token)
+    return Account(state=heat.state, client=client, project_id=project_id)
 
 
 @dataclass

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from orchestration.cloudformation import change_sets, describe, forms
-from orchestration.resources.properties import ANY, WHOLE, Property
-from orchestration.resources.registry import every_kind
-from orchestration.resources.resource_type import Job, Kind, RefusedError
+from orchestration.resources.properties import ANY, INTEGER, Property
+from orchestration.resources.registry import all_types
+from orchestration.resources.resource_type import Job, RefusedError, ResourceType
 from tests.orchestration.heat_cloud import Heat, Tenant
 from tests.orchestration.stack_driver import account_of
 
@@ -27,13 +27,13 @@ GIVEN = {"secret": SECRET, "pin": PIN}
 URL = {"str_replace": {"template": "db://me:$p@h", "params": {"$p": {"get_param": "secret"}}}}
 
 
-class Echo(Kind):
+class Echo(ResourceType):
     """Like a real service, it returns what it was sent without marks, and quotes it in errors."""
 
     type = "Test::Echo"
     properties: Mapping[str, Property] = {
         "text": Property(type=ANY),
-        "number": Property(type=WHOLE),
+        "number": Property(type=INTEGER),
         "fails": Property(choices=("refusal", "crash")),
     }
     attributes: Mapping[str, str] = {"echo": "The properties."}
@@ -51,7 +51,7 @@ class Echo(Kind):
 
 @pytest.fixture(autouse=True)
 def _echo(monkeypatch):
-    monkeypatch.setitem(every_kind(), Echo.type, Echo())
+    monkeypatch.setitem(all_types(), Echo.type, Echo())
 
 
 def assert_hidden(shown: object) -> None:

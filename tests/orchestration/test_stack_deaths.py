@@ -17,7 +17,7 @@ from orchestration.engine import runner
 from orchestration.facade import Orchestration
 from orchestration.resources import registry
 from tests.orchestration.heat_cloud import Heat, heat_cloud
-from tests.orchestration.realm import Fate, Realm, ThingKind, live
+from tests.orchestration.realm import Fate, Realm, ThingType, live
 
 pytestmark = pytest.mark.slow
 
@@ -81,8 +81,8 @@ def dying(work: Callable[..., Any], fate: Fate) -> Callable[..., Any]:
 @pytest.fixture
 async def mortal(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Mortal]:
     realm = Realm()
-    kind = ThingKind(realm)
-    monkeypatch.setattr(registry, "every_kind", lambda: {kind.type: kind})
+    resource_type = ThingType(realm)
+    monkeypatch.setattr(registry, "all_types", lambda: {resource_type.type: resource_type})
     lives: list[Orchestration] = []
 
     @asynccontextmanager

@@ -14,7 +14,7 @@ from atoll.failures import ConflictError
 from atoll.gil import SWITCH_INTERVAL_S
 from orchestration.model import stacks as table
 from orchestration.resources.heat import Nothing
-from orchestration.resources.registry import every_kind
+from orchestration.resources.registry import all_types
 from tests.orchestration.heat_cloud import PATIENCE_S, Heat, Tenant, heat_cloud
 
 pytestmark = pytest.mark.slow
@@ -105,8 +105,8 @@ class Stubborn(Nothing):
 
 @pytest.fixture
 def stubborn(monkeypatch) -> Stubborn:
-    monkeypatch.setitem(every_kind(), Stubborn.type, kind := Stubborn())
-    return kind
+    monkeypatch.setitem(all_types(), Stubborn.type, resource_type := Stubborn())
+    return resource_type
 
 
 async def test_deletion_first_stops_the_whole_tree(alone: Heat, stubborn: Stubborn) -> None:

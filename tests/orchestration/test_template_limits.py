@@ -10,28 +10,32 @@ import trio
 
 from atoll.failures import Failure
 from orchestration.api.bodies import StackBody
-from orchestration.api.calls import given_by
+from orchestration.api.calls import inputs_from
 from orchestration.engine.blueprint import build, check
 from orchestration.engine.nesting import check_nesting
 from orchestration.errors import RequestLimitExceeded
 from orchestration.template import aws, hot
-from orchestration.template.design import Facts, Later
+from orchestration.template.design import StackIdentity, UnknownResources
 from orchestration.template.reader import read
 from orchestration.template.secrecy import masked, pack, redact, unpack
 from orchestration.template.values import as_json, conceal
 from tests.fuzzing import capped, fuzz
 
-FACTS = Facts(name="site", id="17", project_id="p")
+FACTS = StackIdentity(name="site", id="17", project_id="p")
 HOT = {"heat_template_version": "2021-04-16"}
 HEAD = "heat_template_version: 2021-04-16\n"
 
 
 def validate(template, **body):
     """Do with a request what the API does; return the outputs."""
-    design = build(given_by(StackBody.model_construct(template=template, **body)), FACTS, {"x": 1})
-    check(design)
-    check_nesting(design)
-    outputs = {name: as_json(design.output(name, Later())) for name in design.outputs()}
+    definition = build(
+        inputs_from(StackBody.model_construct(template=template, **body)), FACTS, {"x": 1}
+    )
+    check(definition)
+    check_nesting(definition)
+    outputs = {
+        name: as_json(definition.output(name, UnknownResources())) for name in definition.outputs()
+    }
     return unpack(pack(outputs))
 
 
@@ -122,8 +126,10 @@ def test_large_inputs_take_linear_time():
 
 
 def test_evaluating_again_costs_no_more_of_the_budget():
-    design = build(given_by(StackBody(template=output(grown(3)))), FACTS, {})
-    spent = {(design.output("o", Later()), design.budget.steps) for _ in range(3)}
+    definition = build(inputs_from(StackBody(template=output(grown(3)))), FACTS, {})
+    spent = {
+        (definition.output("o", UnknownResources()), definition.budget.steps) for _ in range(3)
+    }
     assert len(spent) == 1
 
 

@@ -6,14 +6,19 @@ from typing import Any
 import pytest
 
 from orchestration.errors import StackValidationFailed
-from orchestration.template.design import Design, Facts, Given, Later
+from orchestration.template.design import (
+    StackDefinition,
+    StackIdentity,
+    StackInputs,
+    UnknownResources,
+)
 from orchestration.template.reader import read
 from orchestration.template.values import UNKNOWN, as_text
 
-FACTS = Facts(name="site", id="17", project_id="p", region="r")
+FACTS = StackIdentity(name="site", id="17", project_id="p", region="r")
 
 
-class There(Later):
+class There(UnknownResources):
     """Resources that are there: each stands for its name, and has some attributes."""
 
     def reference(self, name: str) -> Any:
@@ -24,8 +29,8 @@ class There(Later):
         return found.get(attribute) if attribute else found
 
 
-def design(template: object, **more: Any) -> Design:
-    return Design(Given(template=template, **more), FACTS)  # type: ignore[arg-type]
+def definition(template: object, **more: Any) -> StackDefinition:
+    return StackDefinition(StackInputs(template=template, **more), FACTS)  # type: ignore[arg-type]
 
 
 def hot(expression: object, **sections: object) -> Any:
@@ -35,14 +40,14 @@ def hot(expression: object, **sections: object) -> Any:
         "resources": {"web": {"type": "X"}, "it": {"type": "X", "properties": {"v": expression}}},
         **sections,
     }
-    return design(tree, files={"hello.txt": "hello"}).properties("it", There()).get("v")
+    return definition(tree, files={"hello.txt": "hello"}).properties("it", There()).get("v")
 
 
 def aws(expression: str, more: str = "") -> Any:
     """Return what an expression says in a template of AWS's."""
     it = f"  It:\n    Type: X\n    Properties:\n      v: {expression}\n"
     text = f"Resources:\n  Web: {{Type: X}}\n{it}{more}"
-    return design(text).properties("It", There()).get("v")
+    return definition(text).properties("It", There()).get("v")
 
 
 PARAMETERS = {
@@ -128,8 +133,8 @@ def test_what_is_not_there_yet_is_not_known() -> None:
             "b": {"type": "X", "properties": {"v": {"list_join": ["", [{"get_resource": "a"}]]}}},
         },
     }
-    made = design(tree)
-    assert made.properties("b", Later()) == {"v": UNKNOWN}
+    made = definition(tree)
+    assert made.properties("b", UnknownResources()) == {"v": UNKNOWN}
     assert made.order() == ["a", "b"]
 
 
@@ -167,7 +172,7 @@ def variants(text: str) -> dict[str, str]:
 
 @pytest.mark.parametrize("name", variants(""))
 def test_editors_change_nothing(name: str) -> None:
-    made = design(variants(SAMPLE)[name])
+    made = definition(variants(SAMPLE)[name])
     assert {name: as_text(value) for name, value in made.values.items()} == {
         "version": "1.30",
         "mode": "0644",
@@ -177,12 +182,12 @@ def test_editors_change_nothing(name: str) -> None:
         "day": "2026-12-24",
     }
     assert made.template.about == "Grüße"
-    assert made.properties("a", Later()) == {"text": "#!/bin/sh\necho 1\n"}
+    assert made.properties("a", UnknownResources()) == {"text": "#!/bin/sh\necho 1\n"}
 
 
 def test_json_is_a_template_too() -> None:
     tree = {"heat_template_version": "2021-04-16", "resources": {"a": {"type": "X"}}}
-    assert design(json.dumps(tree, indent="\t")).order() == ["a"]
+    assert definition(json.dumps(tree, indent="\t")).order() == ["a"]
 
 
 HEAD = "heat_template_version: 2021-04-16\n"
@@ -236,9 +241,9 @@ HEAD = "heat_template_version: 2021-04-16\n"
         ('{"a": ' * 3000 + "1" + "}" * 3000, "more than 100 deep|Error parsing"),
     ],
 )
-def test_faults_have_a_place(text: str, complaint: str) -> None:
-    with pytest.raises(StackValidationFailed, match=complaint):
-        design(text)
+def test_faults_have_a_place(text: str, violation: str) -> None:
+    with pytest.raises(StackValidationFailed, match=violation):
+        definition(text)
 
 
 def test_aliases_do_not_multiply() -> None:
@@ -269,11 +274,11 @@ def test_aliases_do_not_multiply() -> None:
         ({"type": "boolean"}, "maybe", "no Boolean"),
     ],
 )
-def test_values_keep_to_constraints(declared: Any, given: object, complaint: str) -> None:
+def test_values_keep_to_constraints(declared: Any, inputs: object, violation: str) -> None:
     tree = {"heat_template_version": "2021-04-16", "parameters": {"p": declared}}
-    with pytest.raises(StackValidationFailed, match=complaint):
-        design(tree, parameters={"p": given})
+    with pytest.raises(StackValidationFailed, match=violation):
+        definition(tree, parameters={"p": inputs})
     hidden = {**tree, "parameters": {"p": {**declared, "hidden": True}}}
     with pytest.raises(StackValidationFailed) as refusal:
-        design(hidden, parameters={"p": "tops3cret"})
+        definition(hidden, parameters={"p": "tops3cret"})
     assert "s3cret" not in str(refusal.value)

@@ -9,25 +9,27 @@ from pathlib import Path
 import pytest
 
 from orchestration.resources.groups import rolling_batches
-from orchestration.resources.registry import every_kind
+from orchestration.resources.registry import all_types
 
 UPSTREAM = json.loads(Path(__file__).with_name("upstream_updates.json").read_text())["types"]
 LINKS = {"OS::Cinder::VolumeAttachment", "OS::Neutron::FloatingIPAssociation"}
 """These hold no data. Heat's update detaches and attaches, which is what our replacement does."""
 
 
-@pytest.mark.parametrize("name", sorted(one for one in every_kind() if one[:4] in ("OS::", "AWS:")))
+@pytest.mark.parametrize("name", sorted(one for one in all_types() if one[:4] in ("OS::", "AWS:")))
 def test_nothing_is_replaced_that_upstream_keeps(name):
-    kind = every_kind()[name]
+    resource_type = all_types()[name]
     upstream = {one: effect for effect, some in UPSTREAM[name].items() for one in some.split()}
-    assert kind.properties.keys() <= upstream.keys()
-    assert not [one for one in kind.properties.values() if one.is_updatable and one.is_immutable]
-    replacing = {one for one in kind.properties if not kind.can_change([one])}
+    assert resource_type.properties.keys() <= upstream.keys()
+    assert not [
+        one for one in resource_type.properties.values() if one.is_updatable and one.is_immutable
+    ]
+    replacing = {one for one in resource_type.properties if not resource_type.can_change([one])}
     if name in LINKS:
-        assert kind.replaces_first
+        assert resource_type.replaces_first
     else:
         assert {one for one in replacing if upstream[one] != "replace"} == set()
-    refused = {one for one, mark in kind.properties.items() if mark.is_immutable}
+    refused = {one for one, mark in resource_type.properties.items() if mark.is_immutable}
     assert {one for one in refused if upstream[one] == "replace"} == set()
 
 

@@ -17,7 +17,7 @@ from metering.sources import find_sources
 from net.plugins.interface import Site, load_plugin
 from net.protocol.host_names import SEGMENT
 from net.protocol.networks import Segment
-from orchestration.resources.registry import every_kind
+from orchestration.resources.registry import all_types
 from tests.chassis.asgi_client import ask
 from tests.compute.nova import no_tap, nova
 from tests.dashboard.dashboard_cloud import ALL_BUT_THE_STORE, dashboard_cloud
@@ -50,9 +50,9 @@ def _installed(tmp_path, monkeypatch):
     (tmp_path / "samples-1.dist-info" / "entry_points.txt").write_text(ENTRY_POINTS)
     monkeypatch.syspath_prepend(tmp_path)
     monkeypatch.syspath_prepend(SITE)
-    every_kind.cache_clear()
+    all_types.cache_clear()
     yield
-    every_kind.cache_clear()
+    all_types.cache_clear()
 
 
 async def test_a_service(tmp_path):
