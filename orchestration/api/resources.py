@@ -21,6 +21,7 @@ from orchestration.errors import NotFound, ResourceNotFound
 from orchestration.facade import Orchestration
 from orchestration.model import StackRow, StackSummaryRow
 from orchestration.model import resources as table
+from orchestration.resources.nested import MEMBER_FAILED
 from orchestration.service import resources, stacks
 from orchestration.service.transaction import Transaction
 from orchestration.template.limits import check
@@ -117,7 +118,8 @@ async def mark_resource(state: Orchestration, call: Call[Mark]) -> None:
         status = Status.FAILED if call.body.mark_unhealthy else Status.COMPLETE
         reason = call.body.resource_status_reason
         columns = {"action": Action.CHECK, "status": status, "reason": reason}
-        resources.change(transaction, row.id, columns)
+        memory = {key: value for key, value in row.state.memory.items() if key != MEMBER_FAILED}
+        resources.change(transaction, row.id, columns, memory=memory)
 
     await state.write(run)
 

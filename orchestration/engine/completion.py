@@ -64,7 +64,7 @@ def _succeed(tx: Transaction, stack: StackRow, snapshot: StackSnapshot, outputs:
         columns |= {"rights": {}, "former_rights": [*stack["former_rights"], stack["rights"]]}
     elif action == Action.ROLLBACK:
         columns["reason"] = f"Stack {stack['undone']} was undone: {stack['cause']}"
-    else:
+    elif action != Action.CHECK:  # a check does not apply the template of a failed update
         columns["sealed_settled"] = stack["sealed_wanted"]
     stacks.change(tx, stack["id"], columns)
 

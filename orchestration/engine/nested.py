@@ -72,7 +72,8 @@ class NestedStacks:
                 raise EntityNotFound("Stack", stack_id)
             old, new = transaction.open(stack["sealed_wanted"], stack_id), stacks.stored(inputs)
             is_same = old == new and masked(old) == masked(new)  # a value may have become secret
-            if not is_same or stack["status"] == Status.FAILED:
+            # A successful check may have followed a failed update.
+            if not is_same or stack["status"] == Status.FAILED or stack["action"] == Action.CHECK:
                 self._check_not_deleting(transaction)
                 stacks.start_action(transaction, stack, Action.UPDATE, self._rights, inputs)
                 tree.check(transaction, stack_id)
@@ -86,6 +87,17 @@ class NestedStacks:
             stack = self._get(transaction, stack_id)
             if stack is not None:
                 stacks.remove(transaction, stack, self._rights)
+
+        await self._orchestration.write(run)
+
+    async def check(self, stack_id: str) -> None:
+        """Start checking the nested stack, unless it has an action in progress."""
+
+        def run(transaction: Transaction) -> None:
+            stack = self._get(transaction, stack_id)
+            if stack and not stack["deleted_at"] and stack["status"] != Status.IN_PROGRESS:
+                self._check_not_deleting(transaction)
+                stacks.start_action(transaction, stack, Action.CHECK, self._rights)
 
         await self._orchestration.write(run)
 

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from orchestration.engine.policies import RETAIN_EXCEPT_ON_CREATE, Policies, policies_of
 from orchestration.errors import StackValidationFailed, at
-from orchestration.resources.nested import NestedStack, TemplateResource
+from orchestration.resources.nested import MEMBER_FAILED, NestedStack, TemplateResource
 from orchestration.resources.properties import UNCERTAIN, read_properties
 from orchestration.resources.registry import type_named
 from orchestration.resources.resource_type import ResourceType
@@ -336,6 +336,8 @@ def _step_type(
     # A nested stack whose creation failed may have healthy resources, which are to stay.
     repairable = (Action.UPDATE, Action.CREATE) if is_nested else (Action.UPDATE,)
     is_sound = row.status == Status.COMPLETE or row.action in repairable
+    if is_nested and row.action == Action.CHECK and row.state.memory.get(MEMBER_FAILED):
+        is_sound = True
     if not is_same_type or not is_sound or not row.thing_id:
         return StepType.RETIRE, ()
     changed, resolved = (

@@ -27,6 +27,7 @@ from orchestration.engine.store import StoreClient
 from orchestration.errors import StackValidationFailed
 from orchestration.facade import Orchestration
 from orchestration.model import StackRow
+from orchestration.resources.nested import MEMBER_FAILED, NestedStack
 from orchestration.resources.properties import with_ids
 from orchestration.resources.resource_type import RefusedError, ResourceType
 from orchestration.service import resources, stacks
@@ -149,7 +150,12 @@ class ResourceWorker:
 
     async def _check(self, resource_type: ResourceType, row: StackResource, _is_new: bool) -> None:
         if self._stack["action"] == Action.CHECK:  # a rollback also checks what it restores
-            await self._retry(lambda: resource_type.check_health(self.job(row)), _RETRYABLE)
+            job = self.job(row)
+            await self._retry(lambda: resource_type.check_health(job), _RETRYABLE)
+            if isinstance(resource_type, NestedStack):
+                await job.note(**{MEMBER_FAILED: False})
+                await job.children.check(job.id)
+                await self._poll_until(lambda: resource_type.is_checked(job), _RETRYABLE)
         attributes = await self._retry(lambda: resource_type.show(self.job(row)), _RETRYABLE)
         await self._end(row, attributes=dict(attributes))
 

@@ -22,6 +22,9 @@ from orchestration.template.parameters import BOOLEAN, JSON, NUMBER, STRING
 from orchestration.template.parameters import LIST as TEXTS
 from orchestration.template.substitution import members
 
+MEMBER_FAILED: Final = "member_failed"
+"""Memory key: a check failed only inside the nested stack, so an update must not replace it."""
+
 
 class NestedStack(ResourceType):
     """Base class of the resource types that are implemented by a nested stack.
@@ -60,6 +63,18 @@ class NestedStack(ResourceType):
         minutes = job[self.timeout] if self.timeout else None
         if child.status != "COMPLETE" and minutes and job.age_s() > minutes * 60:
             raise ConflictError(f"The nested stack did not complete within {minutes} min.")
+        return child.status == "COMPLETE"
+
+    async def is_checked(self, job: Job) -> bool:
+        """Return whether the check of the nested stack has finished.
+
+        Raises:
+            ConflictError: one of its resources is unhealthy.
+        """
+        child = await self._get_child(job)
+        if child.status == "FAILED":
+            await job.note(**{MEMBER_FAILED: True})
+            raise ConflictError(child.reason)
         return child.status == "COMPLETE"
 
     async def delete(self, job: Job) -> bool:

@@ -77,6 +77,9 @@ class Children(Protocol):
     async def delete(self, stack_id: str) -> None:
         """Start deleting the nested stack."""
 
+    async def check(self, stack_id: str) -> None:
+        """Start checking the nested stack, unless it has an action in progress."""
+
     async def look(self, stack_id: str) -> Child | None:
         """Return the nested stack's status, outputs and resources; None if it is deleted."""
 

@@ -117,3 +117,25 @@ async def test_healthy_resources_survive_a_failed_creation(heat):
     await fail_creation()
     await stack.update(template)
     assert [name for name, id_ in (await stack.ids()).items() if id_ != ids[name]] == ["s"]
+
+
+async def test_a_check_reaches_nested_stacks_and_the_update_replaces_only_what_is_gone(heat):
+    tenant = heat.tenant
+    group = resource("OS::Heat::ResourceGroup", count=2, resource_def=resource("OS::Neutron::Net"))
+    stack = await Stack.create(tenant, hot({"all": group}))
+    ids = await stack.ids()
+    await tenant.at("network").do("DELETE", f"/v2.0/networks/{ids['1']}")
+    await tenant.do("POST", f"{stack.path}/actions", {"check": None}, 204)
+    await tenant.becomes(stack.path, "CHECK_FAILED")
+    await stack.update(hot({"all": group}))
+    assert [name for name, id_ in (await stack.ids()).items() if id_ != ids[name]] == ["1"]
+
+
+async def test_a_check_does_not_move_the_target_of_a_rollback(alone):
+    tenant, word = alone.tenant, resource("OS::Heat::RandomString")
+    stack = await Stack.create(tenant, hot({"a": word}))
+    failing = hot({"a": word, "b": resource("OS::Heat::RandomString", length=0)})
+    await stack.update(failing, "UPDATE_FAILED")
+    await tenant.do("POST", f"{stack.path}/actions", {"check": None}, 204)
+    await tenant.becomes(stack.path, "CHECK_COMPLETE")
+    await stack.update(failing, "ROLLBACK_COMPLETE", disable_rollback=False)
