@@ -107,7 +107,7 @@ def test_a_bucket_by_cloudformation(cloud: RunningCloud) -> None:
         stacks.update_stack(StackName="films", UsePreviousTemplate=True, Parameters=[mode])
     with pytest.raises(ClientError, match=r"AlreadyExistsException.* The Stack \(films\)"):
         stacks.create_stack(StackName="films", TemplateBody=BUCKET)
-    with pytest.raises(ClientError, match="TemplateURL must lead to this cloud's store"):
+    with pytest.raises(ClientError, match="TemplateURL must point to this cloud's object store"):
         stacks.create_stack(StackName="other", TemplateURL="http://cloud.example/template")
 
     stacks.delete_stack(StackName="films")
