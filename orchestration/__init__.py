@@ -1,1 +1,1 @@
-"""Stacks: servers, networks, volumes and more, made and changed together from one template."""
+"""Orchestration (Heat and CloudFormation): creates and updates cloud resources from templates."""

@@ -1,1 +1,1 @@
-"""How the tables of stacks came to be."""
+"""Schema migrations of the orchestration service."""

@@ -196,10 +196,10 @@ SENSELESS = (
 
 
 async def test_what_makes_no_sense_is_refused(alone: Heat) -> None:
-    for body, violation in SENSELESS:
+    for body, message in SENSELESS:
         body = body if "stack_name" in body else {"stack_name": "a", "template": VALUES, **body}
         error = await alone.tenant.refused(400, "POST", "stacks", body)
-        assert violation in error["message"]
+        assert message in error["message"]
     assert (await alone.tenant.do("GET", "stacks"))["stacks"] == []
     trusts = await alone.cloud.admin.get("/v3/OS-TRUST/trusts")
     assert trusts["trusts"] == [], "nobody was left any rights"

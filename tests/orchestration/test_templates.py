@@ -194,7 +194,7 @@ HEAD = "heat_template_version: 2021-04-16\n"
 
 
 @pytest.mark.parametrize(
-    ("text", "complaint"),
+    ("text", "message"),
     [
         ("", "not a mapping"),
         ("a: [", "line 2, column 1"),
@@ -241,8 +241,8 @@ HEAD = "heat_template_version: 2021-04-16\n"
         ('{"a": ' * 3000 + "1" + "}" * 3000, "more than 100 deep|Error parsing"),
     ],
 )
-def test_faults_have_a_place(text: str, violation: str) -> None:
-    with pytest.raises(StackValidationFailed, match=violation):
+def test_faults_have_a_place(text: str, message: str) -> None:
+    with pytest.raises(StackValidationFailed, match=message):
         definition(text)
 
 
@@ -255,7 +255,7 @@ def test_aliases_do_not_multiply() -> None:
 
 
 @pytest.mark.parametrize(
-    ("declared", "given", "complaint"),
+    ("declared", "given", "message"),
     [
         ({"type": "number"}, "x", "no Number"),
         ({"type": "string", "constraints": [{"length": {"max": 2}}]}, "abc", "out of range"),
@@ -274,10 +274,10 @@ def test_aliases_do_not_multiply() -> None:
         ({"type": "boolean"}, "maybe", "no Boolean"),
     ],
 )
-def test_values_keep_to_constraints(declared: Any, inputs: object, violation: str) -> None:
+def test_values_keep_to_constraints(declared: Any, given: object, message: str) -> None:
     tree = {"heat_template_version": "2021-04-16", "parameters": {"p": declared}}
-    with pytest.raises(StackValidationFailed, match=violation):
-        definition(tree, parameters={"p": inputs})
+    with pytest.raises(StackValidationFailed, match=message):
+        definition(tree, parameters={"p": given})
     hidden = {**tree, "parameters": {"p": {**declared, "hidden": True}}}
     with pytest.raises(StackValidationFailed) as refusal:
         definition(hidden, parameters={"p": "tops3cret"})
