@@ -119,7 +119,7 @@ class Moody:
 async def test_a_busy_database_fails_nothing(
     mortal: Mortal, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(runner, "LOOK_S", 0.05)
+    monkeypatch.setattr(runner, "POLL_S", 0.05)
     monkeypatch.setattr(mortal.state._runner, "database", Moody(mortal.state._runner.database))
     path = await mortal.heat.tenant.create("s", FIRST)
     assert await mortal.settle(path, 0) == "CREATE_COMPLETE"

@@ -187,7 +187,7 @@ SENSELESS = (
     ({"template": "a: ["}, "line 2"),
     ({"parameters": {"x": 1}}, "(x) was not defined"),
     ({"environment": "a: 1"}, 'wrong section "a"'),
-    ({"template": None, "template_url": "http://localhost/"}, "Send the template itself"),
+    ({"template": None, "template_url": "http://localhost/"}, "Send the template in"),
     ({"template": VALUES.replace("length", "width")}, "Unknown Property width"),
     ({"template": VALUES.replace("length: 12", "length: x")}, "random.properties.length"),
     ({"template": VALUES.replace("::Value", "::Valeu")}, "(OS::Heat::Valeu)"),

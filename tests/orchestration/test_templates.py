@@ -207,7 +207,7 @@ HEAD = "heat_template_version: 2021-04-16\n"
         (f"{HEAD}resources:\n\ta: 1", "line 3, column 1: a tab cannot indent"),
         (
             f"{HEAD}resources:\n  a: {{type: X}}\n  a: {{type: Y}}",
-            "line 4, column 3: 'a' stands there twice",
+            "line 4, column 3: 'a' appears twice",
         ),
         (f"{HEAD}reosurces: {{}}", '"reosurces" is not a valid keyword'),
         (f"{HEAD}resources: {{a: {{}}}}", "resources.a: it has no type"),
@@ -227,7 +227,7 @@ HEAD = "heat_template_version: 2021-04-16\n"
         (f"{HEAD}parameters: {{a: {{type: string}}}}", r"The Parameter \(a\) was not provided"),
         (
             f"{HEAD}parameters: {{a: {{type: string, constraints: [{{allowed_pattern: (?=a)}}]}}}}",
-            "no pattern that can be used",
+            "not a supported pattern",
         ),
         (
             f"{HEAD}conditions: {{a: {{get_resource: b}}}}\nresources: {{b: {{type: X}}}}",
@@ -257,7 +257,7 @@ def test_aliases_do_not_multiply() -> None:
 @pytest.mark.parametrize(
     ("declared", "given", "message"),
     [
-        ({"type": "number"}, "x", "no Number"),
+        ({"type": "number"}, "x", "not a valid Number"),
         ({"type": "string", "constraints": [{"length": {"max": 2}}]}, "abc", "out of range"),
         (
             {"type": "string", "constraints": [{"allowed_values": ["a", "b"]}]},
@@ -271,7 +271,7 @@ def test_aliases_do_not_multiply() -> None:
         ),
         ({"type": "number", "constraints": [{"range": {"max": 5}}]}, 6, "out of range"),
         ({"type": "number", "constraints": [{"modulo": {"step": 2, "offset": 1}}]}, 4, "multiple"),
-        ({"type": "boolean"}, "maybe", "no Boolean"),
+        ({"type": "boolean"}, "maybe", "not a valid Boolean"),
     ],
 )
 def test_values_keep_to_constraints(declared: Any, given: object, message: str) -> None:
