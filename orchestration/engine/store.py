@@ -1,4 +1,4 @@
-"""The object store as a stack's user has it: by Swift's API, S3's and IAM's."""
+"""A client for the object store's Swift, S3 and IAM APIs, with the rights of a stack's user."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from atoll.certificates import trust_in
 from atoll.config import Config, ServerSettings
 from atoll.http.client import HttpAnswer, HttpClient, HttpFailedError
 from atoll.world import World, wall_s
-from orchestration.engine.client import Asker
+from orchestration.engine.client import ServiceClient
 from orchestration.resources.resource_type import RefusedError, StoreAnswer
 from storage.auth.authenticator import ACCOUNT_PREFIX
 
@@ -28,23 +28,23 @@ class StoreClient:
     """See `orchestration.resources.resource_type.Store`."""
 
     def __init__(
-        self, world: World, config: Config, origin: str, region: str, asker: Asker
+        self, world: World, config: Config, origin: str, region: str, client: ServiceClient
     ) -> None:
-        """Take the address of the store, and the rights with which to ask."""
+        """Use the store at `origin`, with the token and access key of `client`."""
         self._world = world
         self._origin = origin
         self._region = region
-        self._asker = asker
+        self._client = client
         self._tls = trust_in(config[ServerSettings].tls_certificate)
-        self.url = f"{origin}/v1/{ACCOUNT_PREFIX}{asker.rights.project_id}"
+        self.url = f"{origin}/v1/{ACCOUNT_PREFIX}{client.rights.project_id}"
 
     async def swift(
         self, method: str, path: str, headers: Mapping[str, str] | None = None
     ) -> StoreAnswer:
-        """Ask by Swift's API, with a token."""
+        """Send a Swift request with a token."""
         target = f"{self.url.removeprefix(self._origin)}/{path}"
-        told = {"x-auth-token": self._asker.token(), **(headers or {})}
-        return _admitted(await self._send(method, target, _as_utf8(told)))
+        with_token = {"x-auth-token": self._client.token(), **(headers or {})}
+        return _checked(await self._send(method, target, _as_utf8(with_token)))
 
     async def s3(
         self,
@@ -54,13 +54,13 @@ class StoreClient:
         body: bytes = b"",
         headers: Mapping[str, str] | None = None,
     ) -> StoreAnswer:
-        """Ask by S3's API, signed with an access key."""
+        """Send an S3 request, signed with an access key."""
         target = f"/{quote(path)}?{canonical_query(query)}" if query else f"/{quote(path)}"
         signed = await self._signed(method, target, body, headers or {}, "s3")
-        return _admitted(await self._send(method, target, signed, body))
+        return _checked(await self._send(method, target, signed, body))
 
     async def iam(self, action: str, **parameters: str) -> Mapping[str, Any]:
-        """Ask IAM, signed with an access key."""
+        """Call an IAM action, signed with an access key."""
         form = {"Action": action, "Version": _IAM_VERSION, **parameters}
         body = urlencode(form).encode()
         signed = await self._signed("POST", "/", body, {"content-type": _FORM}, "iam")
@@ -81,7 +81,7 @@ class StoreClient:
         service: str,
     ) -> dict[str, str]:
         """Return headers together with those of a signature (AWS Signature Version 4)."""
-        key = await self._asker.key()
+        key = await self._client.key()
         host = self._origin.partition("://")[2]
         signer = Signer(
             access_key=key.access,
@@ -98,12 +98,12 @@ class StoreClient:
     ) -> HttpAnswer:
         for name, value in headers.items():
             if _CONTROL.search(f"{name}{value}") or ":" in name:
-                raise RefusedError(400, f"{name[:50]!r} cannot be sent: a line must not break.")
+                raise RefusedError(400, f"Header {name[:50]!r} has an invalid character.")
         client = HttpClient(self._world, self._origin, TIMEOUT_S, self._tls)
         try:
             return await client.request(method, target, headers.items(), body)
         except HttpFailedError as error:
-            raise RefusedError(503, f"The store does not answer: {error}") from error
+            raise RefusedError(503, f"The object store is unavailable: {error}") from error
         finally:
             await client.aclose()
 
@@ -116,17 +116,17 @@ def _as_utf8(headers: Mapping[str, str]) -> dict[str, str]:
     }
 
 
-def _admitted(answer: HttpAnswer) -> StoreAnswer:
+def _checked(answer: HttpAnswer) -> StoreAnswer:
     if answer.status >= 400 and answer.status != 404:
         raise RefusedError(answer.status, _reason(answer))
     return StoreAnswer(answer.status, answer.headers, answer.body)
 
 
 def _reason(answer: HttpAnswer) -> str:
-    """Return what an error of the store says: S3's and IAM's in XML, Swift's as a page."""
+    """Extract the message from an error response: XML from S3 and IAM, HTML from Swift."""
     text = answer.body.decode("utf-8", "replace")
-    found = re.search(r"<Message>(.*?)</Message>", text, re.DOTALL)
-    plain = found[1] if found else re.sub(r"<[^>]*>", " ", text)
+    match = re.search(r"<Message>(.*?)</Message>", text, re.DOTALL)
+    plain = match[1] if match else re.sub(r"<[^>]*>", " ", text)
     return " ".join(plain.split())[:500] or f"The store answered {answer.status}."
 
 
@@ -135,7 +135,7 @@ def _name(element: ElementTree.Element) -> str:
 
 
 def _members(element: ElementTree.Element) -> Iterator[tuple[str, Any]]:
-    """Yield the members of an element: texts, mappings, and lists for those called `member`."""
+    """Yield an XML element's children as strings or mappings; `member` elements form a list."""
     every = [_value(one) for one in element if _name(one) == "member"]
     if every:
         yield "member", every
