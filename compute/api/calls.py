@@ -30,7 +30,7 @@ from atoll.web import (
 from atoll.web.dialect import JSON
 from atoll.web.links import Links, resource_links
 from compute.facade import Compute
-from compute.model import ServerRow
+from compute.model.rows import ServerRow
 from compute.service import servers
 
 VERSION = "/v2.1"

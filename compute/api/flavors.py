@@ -16,7 +16,7 @@ from atoll.web import Call, ResponseBody, Versions, caller_of, enclosed, next_li
 from compute.api.bodies import EMPTY_IS_NULL, Amount, Body, Count, Key, Name, Text
 from compute.api.calls import NovaListing, action, item_of, links, payload, route
 from compute.facade import Compute
-from compute.model import FlavorRow
+from compute.model.rows import FlavorRow
 from compute.service import flavors
 from compute.service.flavors import FLAVORS
 

@@ -13,7 +13,7 @@ from atoll.web import Call, ResponseBody, Versions, caller_of, enclosed
 from compute.api.bodies import Body, Count, Name
 from compute.api.calls import NovaListing, page_of, payload, route, with_quotas
 from compute.facade import Compute
-from compute.model import GroupRow
+from compute.model.rows import GroupRow
 from compute.service import groups
 from compute.service.transaction import Transaction
 

@@ -25,7 +25,7 @@ from compute.api.calls import (
     with_quotas,
 )
 from compute.facade import Compute
-from compute.model import KeyPairRow
+from compute.model.rows import KeyPairRow
 from compute.service import key_pairs
 from compute.service.certificates import Authority
 

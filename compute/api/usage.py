@@ -18,7 +18,7 @@ from atoll.web import Call, ResponseBody, caller_of, next_links
 from compute.api.calls import NovaListing, format_time, parse_ms, route
 from compute.errors import NotFoundError
 from compute.facade import Compute
-from compute.model import ServerRow
+from compute.model.rows import ServerRow
 from compute.service import servers
 from compute.service.hosts import hosts
 from compute.service.servers import SERVERS

@@ -25,7 +25,7 @@ from compute.ec2.listing import ListSpec, View
 from compute.ec2.records import Fact
 from compute.ec2.topology import Topology, read_topology
 from compute.metadata.documents import ec2_id
-from compute.model import DiskRow, ServerRow
+from compute.model.rows import DiskRow, ServerRow
 from compute.service import servers, states
 from compute.service.servers import LEAVING, OPEN
 

@@ -27,7 +27,7 @@ from compute.ec2.instance_view import (
 )
 from compute.ec2.listing import View
 from compute.ec2.operation import Result, changes, reads
-from compute.model import ServerRow
+from compute.model.rows import ServerRow
 from compute.service import power, servers
 from compute.service.sagas import delete
 from compute.service.transaction import Transaction

@@ -13,7 +13,7 @@ from compute.ec2.forms import CreateRequest, Ec2Request, ListRequest, Text, Text
 from compute.ec2.ids import KEY_PAIR, Id, not_found
 from compute.ec2.listing import ListSpec, View
 from compute.ec2.operation import Result, changes, reads
-from compute.model import KeyPairRow
+from compute.model.rows import KeyPairRow
 from compute.service import key_pairs
 from compute.service.public_keys import read_public_keys
 

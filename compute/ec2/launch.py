@@ -36,7 +36,7 @@ from compute.ec2.operation import Result, changes
 from compute.ec2.records import Fact
 from compute.ec2.topology import read_topology
 from compute.metadata.documents import ec2_id
-from compute.model import ServerRow
+from compute.model.rows import ServerRow
 from compute.service import flavors, servers
 from compute.service.sagas import create
 from compute.service.servers import NewServer

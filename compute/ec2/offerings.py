@@ -12,7 +12,7 @@ from compute.ec2.ids import VPC, Id
 from compute.ec2.listing import ListSpec, View
 from compute.ec2.operation import Result, reads
 from compute.ec2.topology import read_topology
-from compute.model import FlavorRow
+from compute.model.rows import FlavorRow
 from compute.service import flavors
 from compute.service.hosts import hosts
 from compute.service.hosts.hosts import zones_of

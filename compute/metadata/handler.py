@@ -23,7 +23,7 @@ from compute.facade import Compute
 from compute.metadata.documents import InstanceMetadata, look_up, on_drive, served
 from compute.metadata.drive import build_drive
 from compute.metadata.first_boot import FirstBoot
-from compute.model import DiskRow, InterfaceRow, ServerRow
+from compute.model.rows import DiskRow, InterfaceRow, ServerRow
 from compute.protocol.desired_state import DRIVES
 from compute.service import servers
 from compute.service.interfaces import server_at

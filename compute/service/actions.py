@@ -5,7 +5,7 @@ from __future__ import annotations
 from sqlalchemy import select
 
 from compute import model
-from compute.model import ActionEvent, ActionRow, ServerRow
+from compute.model.rows import ActionEvent, ActionRow, ServerRow
 from compute.service.transaction import Transaction
 
 ACTIONS, SAGAS = model.actions, model.sagas

@@ -11,7 +11,7 @@ from atoll.booleans import WORDS, parse_boolean
 from atoll.bus import Body
 from atoll.json_types import Json
 from compute import model
-from compute.model import MigrationRow, ServerRow, TombstoneRow
+from compute.model.rows import MigrationRow, ServerRow, TombstoneRow
 from compute.protocol.desired_state import Disk, Document, Guest, Migration, Power, dump
 from compute.service import migrations, servers
 from compute.service.hosts import hosts

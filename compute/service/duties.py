@@ -13,7 +13,7 @@ from atoll.times import format_time_ms
 from compute import model
 from compute.driver.interface import Phase
 from compute.facade import Compute
-from compute.model import DiskRow
+from compute.model.rows import DiskRow
 from compute.service import power, servers, states
 from compute.service.hosts import hosts
 from compute.service.sagas import attach, delete, evacuate

@@ -12,7 +12,7 @@ from atoll.listing import Page
 from atoll.sql.paging import narrowed
 from compute import model
 from compute.errors import FlavorNotFoundError, NotFoundError
-from compute.model import FlavorRow, ServerFlavor
+from compute.model.rows import FlavorRow, ServerFlavor
 from compute.service.transaction import Transaction
 
 FLAVORS, ACCESS = model.flavors, model.flavor_access

@@ -8,7 +8,7 @@ from atoll.listing import Page
 from atoll.sql.paging import narrowed
 from compute import model
 from compute.errors import NotFoundError
-from compute.model import GroupRow
+from compute.model.rows import GroupRow
 from compute.service import quotas
 from compute.service.transaction import Transaction
 

@@ -13,7 +13,7 @@ from sqlalchemy import ColumnElement, select
 from compute import model
 from compute.clients.networks import Interfaces
 from compute.errors import NotFoundError
-from compute.model import InterfaceRow
+from compute.model.rows import InterfaceRow
 from compute.service.servers import INTERFACES, PLANNED
 from compute.service.transaction import Transaction
 

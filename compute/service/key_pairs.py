@@ -17,7 +17,7 @@ from atoll.listing import Page
 from atoll.sql.paging import narrowed
 from compute import model
 from compute.errors import NotFoundError
-from compute.model import KeyPairRow
+from compute.model.rows import KeyPairRow
 from compute.service import certificates, public_keys
 from compute.service.transaction import Transaction
 

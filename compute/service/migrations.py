@@ -9,7 +9,7 @@ from __future__ import annotations
 from sqlalchemy import or_, select
 
 from compute import model
-from compute.model import MigrationRow, ServerRow
+from compute.model.rows import MigrationRow, ServerRow
 from compute.service import servers
 from compute.service.hosts import hosts
 from compute.service.transaction import Transaction

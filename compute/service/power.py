@@ -5,7 +5,7 @@ from __future__ import annotations
 from atoll.agent import liveness
 from atoll.failures import ConflictError
 from compute.errors import StateError
-from compute.model import ServerRow
+from compute.model.rows import ServerRow
 from compute.protocol.desired_state import Power
 from compute.service import actions, servers, states
 from compute.service.hosts import hosts

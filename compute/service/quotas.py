@@ -13,7 +13,7 @@ from atoll import quotas
 from atoll.json_types import Json
 from compute import model
 from compute.errors import QuotaError
-from compute.model import ServerRow
+from compute.model.rows import ServerRow
 from compute.service.transaction import Transaction
 
 SERVERS, OF_USERS = model.servers, model.user_quotas

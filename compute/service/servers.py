@@ -16,7 +16,7 @@ from atoll.sql.paging import narrowed
 from compute import model
 from compute.clients.networks import PortRequest
 from compute.errors import LockedError, ServerNotFoundError, StateError
-from compute.model import DiskRow, InterfaceRow, ServerFlavor, ServerRow
+from compute.model.rows import DiskRow, InterfaceRow, ServerFlavor, ServerRow
 from compute.protocol.desired_state import DEVICES_MAX
 from compute.service import states, usage
 from compute.service.transaction import Transaction

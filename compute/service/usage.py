@@ -9,7 +9,7 @@ from sqlalchemy import or_
 from atoll.times import format_time_ms, parse_time_ms
 from atoll.usage import Usage, tell_usage
 from compute import model
-from compute.model import ServerRow
+from compute.model.rows import ServerRow
 from compute.service.transaction import Transaction
 
 COLUMNS: Final = frozenset(("launched_at", "deleted_at", "flavor", "project_id"))

@@ -13,7 +13,7 @@ from compute.api.bodies import EMPTY_IS_NULL, Body, Id, Key, Name, Text
 from compute.api.calls import action, format_time, payload, route
 from compute.api.proxies.forwarder import forward
 from compute.facade import Compute
-from compute.model import AggregateRow
+from compute.model.rows import AggregateRow
 from compute.service.hosts import aggregates
 
 

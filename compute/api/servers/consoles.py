@@ -20,7 +20,7 @@ from compute.console.tokens import console_url, read_token
 from compute.driver.interface import Console, Diagnostics
 from compute.errors import NotFoundError
 from compute.facade import Compute
-from compute.model import DiskRow, ServerRow
+from compute.model.rows import DiskRow, ServerRow
 from compute.protocol.desired_state import Power
 from compute.service import actions, desired_state, servers, states
 from compute.service.agent_rpc import GuestRpc

@@ -21,7 +21,7 @@ from compute.api.servers.plan import port_permission
 from compute.clients.networks import PortRequest
 from compute.errors import NotFoundError
 from compute.facade import Compute
-from compute.model import DiskRow
+from compute.model.rows import DiskRow
 from compute.service import power, servers
 from compute.service.sagas import attach
 from compute.service.servers import DISKS

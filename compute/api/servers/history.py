@@ -23,7 +23,7 @@ from compute.api.calls import (
 from compute.api.servers.views import host_id
 from compute.errors import NotFoundError
 from compute.facade import Compute
-from compute.model import ActionEvent, ActionRow, MigrationRow, ServerRow
+from compute.model.rows import ActionEvent, ActionRow, MigrationRow, ServerRow
 from compute.service import actions, migrations, servers
 from compute.service.migrations import MIGRATIONS
 from compute.service.sagas import live_migration

@@ -20,7 +20,7 @@ from atoll.web import Call, caller_of
 from compute.api.calls import NovaListing, changes_ms, parse_ms
 from compute.clients.networks import Port
 from compute.facade import Compute
-from compute.model import ServerRow
+from compute.model.rows import ServerRow
 from compute.service import servers, states
 from compute.service.servers import SERVERS
 from compute.service.tags import COUNT_MAX, TAGS

@@ -13,7 +13,7 @@ from atoll.json_types import Json
 from compute.api.servers.bodies import DiskMapping, NewServer
 from compute.clients.volumes import Image, for_guests
 from compute.facade import Compute
-from compute.model import ServerFlavor
+from compute.model.rows import ServerFlavor
 from compute.service import servers
 from compute.service.sagas.attach import disk_of_volume
 from compute.service.sagas.snapshots import MAPPING

@@ -25,7 +25,7 @@ from compute.api.servers.mappings import find_image, with_bytes
 from compute.api.servers.plan import key_columns, plan
 from compute.api.servers.views import ATTRIBUTE, show, show_one, summary
 from compute.facade import Compute
-from compute.model import DiskRow, ServerRow
+from compute.model.rows import DiskRow, ServerRow
 from compute.service import servers
 from compute.service.sagas import create
 from compute.service.sagas import delete as delete_saga

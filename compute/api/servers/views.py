@@ -14,7 +14,7 @@ from atoll.web.links import resource_links
 from compute.api.calls import VERSION
 from compute.clients.networks import Port
 from compute.facade import Compute
-from compute.model import DiskRow, ServerFlavor, ServerRow
+from compute.model.rows import DiskRow, ServerFlavor, ServerRow
 from compute.service import servers, states, tags
 from compute.service.hosts import hosts
 from compute.service.transaction import Transaction

@@ -9,7 +9,7 @@ from sqlalchemy import select
 from atoll.failures import ConflictError, InvalidError
 from compute import model
 from compute.errors import NotFoundError
-from compute.model import AggregateRow
+from compute.model.rows import AggregateRow
 from compute.service.hosts import hosts
 from compute.service.servers import SERVERS
 from compute.service.transaction import Transaction

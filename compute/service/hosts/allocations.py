@@ -16,7 +16,7 @@ from atoll.failures import InvalidError
 from compute import model
 from compute.driver.interface import Feature
 from compute.errors import NoHostError
-from compute.model import HostRow, ServerRow
+from compute.model.rows import HostRow, ServerRow
 from compute.service import servers
 from compute.service.hosts import hosts
 from compute.service.hosts.hosts import HOSTS

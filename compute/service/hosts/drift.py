@@ -9,7 +9,7 @@ from functools import partial
 from sqlalchemy import func, select
 
 from compute import model
-from compute.model import ServerRow
+from compute.model.rows import ServerRow
 from compute.service import servers, states
 from compute.service.hosts import allocations, hosts
 from compute.service.hosts.allocations import ALLOCATIONS

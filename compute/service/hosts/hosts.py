@@ -9,7 +9,7 @@ from sqlalchemy import ColumnElement, select
 from atoll.agent import liveness
 from compute import model
 from compute.errors import NotFoundError
-from compute.model import HostRow
+from compute.model.rows import HostRow
 from compute.service.transaction import Transaction
 
 HOSTS, TOMBSTONES = model.hosts, model.tombstones

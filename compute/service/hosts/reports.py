@@ -6,7 +6,7 @@ from dataclasses import asdict
 
 from atoll.json_types import Json
 from compute.driver.interface import Found, Phase
-from compute.model import MigrationRow, ServerRow
+from compute.model.rows import MigrationRow, ServerRow
 from compute.protocol.desired_state import Power
 from compute.protocol.reports import Report
 from compute.service import actions, migrations, servers, states

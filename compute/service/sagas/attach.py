@@ -15,7 +15,7 @@ from compute.clients.networks import PortRequest
 from compute.driver.interface import Phase
 from compute.errors import NotFoundError
 from compute.facade import Compute
-from compute.model import DiskRow, InterfaceRow, ServerRow
+from compute.model.rows import DiskRow, InterfaceRow, ServerRow
 from compute.service import actions, quotas, servers, states
 from compute.service.sagas import devices, guests
 from compute.service.sagas.base import Job, ServerSaga

@@ -23,7 +23,7 @@ from atoll.saga.declaration import Course
 from atoll.sql import DatabaseError
 from atoll.sql.transaction import SYSTEM
 from compute.facade import Compute
-from compute.model import SagaRow, ServerRow
+from compute.model.rows import SagaRow, ServerRow
 from compute.service import actions, servers, states
 from compute.service.actions import SAGAS
 from compute.service.transaction import Transaction

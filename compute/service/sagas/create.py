@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from atoll.saga import Facts, Step
-from compute.model import ServerRow
+from compute.model.rows import ServerRow
 from compute.protocol.desired_state import Power
 from compute.service import actions, flavors, groups, quotas, servers, states, tags
 from compute.service.hosts import allocations

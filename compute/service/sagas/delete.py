@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from atoll.saga import Facts, Step
-from compute.model import ServerRow
+from compute.model.rows import ServerRow
 from compute.protocol.desired_state import Power
 from compute.service import actions, migrations, power, servers, states
 from compute.service.hosts import allocations

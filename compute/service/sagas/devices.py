@@ -10,7 +10,7 @@ from atoll.saga import Facts
 from atoll.sql.transaction import SYSTEM
 from compute.clients.networks import Owner, PortRequest
 from compute.clients.volumes import Attachment, Source
-from compute.model import DiskRow, InterfaceRow, ServerRow
+from compute.model.rows import DiskRow, InterfaceRow, ServerRow
 from compute.service import servers
 from compute.service.hosts import hosts
 from compute.service.sagas import guests

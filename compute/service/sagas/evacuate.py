@@ -15,7 +15,7 @@ from atoll.failures import InvalidError
 from atoll.saga import Facts, Step
 from atoll.times import format_time_ms
 from compute.errors import NoHostError
-from compute.model import ServerRow
+from compute.model.rows import ServerRow
 from compute.protocol.desired_state import FENCE_S, Power
 from compute.service import migrations, servers, states
 from compute.service.hosts import allocations, hosts

@@ -9,7 +9,7 @@ import trio
 from atoll.failures import UnavailableError
 from atoll.saga import Facts, Step
 from atoll.sql.transaction import SYSTEM
-from compute.model import ServerRow
+from compute.model.rows import ServerRow
 from compute.protocol.desired_state import Power
 from compute.service import power, servers, states
 from compute.service.hosts import hosts, reports

@@ -7,7 +7,7 @@ from dataclasses import replace
 from atoll.failures import ConflictError, InvalidError, UnavailableError
 from atoll.saga import Facts, Step
 from atoll.sql.transaction import SYSTEM
-from compute.model import MigrationRow, ServerRow
+from compute.model.rows import MigrationRow, ServerRow
 from compute.service import actions, migrations, servers, states
 from compute.service.hosts import allocations, hosts
 from compute.service.sagas import devices, guests

@@ -7,7 +7,7 @@ from atoll.json_types import Json
 from atoll.saga import Facts, Step
 from atoll.sql.transaction import SYSTEM
 from compute.clients.volumes import Image
-from compute.model import ServerRow
+from compute.model.rows import ServerRow
 from compute.protocol.desired_state import Power
 from compute.service import quotas, servers, states
 from compute.service.sagas import devices, guests

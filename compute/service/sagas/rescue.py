@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from atoll.saga import Facts, Step
 from compute.clients.volumes import Image
-from compute.model import ServerRow
+from compute.model.rows import ServerRow
 from compute.protocol.desired_state import Power
 from compute.service import servers, states
 from compute.service.sagas import devices, guests

@@ -12,7 +12,7 @@ from atoll.failures import ConflictError, InvalidError, UnavailableError
 from atoll.json_types import Json
 from atoll.saga import Facts, Step
 from compute.driver.interface import Found, Phase
-from compute.model import ServerFlavor, ServerRow
+from compute.model.rows import ServerFlavor, ServerRow
 from compute.service import actions, desired_state, flavors, migrations, quotas, servers, states
 from compute.service.hosts import allocations, hosts
 from compute.service.sagas import devices, guests

@@ -12,7 +12,7 @@ from atoll.saga import Facts, Step
 from atoll.sql.transaction import Caller
 from compute.errors import StateError
 from compute.facade import Compute
-from compute.model import ServerRow
+from compute.model.rows import ServerRow
 from compute.protocol.desired_state import Power
 from compute.service import servers, states
 from compute.service.hosts import allocations

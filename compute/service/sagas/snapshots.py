@@ -20,7 +20,7 @@ from atoll.sql.transaction import SYSTEM, Caller
 from compute.clients.volumes import NewImage, Source
 from compute.errors import StateError
 from compute.facade import Compute
-from compute.model import DiskRow, ServerRow
+from compute.model.rows import DiskRow, ServerRow
 from compute.service import servers, states
 from compute.service.sagas.base import Job, ServerSaga, nothing, wait_for_sagas
 from compute.service.transaction import Transaction
