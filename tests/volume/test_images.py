@@ -133,7 +133,9 @@ async def test_the_agent_takes_nobodys_word_for_an_image(cloud: Cinder, tmp_path
         await context.store.service("image").write("any", "one", pieces(content))
         sizes = {"size_bytes": 4 * MIB, "image_size_bytes": len(content)}
         body = {"is_raw": False, "is_wrapped": False, **sizes, **body}
-        await imaging.take(Import(disk_id=new_id(), image_id="", place=("any", "one"), **body))
+        await imaging.import_copy(
+            Import(disk_id=new_id(), image_id="", place=("any", "one"), **body)
+        )
 
     (tmp_path / "raw").write_bytes(STORY * 32)
     good = await made("good", "convert -f raw -O qcow2 raw good")
@@ -157,7 +159,7 @@ async def test_bytes_from_outside_the_store_must_have_their_hash(cloud: Cinder) 
     image = await cloud.volumes.images.get(cloud.admin.project_id, await cloud.image(STORY))
     for digest, status in ((("sha512", "other"), "error"), (image.digest, "available")):
         await cloud.volumes.write(
-            SYSTEM, image_cache.prepare, replace(image, place=None, digest=digest)
+            SYSTEM, image_cache.prepare, replace(image, location=None, digest=digest)
         )
         await cloud.rest()
         assert (await cloud.admin.get(f"image-bases/{image.id}"))[0]["status"] == status
