@@ -87,7 +87,6 @@ def test_pages_lie_in_the_five_folders() -> None:
     }
 
 
-@pytest.mark.xfail(reason="the diagrams are not drawn yet; remove this mark when they are")
 def test_the_design_pages_have_three_diagrams() -> None:
     text = "".join(page.read_text(encoding="utf-8") for page in (DOCS / "design").glob("*.md"))
     assert len(DIAGRAM.findall(text)) >= 3
