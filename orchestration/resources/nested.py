@@ -195,9 +195,9 @@ class TemplateResource(NestedStack):
         """Return the nested stack's outputs."""
         return dict((await self._get_child(job)).outputs)
 
-    def has_attribute(self, _name: str) -> bool:
-        """Return True: an attribute that is not an output is null."""
-        return True
+    def has_attribute(self, name: str) -> bool:
+        """Accept any name but Heat's `resource.NAME`; one that is not an output is null."""
+        return not name.startswith("resource.")
 
     def reference(self, thing_id: str, attributes: Mapping[str, Any]) -> Any:
         """Return the output `OS::stack_id` if the template has it, or else the stack's id."""

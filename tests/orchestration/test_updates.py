@@ -258,3 +258,5 @@ async def test_a_nested_template_chooses_its_reference(alone):
     outer = with_output(hot({"a": resource("a.yaml")}), "id", ref("a"))
     stack = await Stack.create(alone.tenant, outer, files=files)
     assert await alone.tenant.outputs(stack.path) == {"id": "chosen"}
+    reaching = with_output(outer, "id", {"get_attr": ["a", "resource.b.size"]})
+    await stack.refuses(reaching, "(a resource.b.size) is incorrect", files=files)
