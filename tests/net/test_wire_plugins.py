@@ -55,7 +55,9 @@ def sample(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     folder = tmp_path / "expedited-1.dist-info"
     folder.mkdir()
     (folder / "METADATA").write_text("Name: expedited\nVersion: 1\n")
-    (folder / "entry_points.txt").write_text(f"[{GROUP}]\nexpedited = sample_plugin:Expedited\n")
+    (folder / "entry_points.txt").write_text(
+        f"[{GROUP}]\nexpedited = tests.net.sample_plugin:Expedited\n"
+    )
     monkeypatch.syspath_prepend(tmp_path)
 
 

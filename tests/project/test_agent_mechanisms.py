@@ -46,11 +46,12 @@ MECHANISMS = (
         "atoll.agent.liveness",
         r"(?m)^\w*(SILENCE|FENCE|BEAT|CALL_DEADLINE)_M?S\w*(: Final)? = \d",
         "SILENCE_MS_MAX = 35_000",
-        ("image/*", "compute/driver/*", "compute/console/*"),  # timeouts of transfers
+        # Timeouts of transfers, and of calls within one host.
+        ("image/*", "compute/driver/*", "compute/console/*", "net/protocol/taps.py"),
     ),
     Mechanism(
         "atoll.saga.Leases",
-        r'held_until_ms"?\]? ?[<>=:]',
+        r'held_until_ms("?\]? ?[<>=]|":)',
         'if row["held_until_ms"] > time_ms:',
         ("*/migrations/*",),
     ),

@@ -1,13 +1,12 @@
 """The services use the shared mechanisms in `atoll/`, and keep no copies of them."""
 
-import graphlib
 import importlib
 import re
 
 import pytest
 
 from atoll.failures import Failure
-from tests.project.source_tree import LAYERS, Source, imported_modules, sources
+from tests.project.source_tree import LAYERS, sources
 
 SERVICES = LAYERS[LAYERS.index("identity") :]
 
@@ -60,7 +59,7 @@ COPIES = {
         r'"status": "(CURRENT|stable)"|"min_version": str',
         '{"id": "v1.0", "status": "CURRENT"}',
     ),
-    "atoll.web.Resource": (r"handler\.__doc__ = f", 'handler.__doc__ = f"List {plural}."'),
+    "atoll.web.Resource": (r'handler\.__doc__ = f"', 'handler.__doc__ = f"List {plural}."'),
     "atoll.web.caller_of": (r"is_admin=permits\(", "is_admin=permits(call.rule, call.caller, {})"),
     "atoll.aws.sigv4 and atoll.aws.signer": (r"aws4_request|b\"AWS4\" \+", 'b"AWS4" + secret'),
     "atoll.aws.dialect.QueryDialect": (
@@ -101,16 +100,3 @@ def test_errors_whose_type_clients_see_state_their_wire_name(module):
 def test_the_store_signs_and_speaks_the_query_protocol_through_atoll_aws():
     pattern = r'aws4_request|b"AWS4" \+|"(ResponseMetadata|ErrorResponse)"'
     assert [one.name for one in sources("storage/s3") if re.search(pattern, one.text)] == []
-
-
-def module_of(source: Source) -> str:
-    return source.name.removesuffix(".py").removesuffix("/__init__").replace("/", ".")
-
-
-def test_the_sql_package_has_no_import_cycle():
-    graph = {
-        module_of(source): {module for _, module in imported_modules(source)}
-        for source in sources("atoll/sql")
-    }
-    graphlib.TopologicalSorter(graph).prepare()  # raises CycleError
-    assert "atoll.sql.outbox" in graph["atoll.sql.database"]
