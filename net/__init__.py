@@ -1,1 +1,1 @@
-"""Networks of the cloud: Neutron's API, and an agent on each host that makes the kernel agree."""
+"""The network service: the Neutron and Octavia APIs, and an agent that configures each host."""

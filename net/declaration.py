@@ -35,7 +35,7 @@ from net.api import (
 )
 from net.api.collection import ADMIN, ANY_READER, MEMBER, READER
 from net.api.queries import QUERY_STYLE
-from net.defaults.first_start import begin
+from net.defaults.first_start import create_defaults
 from net.facade import Net
 from net.model import SCHEMA
 from net.preflight import lack_of_networks
@@ -115,7 +115,7 @@ async def _open(context: ServiceContext) -> AsyncIterator[Net]:
         identity,
         lack_of_networks(context.data, context.world),
     )
-    await begin(net, host_name(context.config))
+    await create_defaults(net, host_name(context.config))
     yield net
 
 

@@ -332,7 +332,7 @@ RangeInUse = define_failure(
 RangesOverlap = define_failure(
     _C, "NetworkSegmentRangeOverlaps", "The range overlaps with range {}."
 )
-AlreadyThere = define_failure(_C, "Conflict", "A {} already exists.")
+AlreadyExists = define_failure(_C, "Conflict", "A {} already exists.")
 NoSegmentLeft = define_failure(
     _C, "NoNetworkAvailable", "Unable to create the network. No segmentation id is left."
 )
@@ -355,7 +355,7 @@ BindingActive = define_failure(
     _C, "PortBindingAlreadyActive", "Binding for port {} on host {} is already active."
 )
 NotSchedulable = define_failure(_C, "AgentSchedulingConflict", "The {} {} {} agent {}.")
-NetworkHeld = define_failure(
+CascadeBlocked = define_failure(
     _C, "NetworkInUse", "Network {} and its dependent resources cannot be deleted: {}."
 )
 FlavorInUse = define_failure(_C, "FlavorInUse", "Flavor {} is used by a router.")
@@ -378,7 +378,9 @@ FirewallSharing = define_failure(
 TooMany = define_failure(_C, "OverQuota", "A {} can have at most {} {}.")
 OverQuota = define_failure(_C, "OverQuota", "Quota exceeded for resources: {}.")
 
-NotYours = define_failure(ForbiddenError, "PolicyNotAuthorized", "{} is disallowed by policy")
+PolicyNotAuthorized = define_failure(
+    ForbiddenError, "PolicyNotAuthorized", "{} is disallowed by policy"
+)
 """The action requires an administrator."""
 
 # Octavia's error responses contain only the message.

@@ -189,9 +189,7 @@ class Host:
                 if document is not None and document.thing is None:
                     self._remove(document, existing)
                 elif where.namespace not in existing:
-                    delete_namespace(
-                        where
-                    )  # daemons may outlive a namespace that was deleted by hand
+                    delete_namespace(where)  # its daemons survive if it was deleted by hand
                     self._close_sockets(id_)
                     self._unchanged.forget(where.namespace)
                     execute(where, bare)
@@ -386,9 +384,9 @@ class Host:
         """
         new = [step for step in steps if isinstance(step, AddAddress)]
         addresses = [
-            (give.name, link.mac, give.address.ip)
-            for give in (*new, *self._announced.pop(id_, ()))
-            if (link := shape.links.get(give.name)) and give.address in link.addresses
+            (step.name, link.mac, step.address.ip)
+            for step in (*new, *self._announced.pop(id_, ()))
+            if (link := shape.links.get(step.name)) and step.address in link.addresses
         ]
         if addresses:
             inside(namespace, partial(announce, addresses))

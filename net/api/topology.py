@@ -12,7 +12,7 @@ async def get_topology(net: Net, call: Call[None]) -> ResponseBody:
     """Show a project's auto-allocated network, creating it if needed; `fields=dry-run` checks."""
     owner = await _owner(net, call)
     if call.query.get("fields") == "dry-run":
-        await net.read(owner, topology.way_out)
+        await net.read(owner, topology.default_external_network)
         id_ = "dry-run=pass"
     else:
         id_ = await net.write(owner, topology.allocate, owner.project_id)

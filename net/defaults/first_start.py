@@ -31,13 +31,13 @@ _LENGTH = 24
 _ROUTES = Path("/proc/net/route")
 
 
-async def begin(net: Net, host: str) -> None:
+async def create_defaults(net: Net, host: str) -> None:
     """Create the default networks if this machine, `host`, supports networking."""
     if not net.unsupported:
-        await net.write(SYSTEM, make_first, host, free_range(net.cloud, used_ranges()))
+        await net.write(SYSTEM, create_networks, host, free_range(net.cloud, used_ranges()))
 
 
-def make_first(tx: Transaction, host: str, outside: IPv4Network) -> None:
+def create_networks(tx: Transaction, host: str, outside: IPv4Network) -> None:
     """Create the default networks, unless any network was ever created.
 
     Args:
@@ -109,8 +109,7 @@ def free_range(cloud: str, used: Iterable[IPv4Network]) -> IPv4Network:
     """Return a /24 that overlaps none of the used ranges.
 
     The search starts at an offset derived from the cloud's id, so that two clouds on one machine
-    choose
-    different ranges even before either has added a route.
+    choose different ranges even before either has added a route.
     """
     taken = [range_ for range_ in used if range_.prefixlen]
     choices = list(_CANDIDATES.subnets(new_prefix=_LENGTH))

@@ -71,8 +71,7 @@ class Site:
         """Return the host's interface for a flat or VLAN segment.
 
         Raises:
-            ValueError: the physical network is not configured, or its interface is missing or
-                Wi-Fi.
+            ValueError: the physical network is unknown, or its interface is missing or Wi-Fi.
         """
         for name, interface, mbps in map(parse_physical, self.settings.physical_networks):
             if name != segment.physical:

@@ -73,8 +73,7 @@ def configure(
         controller: the OpenFlow controller as `address:port`, or empty.
     """
     target = _relay(folder, controller)
-    # The MAC distinguishes a recreated interface from the old one, which the datapath may still
-    # hold.
+    # The MAC identifies a recreated interface; the datapath may still hold the old one.
     stamps = {n: digest(f"{one} {links[n].mac} {target}") for n, one in ports.items() if n in links}
     listed = json.loads(_vsctl(folder, ["--columns=name,external_ids list Port"]))["data"]
     existing = {name: dict(ids) for name, (_, ids) in listed if ids}

@@ -205,7 +205,7 @@ class Rule(Strict):
         if self.first is not None and self.protocol not in (ICMP, ICMP6, *WITH_PORTS):
             raise ValueError(f"protocol {self.protocol} has no ports")
         if self.remote is not None and self.remote.version != self.version:
-            raise ValueError(f"{self.remote} is no range of IPv{self.version}")
+            raise ValueError(f"{self.remote} is not an IPv{self.version} range")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -46,12 +46,10 @@ class Client:
             for one in senders
             for other in receivers
         ]
-        verdicts = [
-            (await self._request("network", "/v2.0/reachability", {"reachability": one}))[
-                "reachability"
-            ]
-            for one in checks
-        ]
+        verdicts = []
+        for check in checks:
+            response = await self._request("network", "/v2.0/reachability", {"reachability": check})
+            verdicts.append(response["reachability"])
         return max(verdicts, key=lambda one: (bool(one["reachable"]), len(one["hops"])))
 
     async def _named(self, name: str) -> list[dict[str, str]]:

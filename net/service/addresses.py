@@ -119,18 +119,15 @@ def assign(
     Raises:
         Failure: an address is in use or outside the subnets, or a subnet is full.
     """
-    for id_ in {one.get("subnet_id") for one in requested} - {
-        None,
-        *(one["id"] for one in subnets),
-    }:
+    known = {None, *(subnet["id"] for subnet in subnets)}
+    for id_ in {entry.get("subnet_id") for entry in requested} - known:
         if not tx.count(model.subnets, id=id_):
             raise SubnetNotFound(id_)
     old = [(one["subnet_id"], ip_address(one["ip_address"])) for one in of_port(tx, port["id"])]
     tx.execute(delete(_FIXED_IPS).where(_FIXED_IPS.c.port_id == port["id"]))
-    for one in sorted(
-        requested, key=lambda one: not one.get("ip_address")
-    ):  # explicit addresses first
-        subnet, address = locate(subnets, one)
+    # Explicit addresses come first, so that automatic allocation cannot take them.
+    for entry in sorted(requested, key=lambda one: not one.get("ip_address")):
+        subnet, address = locate(subnets, entry)
         if address is not None:
             _check_choice(port, subnet, address)
         elif not is_automatic(subnet):

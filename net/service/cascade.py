@@ -14,7 +14,7 @@ from typing import Any, Generic
 
 from atoll.json_types import Json
 from net import model
-from net.errors import NetworkHeld
+from net.errors import CascadeBlocked
 from net.model.rows import NdpProxyRow, NetworkRow, PortRow, ResourceT, RouterRow
 from net.service import floating_ips, networks, ports, routers, subnets
 from net.service.balancers import balancers
@@ -57,14 +57,14 @@ def remove_all(tx: Transaction, network: NetworkRow) -> None:
     """Delete a network and its dependent resources.
 
     Raises:
-        NetworkHeld: a dependent is a server's port or belongs to another project.
+        CascadeBlocked: a dependent is a server's port or belongs to another project.
     """
     steps = list(plan(tx, network))
     blockers = [
         f"{step.type} {step.row['id']} {why}" for step in steps if (why := _blocker(network, step))
     ]
     if blockers:
-        raise NetworkHeld(network["id"], "; ".join(blockers[:10]))
+        raise CascadeBlocked(network["id"], "; ".join(blockers[:10]))
     for step in steps:
         step.run(tx)
     networks.remove(tx, network)

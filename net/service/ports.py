@@ -35,7 +35,7 @@ from net.service.transaction import Transaction
 
 MAC_PREFIX = "fa:16:3e"
 PAIRS_MAX = 10
-"""The maximum of allowed address pairs, as in Neutron. Every packet is checked against them."""
+"""Allowed address pairs per port, as in Neutron. Every packet is checked against them."""
 
 _COLUMNS = (
     "network_id",

@@ -58,8 +58,7 @@ def purge_project(tx: Transaction, project_id: str) -> None:
 
 def _remove_router(tx: Transaction, row: RouterRow) -> None:
     if not any(
-        tx.count(floating_ip, router_id=row["id"])
-        for floating_ip in (model.floating_ips, model.ndp_proxies)
+        tx.count(table, router_id=row["id"]) for table in (model.floating_ips, model.ndp_proxies)
     ):
         for port in routers.legs(tx, row["id"], INTERFACE):
             ports.discard(tx, port)

@@ -16,7 +16,7 @@ from atoll.sql import TableResource
 from atoll.sql.paging import narrowed
 from atoll.sql.typed_table import RowT, TypedTable
 from net import model
-from net.errors import NotYours
+from net.errors import PolicyNotAuthorized
 from net.model.rows import ResourceRow, ResourceT
 from net.service.sharing import SHARED, follow_flags, granted
 from net.service.transaction import Transaction
@@ -74,7 +74,7 @@ class ResourceType(Generic[ResourceT]):
         """Return a resource that the caller may change; raise 403 if it is only visible."""
         row = self.get_visible(tx, resource_id)
         if not tx.owns(row):
-            raise NotYours(f"Changing {self.name} {resource_id}")
+            raise PolicyNotAuthorized(f"Changing {self.name} {resource_id}")
         return row
 
     def shared(self, tx: Transaction) -> set[str]:

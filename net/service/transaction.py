@@ -18,7 +18,7 @@ from atoll.quotas import check_quota
 from atoll.sealer import Sealer
 from atoll.sql import transaction
 from net import model
-from net.errors import NotYours, OverQuota
+from net.errors import OverQuota, PolicyNotAuthorized
 
 
 @dataclass(kw_only=True, eq=False)
@@ -51,9 +51,9 @@ class Transaction(transaction.Transaction):
         self.touched.update(dict.fromkeys(filter(None, ids), kind))
 
     def check_admin(self, what: str) -> None:
-        """Raise `NotYours` (403) for the action `what` unless the caller is an administrator."""
+        """Raise 403 for the action `what` unless the caller is an administrator."""
         if not self.caller.is_admin:
-            raise NotYours(what)
+            raise PolicyNotAuthorized(what)
 
     def check_admin_fields(
         self, action: str, old: Mapping[str, object], new: Json, *names: str

@@ -10,7 +10,7 @@ import trio
 from atoll.agent.liveness import FAILOVER_S
 from atoll.sql.transaction import SYSTEM
 from net import model
-from net.defaults.first_start import begin
+from net.defaults.first_start import create_defaults
 from net.service import guests
 from tests.net.neutron import Listener, Neutron, address
 
@@ -71,7 +71,7 @@ async def test_a_network_follows_its_port_from_host_to_host(cloud: Neutron) -> N
 
 
 async def test_the_way_outside_is_where_the_cloud_began_whoever_asks_first(cloud: Neutron) -> None:
-    await begin(cloud.net, "h2")
+    await create_defaults(cloud.net, "h2")
     assert [one["alive"] for one in await cloud.admin.get("agents")] == [False]
     hosts = await join(cloud, {}, {})
     (public,) = await cloud.admin.get("networks?name=public")

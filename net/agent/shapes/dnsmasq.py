@@ -115,8 +115,7 @@ def _hosts(port: Port, served: Sequence[Subnet]) -> Iterator[str]:
     for at in port.addresses:
         is_stateful = any(at in one.range and one.mode == "dhcpv6-stateful" for one in served)
         if at.version == 4 or is_stateful or tag:
-            # The trailing dot keeps dnsmasq from reading a name like `12h` or `ignore` as a
-            # keyword.
+            # Without the trailing dot, dnsmasq reads a name like `12h` or `ignore` as a keyword.
             yield f"{port.mac},{_listed([at])},{_name(port, at)}.{tag}"
 
 

@@ -1,1 +1,1 @@
-"""The API of load balancers: Octavia v2."""
+"""The load balancer API: Octavia v2."""

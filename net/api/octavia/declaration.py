@@ -280,10 +280,9 @@ SERVICE = Service(
     routes=(
         Route("GET", "/", list_versions, f"{KIND}:look"),
         *_ROUTES,
-        *(
-            replace(one, path=one.path.replace("/v2/", "/v2.0/")) for one in _ROUTES
-        ),  # for gophercloud
-        *_QUOTAS.routes("/v2.0/quotas", set_status=202, reset_status=202),  # also for gophercloud
+        # gophercloud uses these paths below /v2.0.
+        *(replace(one, path=one.path.replace("/v2/", "/v2.0/")) for one in _ROUTES),
+        *_QUOTAS.routes("/v2.0/quotas", set_status=202, reset_status=202),
     ),
     permissions={
         f"{KIND}:look": "public",

@@ -111,8 +111,8 @@ def check_regex(value: str) -> None:
     """Check the syntax of an L7 rule's regular expression, which only HAProxy ever matches.
 
     `atoll.patterns` would reject the lookaround and backreferences that HAProxy's PCRE supports.
-    The pattern is compiled as bytes, as HAProxy does. That also bounds the time:
-    for text, `re` visits up to 65,536 characters for each range in a character class.
+    The pattern is compiled as bytes, as HAProxy does. That also bounds the time: for text, `re`
+    visits up to 65,536 characters for each range in a character class.
     """
     try:
         re.compile(value.encode(errors="replace"))

@@ -1,1 +1,1 @@
-"""Resources that Neutron adds to networks, ports and routers by extensions."""
+"""The resources of Neutron's API extensions."""

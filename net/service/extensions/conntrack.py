@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from atoll.json_types import Json
 from net import model
-from net.errors import AlreadyThere, HelperNotFound, InvalidInput, TooMany
+from net.errors import AlreadyExists, HelperNotFound, InvalidInput, TooMany
 from net.model.rows import ConntrackHelperRow
 from net.protocol.networks import HELPERS_MAX
 from net.service.resource import ResourceType, pick
@@ -37,6 +37,6 @@ def _checked(tx: Transaction, row: ConntrackHelperRow) -> ConntrackHelperRow:
     if row["protocol"] not in _PROTOCOLS[row["helper"]]:
         raise InvalidInput(f"the helper {row['helper']} does not support {row['protocol']}")
     if tx.count(HELPERS.table, **pick(row, "router_id", "protocol", "port")) > 1:
-        raise AlreadyThere("conntrack helper for this port")
+        raise AlreadyExists("conntrack helper for this port")
     tx.touch("router", row["router_id"])
     return row

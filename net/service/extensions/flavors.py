@@ -6,7 +6,7 @@ from sqlalchemy import true
 
 from net import model
 from net.errors import (
-    AlreadyThere,
+    AlreadyExists,
     BadRequest,
     FlavorInUse,
     FlavorNotFound,
@@ -41,7 +41,7 @@ def bind(tx: Transaction, flavor_id: str, profile_id: str) -> None:
     """Associate a service profile with a flavor."""
     row, profile = FLAVORS.get_owned(tx, flavor_id), PROFILES.get_visible(tx, profile_id)
     if profile["id"] in row["service_profiles"]:
-        raise AlreadyThere("binding of this flavor and service profile")
+        raise AlreadyExists("binding of this flavor and service profile")
     FLAVORS.change(tx, row, {"service_profiles": [*row["service_profiles"], profile["id"]]})
 
 

@@ -10,7 +10,7 @@ from sqlalchemy import select
 from atoll.json_types import Json
 from net import model
 from net.errors import (
-    AlreadyThere,
+    AlreadyExists,
     AssociationNotFound,
     BadRequest,
     LocalIpInUse,
@@ -47,7 +47,7 @@ def create(tx: Transaction, body: Json) -> LocalIpRow:
         raise BadRequest("local_ip", "Either local_port_id or network_id must be specified")
     address = {"local_port_id": port["id"], "local_ip_address": _address(tx, port, named)}
     if tx.count(LOCAL_IPS.table, **address):
-        raise AlreadyThere("local IP for this address")
+        raise AlreadyExists("local IP for this address")
     columns = {"id": id_, "network_id": port["network_id"], **address}
     return LOCAL_IPS.create(tx, {"ip_mode": "translate"} | body | columns)
 
@@ -74,7 +74,7 @@ def associate(tx: Transaction, body: Json) -> LocalAssociationRow:
     NETWORKS.get_owned(tx, port["network_id"])  # or it could intercept other projects' packets
     others = tx.where(ASSOCIATIONS.table, fixed_port_id=port["id"])
     if any(one["local_ip_id"] == body["local_ip_id"] for one in others):
-        raise AlreadyThere("local IP association for this port")
+        raise AlreadyExists("local IP association for this port")
     if len(others) >= LOCAL_IPS_MAX:
         raise TooMany("port", LOCAL_IPS_MAX, "local IPs")
     tx.touch("network", port["network_id"])
@@ -108,9 +108,8 @@ def local_ips_on(tx: Transaction, network_id: str, hosts: Collection[str]) -> tu
             )
         )
         .where(port.network_id == network_id, port.host.in_(hosts), port.admin_state_up)
-        .where(
-            port.device_owner.not_in(SERVICE_OWNERS)
-        )  # a router or load balancer may have taken it since
+        # A router or load balancer may have taken the port since it was associated.
+        .where(port.device_owner.not_in(SERVICE_OWNERS))
         .order_by(table.c.created_at.desc(), table.c.id)
     )
     return tuple(

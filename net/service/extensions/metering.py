@@ -10,7 +10,7 @@ from sqlalchemy import select, update
 from atoll.json_types import Json
 from atoll.usage import Usage
 from net import model
-from net.errors import AlreadyThere, InvalidInput, LabelNotFound, LabelRuleNotFound, TooMany
+from net.errors import AlreadyExists, InvalidInput, LabelNotFound, LabelRuleNotFound, TooMany
 from net.model.rows import MeteringLabelRow, MeteringRuleRow, RouterRow
 from net.protocol.networks import METERS_MAX, Meter, Traffic
 from net.service.ip import parse_range
@@ -50,7 +50,7 @@ def create_rule(tx: Transaction, body: Json) -> MeteringRuleRow:
     rule = dict.fromkeys(_PREFIXES) | {name: str(one) for name, one in ranges.items()}
     rule |= pick(body, "direction", "metering_label_id")
     if tx.count(RULES.table, **rule):
-        raise AlreadyThere("rule for this traffic")
+        raise AlreadyExists("rule for this traffic")
     if tx.count(RULES.table, metering_label_id=label["id"]) >= METERS_MAX:
         raise TooMany("metering label", METERS_MAX, "rules")
     _touch(tx, label)

@@ -6,7 +6,7 @@ from ipaddress import ip_address
 
 from atoll.json_types import Json
 from net import model
-from net.errors import AlreadyThere, BadRequest, NdpProxyNotFound, NdpProxyUnfit, TooMany
+from net.errors import AlreadyExists, BadRequest, NdpProxyNotFound, NdpProxyUnfit, TooMany
 from net.model.rows import NdpProxyRow, RouterRow, SubnetRow
 from net.protocol.networks import PORTS_MAX
 from net.service import addresses, routers
@@ -64,7 +64,7 @@ def _check(tx: Transaction, router: RouterRow, subnet: SubnetRow, address: str) 
     if scope != _scope(tx, outer[0]) or not is_vouched_for:
         raise NdpProxyUnfit(router["id"], "subnet and external network share no address scope")
     if tx.count(PROXIES.table, ip_address=address):
-        raise AlreadyThere(f"proxy for {address}")
+        raise AlreadyExists(f"proxy for {address}")
     if tx.count(PROXIES.table, router_id=router["id"]) >= PORTS_MAX:
         raise TooMany("router", PORTS_MAX, "NDP proxies")
 

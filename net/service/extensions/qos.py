@@ -41,8 +41,7 @@ _USERS = (
     (model.routers, "router", "id"),
     (model.floating_ips, "router", "router_id"),
 )
-"""The resources that can have a policy: table, kind of desired state, and the column with its id.
-"""
+"""For each resource with a policy: its table, and the kind and id column of its desired state."""
 
 
 def create(tx: Transaction, body: Json) -> QosPolicyRow:

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from atoll.json_types import Json
 from net import model
-from net.errors import AlreadyThere, StatefulnessNotFound
+from net.errors import AlreadyExists, StatefulnessNotFound
 from net.model.rows import StatefulnessRow
 from net.service.resource import ResourceType, pick
 from net.service.transaction import Transaction
@@ -23,7 +23,7 @@ def create(tx: Transaction, body: Json) -> StatefulnessRow:
     """Set the default for a project, or for the cloud if no project is given."""
     scope = {"project_id": body.get("of_project") or ""}
     if tx.count(DEFAULTS.table, **scope):
-        raise AlreadyThere(f"default statefulness for {scope['project_id'] or 'all projects'}")
+        raise AlreadyExists(f"default statefulness for {scope['project_id'] or 'all projects'}")
     return DEFAULTS.create(tx, body | scope)
 
 

@@ -17,7 +17,7 @@ DEFAULT_CIDR = "10.65.0.0/24"
 """The subnet's CIDR if there is no default subnet pool."""
 
 
-def way_out(tx: Transaction) -> NetworkRow:
+def default_external_network(tx: Transaction) -> NetworkRow:
     """Return the default external network, or raise `AutoAllocationFailure`."""
     defaults = NETWORKS.list(tx, model.networks.c.is_external, model.networks.c.is_default)
     if not defaults:
@@ -29,7 +29,7 @@ def allocate(tx: Transaction, project_id: str) -> str:
     """Return the id of a project's auto-allocated network, creating the topology on first use."""
     for row in tx.where(model.topologies, project_id=project_id):
         return str(row["network_id"])
-    own, gateway = {"project_id": project_id}, {"network_id": way_out(tx)["id"]}
+    own, gateway = {"project_id": project_id}, {"network_id": default_external_network(tx)["id"]}
     network = networks.create(tx, {**own, "name": "auto_allocated_network"})
     router = routers.create(
         tx, {**own, "name": "auto_allocated_router", "external_gateway_info": gateway}

@@ -82,9 +82,8 @@ def trace(tx: Transaction, body: Json) -> Trace:
         raise InvalidInput("the source must be the port of another guest, or an address outside")
     direct = _walk(tx, source, goal, packet)
     is_lost = direct.obstacle is not None and direct.obstacle.kind == "no_route"
-    if (
-        goal is OUTSIDE
-    ):  # a packet for a port of the same project must not count as delivered outside
+    if goal is OUTSIDE:
+        # A packet for a port of the same project must not count as delivered outside.
         meant = (
             _own_port_at(tx, source, packet.target)
             if is_lost or direct.receiver is OUTSIDE

@@ -70,12 +70,12 @@ def check_groups(tx: Transaction, port: PortRow, direction: str, packet: Packet)
         addresses=(address,),
         groups=tuple(groups),
     )
-    judge = GroupFilter(
+    group_filter = GroupFilter(
         Network(mtu=0, ports=(guest,), groups=tuple(security_groups(tx, list(groups))))
     )
     protocol = packet.protocol_number
     if not all(
-        judge.allows(Flow(packet.source, packet.target, protocol, one, 0))
+        group_filter.allows(Flow(packet.source, packet.target, protocol, one, 0))
         for one in packet.numbers()
     ):
         which = "stateless security group" if packet.is_reply else "security group"

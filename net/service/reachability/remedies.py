@@ -219,9 +219,9 @@ def _hops_towards(tx: Transaction, goal: SubnetRow) -> dict[str, Address | None]
             if any(one["id"] == subnet["id"] for one in near):
                 hops[leg["device_id"]] = via
                 queue += [
-                    (subnet, ip_address(subnet["ip_address"]))
-                    for subnet in near
-                    if subnet["ip_version"] == goal["ip_version"]
+                    (other, ip_address(other["ip_address"]))
+                    for other in near
+                    if other["ip_version"] == goal["ip_version"]
                 ]
     return hops
 
@@ -255,8 +255,7 @@ def _add_interface(tx: Transaction, router: RouterRow, subnet: SubnetRow) -> Rem
         tx, subnet["id"], ip_address(subnet["gateway_ip"])
     )
     is_apart = not any(
-        range_.overlaps(ip_network(subnet["cidr"]))
-        for subnet in routers.connected(tx, router["id"])
+        range_.overlaps(ip_network(other["cidr"])) for other in routers.connected(tx, router["id"])
     )
     if not (is_free and is_apart and tx.owns(router) and tx.owns(subnet)):
         return None

@@ -70,9 +70,7 @@ class Walk:
         self.hops: list[Hop] = []
         self._tx = tx
         self._goal = OUTSIDE
-        self._path: list[
-            tuple[RouterRow, Address | None]
-        ] = []  # routers, with the next hop of each
+        self._path: list[tuple[RouterRow, Address | None]] = []  # each router and its next hop
         self._tracked: dict[tuple[str, Packet], Packet] = {}  # connection tracking, for replies
 
     def connect(self, source: PortRow, goal: PortRow, packet: Packet) -> PortRow:
@@ -105,9 +103,9 @@ class Walk:
         """Return the local IP that intercepts a packet on its sender's host, or None."""
         if source is not OUTSIDE:
             hosts = bindings_on(source["host"], first_host(self._tx))
-            for host in local_ips_on(self._tx, source["network_id"], hosts):
-                if host.address == packet.target and host.port != source["id"]:
-                    return host
+            for local_ip in local_ips_on(self._tx, source["network_id"], hosts):
+                if local_ip.address == packet.target and local_ip.port != source["id"]:
+                    return local_ip
         return None
 
     def _deliver_locally(
@@ -265,9 +263,9 @@ class Walk:
             if not port and address == packet.target and self._goal["network_id"] == network_id:
                 return self._goal
             sharing = (
-                port
-                for port in tx.where(model.ports, network_id=network_id)
-                if guards.has_pair(port, address) and port["id"] != sender["id"]
+                other
+                for other in tx.where(model.ports, network_id=network_id)
+                if guards.has_pair(other, address) and other["id"] != sender["id"]
             )
             port = next(sharing, port)
         if port:
