@@ -7,6 +7,7 @@ import ctypes
 import os
 import pwd
 import sys
+from functools import partial
 from typing import Any
 
 import trio
@@ -14,12 +15,15 @@ from trio.socket import SocketType
 
 from atoll.log import get_logger
 from net.metadata.http import Request, Response, serve
+from net.metadata.listener import serve_connections
 from net.metadata.names import pass_datagrams, pass_streams
 from net.metadata.wire import receive, send
 
 NOBODY = "nobody"
 ANSWER_DEADLINE_S = 9
 CONNECTIONS_MAX = 1000
+NETWORK_CONNECTIONS_MAX = 256
+"""The most open metadata connections per network."""
 _PR_SET_NO_NEW_PRIVS = 38
 
 log = get_logger()
@@ -59,11 +63,10 @@ class Relay:
                 self._networks[network] = nursery.cancel_scope
                 nursery.start_soon(pass_datagrams, datagrams)
                 nursery.start_soon(pass_streams, streams)
-                while True:
-                    connection, (address, _) = await listener.accept()
-                    nursery.start_soon(self._handle, connection, network, address)
+                handle = partial(self._handle, network)
+                await serve_connections(listener, handle, NETWORK_CONNECTIONS_MAX)
 
-    async def _handle(self, connection: SocketType, network: str, address: str) -> None:
+    async def _handle(self, network: str, connection: SocketType, address: str) -> None:
         """Serve one connection from a guest."""
 
         async def respond(request: Request) -> Response:

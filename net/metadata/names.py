@@ -13,8 +13,12 @@ from typing import Any
 import trio
 from trio.socket import SocketType
 
+from net.metadata.listener import serve_connections
+
 QUERIES_MAX = 512
 """The most UDP queries in flight; dnsmasq itself sends at most 150."""
+CONNECTIONS_MAX = 64
+"""The most open TCP connections per network."""
 
 _ANSWER_S = 5.0
 _DATAGRAM_SIZE_BYTES_MAX = 65_535
@@ -40,10 +44,7 @@ async def pass_datagrams(inside: SocketType) -> None:
 
 async def pass_streams(inside: SocketType) -> None:
     """Forward TCP queries, which clients use for long answers, until cancelled."""
-    async with trio.open_nursery() as nursery:
-        while True:
-            connection, _ = await inside.accept()
-            nursery.start_soon(_join, connection)
+    await serve_connections(inside, _relay, CONNECTIONS_MAX)
 
 
 async def _forward(
@@ -64,9 +65,9 @@ async def _forward(
                     return
 
 
-async def _join(connection: SocketType) -> None:
+async def _relay(connection: SocketType, _address: str) -> None:
     """Relay a TCP connection to the first name server that accepts it."""
-    with connection, trio.move_on_after(_ANSWER_S):
+    with trio.move_on_after(_ANSWER_S):
         for server in _servers():
             try:
                 outside = await trio.open_tcp_stream(server, _PORT)
