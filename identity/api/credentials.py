@@ -1,4 +1,8 @@
-"""Credentials, including access keys, and the signature checks for other services."""
+"""Credentials, including access keys, and the signature checks for other services.
+
+A credential's secret gives all rights of its user. So a delegated token has no access to
+`/v3/credentials`, and below `OS-EC2` only to the keys that have the same rights as the token.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +18,7 @@ from atoll.times import parse_time
 from atoll.web import Call, ResponseBody, Route, attributes, enclosed
 from identity.api.answers import collection, member
 from identity.api.bodies import CredentialChanges, NewCredential, NewKey
-from identity.api.delegation import claim_of
+from identity.api.delegation import claim_of, refuse_delegated
 from identity.api.views import listing
 from identity.credentials.signatures import is_ec2_signature, is_s3_signature
 from identity.driver.query import select, where
@@ -39,6 +43,7 @@ SIGNATURE_LIFETIME_S = 900
 async def list_credentials(identity: Identity, call: Call[None]) -> ResponseBody:
     """List credentials: the caller's own, or all for an administrator or a system reader."""
     call.allow(user=call.caller.user_id)
+    refuse_delegated(call)
     is_reader = "admin" in call.caller.roles or call.caller.is_system
     page = call.page if is_reader else where(call.page, user_id=call.caller.user_id)
     rows = await identity.read(access_keys.list_all, page)
@@ -49,8 +54,7 @@ async def create_credential(identity: Identity, call: Call[Any]) -> ResponseBody
     """Create a credential."""
     ref = attributes(call)
     call.allow(user=ref["user_id"])
-    if claim_of(call).is_delegated:
-        raise ForbiddenError
+    refuse_delegated(call)
     await identity.read(users.find, ref["user_id"])
     return member(call, "credential", _ALL, await identity.write(access_keys.create, ref))
 
@@ -80,8 +84,7 @@ def _admitted(tx: Transaction, call: Call[Any]) -> Credential:
     """Return the credential in the request's path, after authorizing the caller."""
     credential = access_keys.get(tx, call.path["credential_id"])
     call.allow(user=credential["user_id"])
-    if claim_of(call).is_delegated and call.request.method not in ("GET", "HEAD"):
-        raise ForbiddenError
+    refuse_delegated(call)
     return credential
 
 
@@ -89,7 +92,7 @@ async def list_keys(identity: Identity, call: Call[None]) -> ResponseBody:
     """List the access keys of a user."""
     call.allow(user=call.path["user_id"])
     keys = await identity.read(_keys_of, call.path["user_id"])
-    by_id = {one.access: one for one in keys}
+    by_id = {key.access: key for key in keys if _is_within_delegation(call, key)}
     page = select(({"id": access} for access in by_id), call.page)
     body = collection(call, "credentials", call.request.url.path, page)
     return {**(body or {}), "credentials": [_show_key(call, by_id[one["id"]]) for one in page]}
@@ -106,9 +109,10 @@ async def create_key(identity: Identity, call: Call[Any]) -> ResponseBody:
     call.allow(user=user_id)
     if claim.is_delegated and call.body.tenant_id != call.caller.project_id:
         raise ForbiddenError
-    delegation_id = claim.trust_id or claim.application_credential_id
     await identity.read(users.find, user_id)
-    key = await identity.write(access_keys.create_key, user_id, call.body.tenant_id, delegation_id)
+    key = await identity.write(
+        access_keys.create_key, user_id, call.body.tenant_id, claim.delegation_id
+    )
     return {"credential": _show_key(call, key)}
 
 
@@ -130,7 +134,16 @@ def _own_key(tx: Transaction, call: Call[None]) -> AccessKey:
     key = access_keys.get_key(tx, call.path["access_key"])
     if key.user_id != call.path["user_id"]:
         raise NotFoundError("credential", key.access)
+    if not _is_within_delegation(call, key):
+        raise ForbiddenError
     return key
+
+
+def _is_within_delegation(call: Call[Any], key: AccessKey) -> bool:
+    """Return whether the caller's token is not delegated, or has the same limits as a key."""
+    claim = claim_of(call)
+    limits = (claim.delegation_id, call.caller.project_id)
+    return not claim.is_delegated or (key.delegation_id, key.project_id) == limits
 
 
 def _show_key(call: Call[Any], key: AccessKey) -> Json:

@@ -32,16 +32,16 @@ def claim_of(call: Call[Any]) -> Claim:
     return claim
 
 
-def _refuse_delegated(call: Call[Any]) -> None:
+def refuse_delegated(call: Call[Any]) -> None:
     """Raise `ForbiddenError` if the caller's rights are delegated: they cannot be passed on."""
     if claim_of(call).is_delegated:
         raise ForbiddenError
 
 
 def _refuse_restricted(call: Call[Any]) -> None:
-    """Like `_refuse_delegated`, but admit an unrestricted application credential."""
+    """Like `refuse_delegated`, but admit an unrestricted application credential."""
     if not call.caller.facts.get("is_unrestricted"):
-        _refuse_delegated(call)
+        refuse_delegated(call)
 
 
 async def list_credentials(identity: Identity, call: Call[None]) -> ResponseBody:
@@ -164,7 +164,7 @@ async def show_trust(identity: Identity, call: Call[None]) -> ResponseBody:
 async def delete_trust(identity: Identity, call: Call[None]) -> ResponseBody:
     """Delete a trust, and all trusts that were redelegated from it."""
     await identity.read(_admitted, call)
-    _refuse_delegated(call)
+    refuse_delegated(call)
     await identity.write(trusts.delete, call.path["trust_id"])
     return None
 

@@ -65,11 +65,10 @@ def bearer_of_claim(view: RosterView, claim: Claim, now_s: float) -> Bearer:
     for audit_id in claim.audit_ids:
         if view.get(entry_key(EntryKind.REVOCATION, audit_id)) is not None:
             raise RefusedBearerError("the token was revoked")
-    delegation_id = claim.trust_id or claim.application_credential_id or claim.access_token_id
     user = _usable_user(view, claim.user_id)
     if claim.issued_s < user.valid_from_s:
         raise RefusedBearerError("the token is older than the user's last change of password")
-    return _bearer(view, claim.user_id, user, claim.target, delegation_id, now_s)
+    return _bearer(view, claim.user_id, user, claim.target, claim.delegation_id, now_s)
 
 
 def bearer_of_key(view: RosterView, key: KeyEntry, now_s: float) -> Bearer:
@@ -130,13 +129,13 @@ def _bearer(
     project = _usable_project(view, target)
     delegation = find_delegation(view, delegation_id)
     if delegation is None or 0 < delegation.expires_s <= now_s:
-        raise RefusedBearerError("the trust or application credential is gone or has ended")
+        raise RefusedBearerError("the trust or application credential was deleted or has expired")
     owner = _usable_user(view, delegation.owner_id)
     if project is None or delegation.project_id != target[1:]:
         raise RefusedBearerError("the scope is not that of the trust or application credential")
     owner_roles = _role_ids(view, delegation.owner_id, owner, target, project)
     if not owner_roles.issuperset(delegation.role_ids):
-        raise RefusedBearerError("what was handed on is no longer the owner's")
+        raise RefusedBearerError("the delegating user no longer has the delegated roles")
     if delegation.is_impersonating:
         user_id, user = delegation.owner_id, owner
     roles = _roles(view, _with_implied(view, delegation.role_ids))

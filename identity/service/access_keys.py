@@ -53,7 +53,7 @@ def create(tx: Transaction, ref: Json) -> Credential:
     new = {"project_id": None, **ref}
     _check_count(tx, new["user_id"])
     if new["type"] == EC2:
-        access = _read_key(new["blob"])["access"]
+        access = _parse_key(new["blob"])["access"]
         if not new["project_id"]:
             raise expected("project_id", "credential")
         new["id"] = credential_id(access)
@@ -109,9 +109,9 @@ def change(tx: Transaction, resource_id: str, changes: Json) -> Credential:
     old = get(tx, resource_id)
     new: Json = {**old, **changes}
     if new["type"] == EC2:
-        tx.stale.add(EntryKind.KEY + _read_key(new["blob"])["access"])
+        tx.stale.add(EntryKind.KEY + _parse_key(new["blob"])["access"])
     if old["type"] == EC2:
-        tx.stale.add(EntryKind.KEY + _read_key(old["blob"])["access"])
+        tx.stale.add(EntryKind.KEY + _key(old).access)
     is_row = credentials.c.id == resource_id
     tx.connection.execute(update(credentials).where(is_row).values(_values(tx, new)))
     return get(tx, resource_id)
@@ -132,7 +132,7 @@ def remove(tx: Transaction, resource_id: str) -> None:
 def key_entries(tx: Transaction, condition: ColumnElement[bool]) -> set[str]:
     """Return the keys of the roster's entries for the access keys that match a condition."""
     records = find(tx, condition & (credentials.c.type == EC2))
-    return {EntryKind.KEY + _read_key(one["blob"])["access"] for one in records}
+    return {EntryKind.KEY + _key(one).access for one in records}
 
 
 def create_key(
@@ -183,15 +183,15 @@ def keys_of(tx: Transaction, user_id: str) -> list[AccessKey]:
 
 
 def _key(ref: Credential) -> AccessKey:
-    blob = _read_key(ref["blob"])
+    blob = json.loads(ref["blob"])  # older releases stored blobs that `parse_json` refuses
     delegation_id = blob.get("trust_id") or blob.get("app_cred_id") or ""
     return AccessKey(
         blob["access"], blob["secret"], ref["user_id"], ref["project_id"] or "", delegation_id
     )
 
 
-def _read_key(text: str) -> dict[str, Any]:
-    """Return the parsed content of an access key's credential.
+def _parse_key(text: str) -> dict[str, Any]:
+    """Parse the content of an access key's credential in a request.
 
     Raises:
         InvalidError: the content is not an access key.

@@ -205,6 +205,8 @@ def _redelegated(row: Json, source: Trust, ref: Json) -> Json:
         raise ForbiddenError
     if row["impersonation"] and not source["impersonation"]:
         raise ForbiddenError
+    if row["project_id"] and row["project_id"] != source["project_id"]:
+        raise ForbiddenError
     return {
         "redelegated_trust_id": source["id"],
         "redelegation_count": left if ref.get("allow_redelegation") else 0,

@@ -60,9 +60,14 @@ class Claim(NamedTuple):
     access_token_id: str = ""
 
     @property
+    def delegation_id(self) -> str:
+        """The trust, application credential or access token that limits its rights, if any."""
+        return self.trust_id or self.application_credential_id or self.access_token_id
+
+    @property
     def is_delegated(self) -> bool:
         """Whether its rights are delegated. Such rights must not be delegated further."""
-        return bool(self.trust_id) or not PRIMARY_METHODS.issuperset(self.methods)
+        return bool(self.delegation_id) or not PRIMARY_METHODS.issuperset(self.methods)
 
 
 def pack_claim(claim: Claim) -> bytes:
