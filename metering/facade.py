@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from bisect import bisect_left
 from collections.abc import Callable, Mapping, Sequence
 from typing import Concatenate, Final, ParamSpec, TypeVar
 from weakref import WeakValueDictionary
@@ -43,6 +44,8 @@ CHANGES_MAX: Final = 100
 QUERIES_AT_ONCE_MAX: Final = 2
 """Each running query competes for the GIL with all other requests of the control process."""
 QUERY_WAIT_S: Final = 30.0
+ALARM_TIME_S: Final = 5.0
+"""The time for one project's alarms in each run, so that they do not hold up other projects'."""
 QUOTAS: Final[Mapping[str, int]] = {
     "metrics": 10_000,
     "resources": 10_000,
@@ -77,6 +80,7 @@ class Metering(TransactionRunner[Transaction]):
         self._meters = dict(meters)
         self._turns = trio.Semaphore(QUERIES_AT_ONCE_MAX)
         self._project_turns: WeakValueDictionary[str, trio.Lock] = WeakValueDictionary()
+        self._next_alarms: dict[str, str] = {}
 
     def new_transaction(self, connection: Connection, caller: Caller) -> Transaction:
         """Return a transaction on a connection."""
@@ -195,18 +199,21 @@ class Metering(TransactionRunner[Transaction]):
         return {"dropped": dropped}
 
     async def evaluate_alarms(self) -> Report:
-        """Evaluate all enabled alarms, and deliver the webhook calls that are due."""
-        count = 0
-        for alarm_id in await self.read(SYSTEM, alarms.enabled_ids):
-            try:
-                with yielding():
-                    transition = await self.read(SYSTEM, alarms.evaluate, alarm_id)
-                if transition is not None:
-                    hosts = self.settings.alarm_hosts
-                    await self.write(SYSTEM, alarms.act, *transition, hosts)
-                    count += 1
-            except DatabaseError as error:  # one expensive alarm must not block the others
-                log.warning("alarm evaluation failed", alarm=alarm_id, reason=str(error))
+        """Evaluate the enabled alarms, and deliver the webhook calls that are due.
+
+        A project that uses up `ALARM_TIME_S` continues with its next alarm in the next run.
+        """
+        count, clock = 0, self._context.world.clock
+        deferred, self._next_alarms = self._next_alarms, {}
+        for project_id, ids in (await self.read(SYSTEM, alarms.enabled_ids)).items():
+            start = bisect_left(ids, deferred.get(project_id, ""))
+            deadline_s = clock.monotonic_s() + ALARM_TIME_S
+            for alarm_id in (*ids[start:], *ids[:start]):
+                if clock.monotonic_s() > deadline_s:
+                    log.warning("alarms deferred to the next run", project_id=project_id)
+                    self._next_alarms[project_id] = alarm_id
+                    break
+                count += await self._evaluate_alarm(alarm_id)
         called = await call_all(self._context.database, self._context.world)
         return {"acting": count, "calls_answered": called}
 
@@ -219,6 +226,18 @@ class Metering(TransactionRunner[Transaction]):
         """
         totals = await self.read(SYSTEM, counters.used, month, project_id)
         return costs(totals, self._meters, self.settings.prices)
+
+    async def _evaluate_alarm(self, alarm_id: str) -> bool:
+        """Evaluate one alarm; return whether its actions were due."""
+        try:
+            with yielding():
+                transition = await self.read(SYSTEM, alarms.evaluate, alarm_id)
+            if transition is not None:
+                await self.write(SYSTEM, alarms.act, *transition, self.settings.alarm_hosts)
+        except DatabaseError as error:  # one failing alarm must not block the others
+            log.warning("alarm evaluation failed", alarm=alarm_id, reason=str(error))
+            return False
+        return transition is not None
 
     async def _poll_type(self, kind: str, source: Source) -> int:
         """Poll one resource type; return the number of changes that no notification reported."""

@@ -133,9 +133,13 @@ def set_state(tx: Transaction, alarm_id: str, state: str) -> None:
     _set_state(tx, get(tx, alarm_id), state, "Manually set via API")
 
 
-def enabled_ids(tx: Transaction) -> list[str]:
-    """Return the ids of all enabled alarms."""
-    return list(tx.connection.scalars(select(ALARMS.c.id).where(ALARMS.c.enabled)))
+def enabled_ids(tx: Transaction) -> dict[str, list[str]]:
+    """Return the sorted ids of the enabled alarms, by project."""
+    by_project: dict[str, list[str]] = {}
+    query = select(ALARMS.c.project_id, ALARMS.c.id).where(ALARMS.c.enabled)
+    for project_id, alarm_id in tx.connection.execute(query):
+        by_project.setdefault(project_id, []).append(alarm_id)
+    return {project_id: sorted(ids) for project_id, ids in by_project.items()}
 
 
 def evaluate(tx: Transaction, alarm_id: str) -> tuple[AlarmRow, str, str] | None:

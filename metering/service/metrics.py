@@ -128,7 +128,7 @@ def _check_name_is_free(
     tx: Transaction, resource_id: str, name: str | None, *conditions: ColumnElement[bool]
 ) -> None:
     if tx.exists(METRICS.c.resource_id == resource_id, METRICS.c.name == name, *conditions):
-        raise ConflictError(f"Operand metric {name} already exists")
+        raise ConflictError(f"Named metric {name} already exists")
 
 
 def remove(tx: Transaction, metric: MetricRow) -> None:

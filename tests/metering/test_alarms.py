@@ -1,6 +1,7 @@
 """Alarms: judged by the latest values, and heard by whom they call."""
 
 import json
+from collections import Counter
 from collections.abc import AsyncIterator
 from functools import partial
 from pathlib import Path
@@ -138,3 +139,32 @@ async def test_alarms_call_nobody_else(cloud: IdentityCloud) -> None:
         reason = answer.json["error_message"]["faultstring"]
         assert (answer.status, "metering.alarm_hosts" in reason) == (400, True), url
     assert await admin.get("/v2/alarms") == []
+
+
+async def test_a_project_s_expensive_alarms_delay_only_its_own(cloud, monkeypatch):
+    admin, metering = cloud.admin_of("metering"), cloud.apps["metering"].state
+    kind = "gnocchi_aggregation_by_metrics_threshold"
+    body = {"name": "x", "type": kind, f"{kind}_rule": {"metrics": ["a"], **FIELDS}}
+
+    async def create(project_id, count):
+        fields = {**body, "project_id": project_id}
+        return {(await make(admin, "/v2/alarms", fields))["alarm_id"] for _ in range(count)}
+
+    expensive, cheap, evaluated = await create("a", 3), await create("b", 2), []
+
+    def evaluate(_tx, alarm_id):
+        evaluated.append(alarm_id)
+        cloud.clock.ahead_s += 30 if alarm_id in expensive else 0
+
+    monkeypatch.setattr("metering.service.alarms.evaluate", evaluate)
+    for _ in expensive:
+        await metering.evaluate_alarms()
+    assert Counter(evaluated) == {**dict.fromkeys(expensive, 1), **dict.fromkeys(cheap, 3)}
+
+
+async def test_a_duplicate_metric_name_has_gnocchi_s_message(cloud):
+    """The client chooses its exception class by this text."""
+    admin = cloud.admin_of("metering")
+    await make(admin, "/v1/resource/generic", {"id": "rack", "metrics": {"heat": {}}})
+    answer = await admin.do("POST", "/v1/resource/generic/rack/metric", {"heat": {}}, 409)
+    assert answer.json["description"] == "Named metric heat already exists"
