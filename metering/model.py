@@ -1,8 +1,7 @@
 """Metering's tables.
 
 `resource`, `metric` and `rollup` back Gnocchi's API. `tally`, `reading`, `batch` and `total` are
-the
-cloud's own usage records, which are billed; measures that users post never reach them.
+the cloud's own usage records, which are billed; measures that users post never reach them.
 """
 
 from __future__ import annotations

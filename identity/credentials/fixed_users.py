@@ -46,6 +46,6 @@ def _read(data: bytes) -> Mapping[str, User]:
     try:
         users = parse_users(parse_toml(data))
     except ValueError as error:
-        log.warning("the users' file is no good; nobody of it is let in", reason=str(error))
+        log.warning("invalid users file; its access keys are refused", reason=str(error))
         return {}
     return {user.access_key: user for user in users.values() if user.access_key}

@@ -117,7 +117,7 @@ class DirectoriesByDomain:
 
     # The methods below use what is known without asking another server.
 
-    def outsider(self, person_id: str, *, is_group: bool = False) -> ShadowActor | None:
+    def shadow(self, person_id: str, *, is_group: bool = False) -> ShadowActor | None:
         """Return a user or group that another server keeps, as last known."""
         one = self._known.find(person_id, is_group=is_group)
         is_there = one is not None and isinstance(self._own(one.domain_id), RemoteDirectory)
@@ -125,17 +125,17 @@ class DirectoriesByDomain:
 
     def known_user(self, user_id: str) -> User | None:
         """Return a user as last known."""
-        one = self.outsider(user_id)
+        one = self.shadow(user_id)
         return self.user(user_id) if one is None else one.as_user()
 
     def known_group(self, group_id: str) -> Group | None:
         """Return a group as last known."""
-        one = self.outsider(group_id, is_group=True)
+        one = self.shadow(group_id, is_group=True)
         return self.group(group_id) if one is None else Group(one.id, one.name, one.domain_id)
 
     def group_ids(self, user_id: str) -> Sequence[str]:
         """Return the groups through which a user has roles: those of the last login, if any."""
-        one = self.outsider(user_id)
+        one = self.shadow(user_id)
         if one is not None and one.group_ids is not None:
             return one.group_ids
         return [group.id for group in self.groups_of(user_id)]
@@ -145,7 +145,7 @@ class DirectoriesByDomain:
         user = self._usual.user(user_id)
         if user is not None:
             return user, [group.id for group in self._usual.groups_of(user_id)]
-        one = self.outsider(user_id)
+        one = self.shadow(user_id)
         if one is not None:
             return None if one.group_ids is None else (one.as_user(), one.group_ids)
         user = self.user(user_id)
@@ -156,7 +156,7 @@ class DirectoriesByDomain:
 
         For users that another server keeps, that means their groups.
         """
-        one = self.outsider(user.id)
+        one = self.shadow(user.id)
         if one is None:
             self.put_user(user._replace(failures=0, active_s=now_s))
             return True
@@ -167,7 +167,7 @@ class DirectoriesByDomain:
 
     def revoke_tokens(self, user: User, valid_from_s: int) -> None:
         """Invalidate the tokens that a user got before a time, in seconds since 1970."""
-        one = self.outsider(user.id)
+        one = self.shadow(user.id)
         if one is None:
             self.put_user(user._replace(valid_from_s=valid_from_s))
         else:
@@ -186,9 +186,9 @@ class DirectoriesByDomain:
 
         On another server they are not deleted.
         """
-        outsiders = self._known.of_domain(domain_id)
-        user_ids = [one.id for one in outsiders if not one.is_group]
-        group_ids = [one.id for one in outsiders if one.is_group]
+        shadows = self._known.of_domain(domain_id)
+        user_ids = [one.id for one in shadows if not one.is_group]
+        group_ids = [one.id for one in shadows if one.is_group]
         own, page = self._own(domain_id), where(domain_id=domain_id)
         is_here = own is not None and not isinstance(own, RemoteDirectory)
         for directory in (self._usual, *((own,) if own is not None and is_here else ())):
@@ -221,7 +221,7 @@ class DirectoriesByDomain:
 
     def _elsewhere(self, person_id: str, *, is_group: bool) -> Directory | None:
         """Return the other directory that has a user or group; None if the usual one has it."""
-        one: ShadowActor | User | Group | None = self.outsider(person_id, is_group=is_group)
+        one: ShadowActor | User | Group | None = self.shadow(person_id, is_group=is_group)
         if one is None and self._kvs is not None:
             one = (self._kvs.group if is_group else self._kvs.user)(person_id)
         return None if one is None else self._own(one.domain_id)

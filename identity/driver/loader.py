@@ -74,7 +74,7 @@ class Directories:
 
         Args:
             sealer: decrypts the domains' configuration.
-            lookup: returns another server's answer to a question, or raises `UnansweredError`.
+            lookup: returns another server's answer to a query, or raises `UnansweredError`.
         """
         known, options = ShadowActors(connection), cache(partial(options_of, connection, sealer))
 
@@ -118,7 +118,7 @@ class Directories:
         try:
             options = read_options(LdapOptions, config)
         except OptionError as error:
-            log.warning("a domain is configured wrongly", domain_id=domain_id, reason=str(error))
+            log.warning("invalid domain configuration", domain_id=domain_id, reason=str(error))
             raise DirectoryError(f"The directory of domain {domain_id} cannot be used.") from error
         servers = LdapServers(options, self._clock.monotonic_s)
         directory = LdapDirectory(domain_id, options, servers)

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 from atoll.listing import Page
 from identity.driver.interface import Group, ReadOnlyError, User
-from identity.driver.shadow_users import ShadowActor, ShadowActors, outsider
+from identity.driver.shadow_users import ShadowActor, ShadowActors, shadow_of
 
 
 class DirectoryQuery(NamedTuple):
@@ -28,12 +28,12 @@ class UnansweredError(Exception):
     """A transaction needs an answer before it can go on.
 
     Attributes:
-        question: the question to answer.
+        query: the query that the server has to answer.
     """
 
-    def __init__(self, question: DirectoryQuery) -> None:
-        self.question = question
-        super().__init__(question.method)
+    def __init__(self, query: DirectoryQuery) -> None:
+        self.query = query
+        super().__init__(query.method)
 
 
 def translated(answer: Any) -> tuple[Any, list[ShadowActor]]:
@@ -41,10 +41,10 @@ def translated(answer: Any) -> tuple[Any, list[ShadowActor]]:
     if not isinstance(answer, User | Group | list):
         return answer, []
     if isinstance(answer, list):
-        people = [outsider(one) for one in answer]
+        people = [shadow_of(one) for one in answer]
         seen = [one._replace(id=kept.id) for one, kept in zip(answer, people, strict=True)]
         return type(answer)(seen), people
-    kept = outsider(answer)
+    kept = shadow_of(answer)
     return answer._replace(id=kept.id), [kept]
 
 
@@ -53,7 +53,7 @@ class RemoteDirectory:
 
     Args:
         known: stored users and groups of the server, with their ids.
-        lookup: returns the answer to a question, or raises `UnansweredError`.
+        lookup: returns the answer to a query, or raises `UnansweredError`.
     """
 
     def __init__(

@@ -67,7 +67,7 @@ def public_id(domain_id: str, own_id: str, *, is_group: bool) -> str:
     return sha256(about.encode() + bytes.fromhex(own_id)).hexdigest()
 
 
-def outsider(actor: User | Group) -> ShadowActor:
+def shadow_of(actor: User | Group) -> ShadowActor:
     """Return the entry to store for a user or group with the server's own id."""
     is_group = isinstance(actor, Group)
     seen_id = public_id(actor.domain_id, actor.id, is_group=is_group)

@@ -57,7 +57,7 @@ class ThreadedDirectory:
 
     async def _ask(self, method: str, arguments: tuple[object, ...]) -> Any:
         if self._open >= WAITING_MAX:
-            raise DirectoryError(f"{WAITING_MAX} questions are open already")
+            raise DirectoryError(f"{WAITING_MAX} requests are already waiting")
         self._open += 1
         try:
             with trio.fail_after(DEADLINE_S):

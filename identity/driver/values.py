@@ -57,7 +57,7 @@ def read_options(kind: type[T], config: Mapping[str, object]) -> T:
 def text(value: object) -> str:
     """Return the value, which must be text."""
     if not isinstance(value, str):
-        raise OptionError(f"must be a text, not {value!r:.50}")
+        raise OptionError(f"must be a string, not {value!r:.50}")
     return value.strip()
 
 
@@ -86,7 +86,7 @@ def whole(low: int) -> Read:
         except ValueError:
             parsed = None
         if parsed is None or isinstance(value, bool) or parsed < low:
-            raise OptionError(f"must be a whole number from {low} on, not {value!r:.50}")
+            raise OptionError(f"must be an integer of at least {low}, not {value!r:.50}")
         return parsed
 
     return read
@@ -125,7 +125,7 @@ def pairs(value: object) -> dict[str, str]:
     """Return a mapping of texts, given as `key:value`."""
     parsed = [part.partition(":") for part in listed(value)]
     if not all(one.strip() and other.strip() for one, _, other in parsed):
-        raise OptionError("must be a list of <name there>:<name here>")
+        raise OptionError("must be a list of <LDAP attribute>:<API attribute>")
     return {one.strip(): other.strip() for one, _, other in parsed}
 
 
@@ -133,5 +133,7 @@ def path(value: object) -> str:
     """Return the path of an existing file or folder."""
     parsed = name(value)
     if not Path(parsed).is_absolute() or not Path(parsed).exists():
-        raise OptionError(f"must be the absolute path of something that is there, not {parsed!r}")
+        raise OptionError(
+            f"must be the absolute path of an existing file or folder, not {parsed!r}"
+        )
     return parsed

@@ -117,7 +117,7 @@ class _Follower:
             )
         except (HttpFailedError, UnsealError) as error:
             if not self._reason:
-                log.warning("identity cannot be followed", home=self._home, reason=str(error))
+                log.warning("cannot replicate the roster", home=self._home, reason=str(error))
             self._reason = str(error)
             return False
         self._reason = ""
@@ -128,7 +128,7 @@ class _Follower:
         try:
             newest = await self._homes.newest()
         except Failure as failure:
-            log.warning("cannot look for identity elsewhere", reason=str(failure))
+            log.warning("cannot look up identity's location", reason=str(failure))
             return False
         url = "" if newest is None else f"{newest.url}/{NAME}"
         if newest is None or url == self._home:

@@ -47,7 +47,7 @@ class Tokens:
 def _open(view: RosterView, token: str) -> Claim:
     claim = _sealer(view).open(token)
     if claim is None:
-        raise RefusedBearerError("no key of ours made the token")
+        raise RefusedBearerError("the token was not encrypted with a current key")
     return claim
 
 

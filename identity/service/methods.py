@@ -85,14 +85,14 @@ async def check_password(
     Raises:
         UnknownCallerError: user or password is wrong, or the user may not log in now.
     """
-    key, user, is_outsider = await identity.read(_find_person, selector)
+    key, user, is_shadow = await identity.read(_find_person, selector)
     identity.admit_guess(key, address)
     settings, now_s = identity.settings, identity.now_s()
     if user is not None and users.is_locked_out(user, settings, now_s):
         raise UnknownCallerError(
             "too many wrong passwords", f"The account is locked for user: {user.id}."
         )
-    is_right = await _is_password(identity, user, password, is_outsider=is_outsider)
+    is_right = await _is_password(identity, user, password, is_shadow=is_shadow)
     identity.admit_guess(key, address)  # again: concurrent attempts may have failed
     if user is None or not is_right:
         identity.note_guess(key, address)
@@ -109,12 +109,12 @@ async def check_password(
 
 
 async def _is_password(
-    identity: Authenticator, user: User | None, password: str, *, is_outsider: bool
+    identity: Authenticator, user: User | None, password: str, *, is_shadow: bool
 ) -> bool:
     """Return whether a password is a user's. It takes the same time if there is no such user."""
-    if user is not None and is_outsider:
-        question = DirectoryQuery(user.domain_id, "is_password", (user, password))
-        return bool(await identity.ask(question))
+    if user is not None and is_shadow:
+        query = DirectoryQuery(user.domain_id, "is_password", (user, password))
+        return bool(await identity.ask(query))
     stored_hash = user.passwords[-1].hash if user is not None and user.passwords else NOBODY
     return await identity.run_slow(is_secret, password, stored_hash)
 
@@ -249,8 +249,8 @@ def domain_id_of(tx: Transaction, selector: Mapping[str, Any]) -> str:
 def _find_person(tx: Transaction, selector: Mapping[str, Any]) -> tuple[str, User | None, bool]:
     """Return the key for guesses, the user, and whether another server checks the password."""
     user = _find_user(tx, selector)
-    is_outsider = user is not None and tx.directory.outsider(user.id) is not None
-    return _throttle_key(tx, selector, user), user, is_outsider
+    is_shadow = user is not None and tx.directory.shadow(user.id) is not None
+    return _throttle_key(tx, selector, user), user, is_shadow
 
 
 def _note_failure(tx: Transaction, user_id: str) -> None:

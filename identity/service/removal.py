@@ -117,7 +117,7 @@ def delete_group(tx: Transaction, group_id: str) -> None:
         ForbiddenError: the directory is read-only.
     """
     groups.find(tx, group_id)
-    if tx.directory.outsider(group_id, is_group=True):
+    if tx.directory.shadow(group_id, is_group=True):
         raise ForbiddenError
     members = [user.id for user in tx.directory.members(group_id)]
     tx.directory.delete_group(group_id)

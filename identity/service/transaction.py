@@ -1,8 +1,7 @@
 """Identity's transaction, and access to the resources that are stored as rows.
 
 A service function acts only through its `Transaction`, because it runs again if it loses a
-conflict.
-It adds the roster entries that it makes outdated to `Transaction.stale`.
+conflict. It adds the roster entries that it makes outdated to `Transaction.stale`.
 """
 
 from __future__ import annotations

@@ -25,8 +25,7 @@ def caller_of(call: Call[Any], quotas: Mapping[str, int] | None = None) -> Calle
 
     Raises:
         ForbiddenError: the token has no project. Its empty project id would match every resource
-            that
-            the cloud meters.
+            that the cloud meters.
     """
     caller = any_caller_of(call, quotas)
     if not (caller.project_id or caller.is_admin or call.caller.is_system):

@@ -61,8 +61,7 @@ def read_time_s(value: object, now_s: float) -> float:
 
     Args:
         value: seconds since 1970; ISO 8601, by default in UTC; "now"; or an offset from now, such
-            as
-            "-2 hours".
+            as "-2 hours".
 
     Raises:
         InvalidError: the value has none of these forms.

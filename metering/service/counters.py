@@ -1,9 +1,8 @@
 """Turns the reported changes of metered resources into ledger entries.
 
 Each resource has a tally: its known changes, and the time up to which the ledger covers it. For
-each
-new change, only the difference from what the ledger already has is written. So notifications may
-arrive late, twice or out of order.
+each new change, only the difference from what the ledger already has is written. So notifications
+may arrive late, twice or out of order.
 """
 
 from __future__ import annotations

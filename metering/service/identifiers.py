@@ -1,6 +1,6 @@
 """Alias ids for resources whose own id is already in use.
 
-Tenants choose the ids of their Gnocchi resources and of images, so equal ids do not verify that two
+Tenants choose the ids of their Gnocchi resources and of images, so equal ids do not prove that two
 resources are the same. The second one gets an alias, and can still be looked up by its own id. An
 id that starts with the alias prefix is always aliased itself, so nobody can reserve an alias.
 """

@@ -30,8 +30,7 @@ def find_missed(tx: Transaction, kind: str, seen: Sequence[Usage]) -> list[Misse
     Args:
         kind: the polled resource type.
         seen: the usage of all existing resources, and perhaps of deleted ones. Several entries for
-            one
-            resource are in chronological order.
+            one resource are in chronological order.
     """
     now = anchors.present(tx)
     by_id: dict[str, list[Usage]] = {}
@@ -82,8 +81,7 @@ def _changes(usages: Sequence[Usage], now: Anchor, timeline: Timeline) -> list[C
     """Convert the polled states of one resource to changes.
 
     A service may report since when a state has held. Otherwise the change counts from now, which
-    favours
-    the project.
+    favours the project.
     """
     has_begun = any(change.amounts for change in timeline.changes)
     since = [

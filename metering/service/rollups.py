@@ -150,8 +150,7 @@ def trim(
     """Delete the periods that have expired under an archive policy; return their number.
 
     A period's age is relative to the metric's newest period that has begun, so that a measure in
-    the
-    future makes nothing expire.
+    the future makes nothing expire.
 
     Args:
         policy: the archive policy's name.

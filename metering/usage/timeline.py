@@ -67,8 +67,7 @@ class Timeline:
         """Return the spans in which the resource was in use.
 
         A change that repeats the current state is skipped, so a notification takes precedence over
-        a later
-        poll that saw the same state.
+        a later poll that saw the same state.
         """
         spans: list[Span] = []
         begin_ms, current = 0, None

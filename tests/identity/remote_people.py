@@ -40,8 +40,8 @@ def remote_people(tables: Connection, given: Mapping[str, object]) -> Iterator[D
     options, known = read_options(LdapOptions, given), ShadowActors(tables)
     server = LdapDirectory(DOMAIN, options, LdapServers(options, real_world().clock.monotonic_s))
 
-    def tell(question: DirectoryQuery) -> Any:
-        answer, told = translated(getattr(server, question.method)(*question.arguments))
+    def tell(query: DirectoryQuery) -> Any:
+        answer, told = translated(getattr(server, query.method)(*query.arguments))
         known.keep(known.changed(told))
         return answer
 

@@ -42,25 +42,25 @@ def test_what_values_mean(name: str, given: object, meant: object) -> None:
 WRONG: list[tuple[dict[str, Any], str]] = [
     ({"use_tls": "perhaps"}, "use_tls must be true or false"),
     ({"use_tls": 2}, "use_tls must be true or false"),
-    ({"page_size": "many"}, "page_size must be a whole number from 0 on"),
-    ({"page_size": True}, "page_size must be a whole number"),
-    ({"pool_size": 0}, "pool_size must be a whole number from 1 on"),
+    ({"page_size": "many"}, "page_size must be an integer of at least 0"),
+    ({"page_size": True}, "page_size must be an integer"),
+    ({"pool_size": 0}, "pool_size must be an integer of at least 1"),
     ({"pool_retry_delay": -1}, "pool_retry_delay must be a number of seconds"),
     ({"query_scope": "all"}, "query_scope must be one of one, sub"),
     ({"tls_req_cert": "maybe"}, "tls_req_cert must be one of demand"),
     ({"tls_cacertfile": "/none.pem"}, "tls_cacertfile must be the absolute path"),
     ({"chase_referrals": True}, "chase_referrals true is not supported"),
     ({"url": ""}, "url must not be empty"),
-    ({"url": "http://host"}, "url 'http://host' is none of ldap://host"),
-    ({"url": "ldap://host:x"}, "has no port"),
-    ({"url": "ldap://host/dc=x"}, "says more than where a server is"),
-    ({"url": "ldaps://host", "use_tls": True}, "use_tls is for ldap:// alone"),
+    ({"url": "http://host"}, "url 'http://host' must be ldap://host"),
+    ({"url": "ldap://host:x"}, "has an invalid port"),
+    ({"url": "ldap://host/dc=x"}, "must not have a path"),
+    ({"url": "ldaps://host", "use_tls": True}, "use_tls applies only to ldap://"),
     ({"user_tree_dn": "people"}, "user_tree_dn must be a distinguished name"),
-    ({"user_filter": "(a=b"}, "user_filter '(a=b' is no search filter"),
+    ({"user_filter": "(a=b"}, "user_filter '(a=b' is not a valid search filter"),
     ({"user_id_attribute": " "}, "user_id_attribute must not be empty"),
     ({"user_additional_attribute_mapping": ["a"]}, "must be a list of"),
     ({"user_additional_attribute_mapping": ["a:enabled"]}, "cannot set enabled"),
-    ({"suffix": 1}, "suffix must be a text"),
+    ({"suffix": 1}, "suffix must be a string"),
 ]
 
 
@@ -79,7 +79,7 @@ async def test_a_configuration_is_checked_when_it_is_put(cloud: IdentityCloud) -
         ({"ldap": {"use_tls": "perhaps"}}, "use_tls must be true or false, not 'perhaps'"),
         ({"ldap": {"user_allow_create": False}}, "Option user_allow_create in group ldap"),
         ({"identity": {"driver": "pam"}}, "driver must be one of sql, kvs, ldap"),
-        ({"identity": {"list_limit": 0}}, "list_limit must be a whole number from 1 on"),
+        ({"identity": {"list_limit": 0}}, "list_limit must be an integer of at least 1"),
     ):
         answer = await admin.ask("PUT", path, {"config": config})
         assert (answer.status, why in answer.json["error"]["message"]) == (403, True), answer
@@ -89,7 +89,7 @@ async def test_a_configuration_is_checked_when_it_is_put(cloud: IdentityCloud) -
     assert shown == config, "as it was given"
     change = {"config": {"ldap": {"use_tls": True}}}
     answer = await admin.ask("PATCH", path, change)
-    assert "use_tls is for ldap:// alone" in answer.json["error"]["message"]
+    assert "use_tls applies only to ldap://" in answer.json["error"]["message"]
     default = await admin.get("/v3/domains/config/ldap/default")
     assert default["config"]["ldap"]["user_enabled_mask"] == 0
     assert "password" not in default["config"]["ldap"]

@@ -183,7 +183,7 @@ class LdapDirectory:
         """
         result = self._search(kind, condition, *more)
         if not result.is_all:
-            raise DirectoryError(f"not all entries are told that match {condition:.200}")
+            raise DirectoryError(f"the server truncated the results for {condition:.200}")
         return result.found
 
     def _search(self, kind: _Kind, condition: str, *more: str) -> Entries:

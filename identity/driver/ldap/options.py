@@ -43,15 +43,15 @@ def urls(value: object) -> tuple[str, ...]:
 def _url(url: str) -> str:
     parts = urlsplit(url)
     if parts.path.strip("/") or parts.query or parts.fragment:
-        raise OptionError(f"{url!r} says more than where a server is")
+        raise OptionError(f"{url!r} must not have a path, query or fragment")
     if parts.scheme == "ldapi" and parts.netloc:
         return f"ldapi://{parts.netloc}"
     if parts.scheme not in PORTS:
-        raise OptionError(f"{url!r} is none of ldap://host, ldaps://host and ldapi://socket")
+        raise OptionError(f"{url!r} must be ldap://host, ldaps://host or ldapi://socket")
     try:
         port = parts.port or PORTS[parts.scheme]
     except ValueError as error:
-        raise OptionError(f"{url!r} has no port that can be") from error
+        raise OptionError(f"{url!r} has an invalid port") from error
     host = parts.hostname or "localhost"
     return f"{parts.scheme}://{f'[{host}]' if ':' in host else host}:{port}"
 
@@ -76,7 +76,7 @@ def condition(value: object) -> str:
         if parsed:
             parse_filter(parsed, None, False, False, None, False)
     except LDAPInvalidFilterError as error:
-        raise OptionError(f"{parsed!r} is no search filter: {error}") from error
+        raise OptionError(f"{parsed!r} is not a valid search filter: {error}") from error
     return parsed
 
 
@@ -162,4 +162,4 @@ class LdapOptions:
     def __post_init__(self) -> None:
         """Check that the options are consistent."""
         if self.use_tls and any(url.startswith("ldaps:") for url in self.url):
-            raise OptionError("use_tls is for ldap:// alone; ldaps:// begins with TLS")
+            raise OptionError("use_tls applies only to ldap://; ldaps:// always uses TLS")
