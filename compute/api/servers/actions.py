@@ -20,6 +20,8 @@ from compute.service.sagas import delete, snapshots
 from compute.service.sagas import rescue as rescue_saga
 from compute.service.transaction import Transaction
 
+NEW_IMAGE_PERMISSIONS = ("image:create_image", "image:upload_image")
+
 
 class Reboot(Body):
     """The type of a reboot."""
@@ -119,26 +121,25 @@ async def rescue(compute: Compute, call: Call[Any]) -> ResponseBody:
 
 
 async def create_image(compute: Compute, call: Call[Any]) -> ResponseBody | Response:
-    """Create an image or a backup of a server. A backup also deletes the oldest of its type."""
+    """Create an image or a backup of a server. A backup deletes those beyond its rotation."""
     caller, body = await with_owners_quotas(compute, call), payload(call)
     await compute.read(caller, quotas.check_contents, {"metadata": body.metadata})
-    what = compute, caller, call.path["server_id"], body.name, body.metadata
+    arguments = compute, caller, call.path["server_id"], body.name, body.metadata
     if isinstance(body, NewBackup):
-        image_id = await snapshots.start_backup(*what, body.backup_type, body.rotation)
+        image_id = await snapshots.start_backup(*arguments, body.backup_type, body.rotation)
     else:
         _, (root, *_) = await compute.read(
             caller, snapshots.find_with_disks, call.path["server_id"], snapshots.SNAPSHOT.name
         )
         if not root["is_hidden"]:
             call.require("volume:create_snapshot")
-        image_id = await snapshots.start_snapshot(*what, by_reference=True)
+        image_id = await snapshots.start_snapshot(*arguments, by_reference=True)
     if call.at_least(45):
         return {"image_id": image_id}
     return respond(None, 202, location=call.url(f"/images/{image_id}"))
 
 
-_NEW_IMAGE = ("image:create_image", "image:upload_image")
-_NEW_BACKUP = (*_NEW_IMAGE, "image:delete_image")
+_BACKUP_PERMISSIONS = (*NEW_IMAGE_PERMISSIONS, "image:delete_image")
 ROUTES = (
     action("os-start", plain(power.start), "start_server"),
     action("os-stop", plain(power.stop), "stop_server"),
@@ -153,8 +154,12 @@ ROUTES = (
     action("unrescue", plain(rescue_saga.unrescue), "rescue_server"),
     action("restore", plain(power.restore), "restore_server"),
     action("forceDelete", plain(delete.delete), "delete_server"),
-    action("createImage", create_image, "create_server_image", NewImage, requires=_NEW_IMAGE),
-    action("createBackup", create_image, "create_server_image", NewBackup, requires=_NEW_BACKUP),
+    action(
+        "createImage", create_image, "create_server_image", NewImage, requires=NEW_IMAGE_PERMISSIONS
+    ),
+    action(
+        "createBackup", create_image, "create_server_image", NewBackup, requires=_BACKUP_PERMISSIONS
+    ),
     action("os-resetState", reset_state, "reset_server", Reset),
     action("injectNetworkInfo", plain(inject_network_info), "reset_server"),
 )

@@ -8,10 +8,11 @@ from typing import Annotated, Any, Literal
 from atoll.failures import ForbiddenError, InvalidError
 from atoll.web import Call, Versions, caller_of
 from compute.api.bodies import Body, Name, Text
-from compute.api.calls import action, payload, with_owners_quotas
-from compute.api.servers.actions import plain
+from compute.api.calls import action, payload, server_of, with_owners_quotas
+from compute.api.servers.actions import NEW_IMAGE_PERMISSIONS, plain
 from compute.api.servers.bodies import DiskConfig
 from compute.facade import Compute
+from compute.service import servers
 from compute.service.sagas import evacuate as evacuate_saga
 from compute.service.sagas import live_migration
 from compute.service.sagas import resize as resize_saga
@@ -100,7 +101,11 @@ async def evacuate(compute: Compute, call: Call[Any]) -> None:
 
 async def shelve(compute: Compute, call: Call[Any]) -> None:
     """Shelve a server. It releases its host, and keeps its disks and addresses."""
-    await shelve_saga.shelve(compute, caller_of(call), call.path["server_id"])
+    caller, server_id = caller_of(call), (await server_of(compute, call))["id"]
+    disks = await compute.read(caller, servers.disks_of, server_id)
+    if disks and disks[0]["is_hidden"]:  # the root disk becomes an image that the user can download
+        call.require(*NEW_IMAGE_PERMISSIONS)
+    await shelve_saga.shelve(compute, caller, server_id)
 
 
 async def unshelve(compute: Compute, call: Call[Any]) -> None:
