@@ -82,7 +82,7 @@ class Compute(TransactionRunner[Transaction]):
 
     def committed(self, tx: Transaction) -> None:
         """Run the sagas that a transaction started."""
-        for server_id in tx.begun:
+        for server_id in tx.started_sagas:
             self.on_saga(server_id)
 
     def now_ms(self) -> int:
@@ -132,10 +132,10 @@ class Compute(TransactionRunner[Transaction]):
             reports.handle_report(tx, report, self.settings, known)
             return desired_state.changes_since(tx, self.cloud, epoch, report.name, known)
 
-        answer = await self.write(SYSTEM, run)
+        response = await self.write(SYSTEM, run)
         self.contact.record(self.now_ms())
         self._has_heard.set()
-        return answer
+        return response
 
     async def call_host(self, host: str, request: Body, deadline_s: float) -> Body:
         """Send a request to a host's agent, and return its response.

@@ -77,7 +77,7 @@ class Operator:
             raise OperatorError(f"{host} is disabled, and still has {left} of its servers")
 
     def _move(self, path: str, host: str, is_up: bool) -> str:
-        status = trio.run(self._settled, path)["status"]
+        status = trio.run(self._wait_until_idle, path)["status"]
         if status == "SHELVED":
             action = "shelveOffload"
         elif not is_up:
@@ -85,7 +85,7 @@ class Operator:
         else:
             action = "migrate" if status == "SHUTOFF" else "os-migrateLive"
         self.request("POST", f"{path}/action", {action: {}})
-        server = trio.run(self._settled, path)
+        server = trio.run(self._wait_until_idle, path)
         if (now := server["OS-EXT-SRV-ATTR:host"]) == host:
             raise OperatorError(
                 server.get("fault", {}).get("message", "the server is still on the host")
@@ -94,7 +94,7 @@ class Operator:
             self.request("POST", f"{path}/action", {"confirmResize": None})
         return f"is on {now or 'no host'}"
 
-    async def _settled(self, path: str) -> Any:
+    async def _wait_until_idle(self, path: str) -> Any:
         """Wait until a server has no task state, and return it."""
         with trio.move_on_after(MOVE_S):
             while True:
@@ -102,4 +102,4 @@ class Operator:
                 if not server["OS-EXT-STS:task_state"]:
                     return server
                 await trio.sleep(POLL_S)
-        raise OperatorError(f"it is still busy after {MOVE_S:g} s")
+        raise OperatorError(f"the server is still busy after {MOVE_S:g} s")

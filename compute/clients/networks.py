@@ -94,7 +94,7 @@ class Networks(Protocol):
     async def check(
         self,
         project_id: str,
-        requested: Sequence[PortRequest] | None,
+        requests: Sequence[PortRequest] | None,
         groups: Sequence[str],
         *,
         is_admin: bool = False,
@@ -111,7 +111,7 @@ class Networks(Protocol):
         """
 
     async def plug(
-        self, port_id: str, owner: Owner, requested: PortRequest, groups: Sequence[str]
+        self, port_id: str, owner: Owner, request: PortRequest, groups: Sequence[str]
     ) -> None:
         """Attach a port to a server and bind it to the server's host. Create the port if necessary.
 

@@ -49,16 +49,16 @@ _CHUNK_SIZE_BYTES = 2**20
 _KEY_CONTEXT = "atoll 2026 key that logs in to the first server"
 _IMAGE_CONTEXT = "atoll 2026 id of the first image"
 _SSH_CONFIG = """\
-# The way to the first server; written by Atoll at each start.
+# SSH settings for the first server. Atoll rewrites this file at each start.
 Host {server}
     HostName {address}
     User root
     IdentityFile "{key}"
     IdentitiesOnly yes
-    # It may be starting yet.
+    # The server may still be booting.
     ConnectTimeout 30
     ConnectionAttempts 60
-    # Each new server has a new key, and none leaves this machine on the way.
+    # Each new server has a new host key, and the traffic never leaves this machine.
     StrictHostKeyChecking no
     UserKnownHostsFile /dev/null
     LogLevel ERROR

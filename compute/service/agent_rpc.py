@@ -48,8 +48,8 @@ class GuestRpc:
 
     async def console_ticket(self, console: Console) -> tuple[str, str]:
         """Return the host's console address, and a single-use ticket for it."""
-        answer = await self._request("console_ticket", kind=console.value)
-        return answer["address"], answer["ticket"]
+        response = await self._request("console_ticket", kind=console.value)
+        return response["address"], response["ticket"]
 
     async def _request(self, operation: str, **details: object) -> Body:
         return await self.call_host(self.host, {operation: self.guest_id, **details}, DEADLINE_S)

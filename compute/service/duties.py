@@ -33,13 +33,13 @@ async def watch(compute: Compute) -> Report:
     late = await compute.read(SYSTEM, power.overdue)
     if late:
         await compute.write(SYSTEM, power.end_overdue)
-    for server_id in await compute.read(SYSTEM, evacuate.unsettled):
-        await compute.write(SYSTEM, evacuate.try_again, server_id)
+    for server_id in await compute.read(SYSTEM, evacuate.recoverable):
+        await compute.write(SYSTEM, evacuate.recover, server_id)
     stranded = []
     if compute.settings.evacuates and compute.contact.is_steady(compute.now_ms()):
         stranded = await compute.read(SYSTEM, evacuate.stranded)
     for server_id in stranded:
-        await compute.write(SYSTEM, evacuate.rescue_stranded, server_id)
+        await compute.write(SYSTEM, evacuate.evacuate_stranded, server_id)
     return {"overdue": len(late), "stranded": len(stranded)}
 
 
@@ -80,7 +80,9 @@ async def reopen_disks(compute: Compute) -> Report:
             async with limiter:
                 uri = await compute.clients.volumes.reopen(disk["attachment_id"])
         except Failure as failure:
-            log.warning("a disk is not served", server_id=disk["server_id"], reason=str(failure))
+            log.warning(
+                "re-exporting a disk failed", server_id=disk["server_id"], reason=str(failure)
+            )
             return
         if uri != disk["uri"]:
             await compute.write(SYSTEM, save_uri, disk, uri)

@@ -4,11 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from sqlalchemy import (
-    insert,
-    select,
-    update,
-)
+from sqlalchemy import insert, select, update
 
 from atoll.agent.loop import wake_up
 from atoll.quotas import check_quota
@@ -24,11 +20,11 @@ class Transaction(transaction.Transaction):
 
     Attributes:
         hosts: names of the hosts whose desired state changed.
-        begun: ids of the servers for which a saga was started.
+        started_sagas: ids of the servers for which a saga was started.
     """
 
     hosts: set[str] = field(default_factory=set)
-    begun: set[str] = field(default_factory=set)
+    started_sagas: set[str] = field(default_factory=set)
 
     def next_revision(self) -> int:
         """Increment the revision of the hosts' desired state, and return it."""

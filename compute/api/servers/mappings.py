@@ -97,8 +97,8 @@ async def plan_disks(
         replace(await _disk(compute, project_id, one, flavor), tag=one.tag or "")
         for one in mappings
     ]
-    brought = [disk.volume_id for disk in disks if disk.volume_id]
-    if len(set(brought)) < len(brought):
+    volume_ids = [disk.volume_id for disk in disks if disk.volume_id]
+    if len(set(volume_ids)) < len(volume_ids):
         raise _MappingError("a volume is named twice.")
     disks[1:1] = _rest_of_flavor(disks, flavor)
     if disks[0].volume_id:

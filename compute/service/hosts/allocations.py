@@ -92,7 +92,7 @@ def allocate_each(
         size = {"vcpus": request.vcpus, "memory_mib": request.memory_mib}
         rows = [{"server_id": id_, "host": host.name, **size} for id_, host in chosen.items()]
         tx.connection.execute(insert(ALLOCATIONS), rows)
-        _count(tx, [host.name for host in chosen.values()], **size)
+        _add_usage(tx, [host.name for host in chosen.values()], **size)
     return chosen
 
 
@@ -126,7 +126,7 @@ def reallocate(tx: Transaction, server: ServerRow, request: Request) -> str:
     obstacle = obstacle_of(host, more)
     if obstacle is None:
         larger = max(request.vcpus, old["vcpus"]), max(request.memory_mib, old["memory_mib"])
-        _hold_only(tx, server["id"], host.name, *larger)
+        _set_allocation(tx, server["id"], host.name, *larger)
         return host.name
     return allocate(tx, server["id"], request)
 
@@ -134,22 +134,24 @@ def reallocate(tx: Transaction, server: ServerRow, request: Request) -> str:
 def reconcile(tx: Transaction, server_id: str) -> None:
     """Make a server's allocations match its flavor and its current host, if any."""
     server = servers.find(tx, server_id, or_deleted=True)
-    _hold_only(
+    _set_allocation(
         tx, server_id, server["host"], server["flavor"]["vcpus"], server["flavor"]["memory_mib"]
     )
 
 
-def _hold_only(tx: Transaction, server_id: str, host: str, vcpus: int, memory_mib: int) -> None:
-    is_its = ALLOCATIONS.c.server_id == server_id
-    for row in tx.rows(select(ALLOCATIONS).where(is_its)):
-        _count(tx, [row["host"]], -row["vcpus"], -row["memory_mib"])
-    tx.delete(ALLOCATIONS, is_its)
+def _set_allocation(
+    tx: Transaction, server_id: str, host: str, vcpus: int, memory_mib: int
+) -> None:
+    of_server = ALLOCATIONS.c.server_id == server_id
+    for row in tx.rows(select(ALLOCATIONS).where(of_server)):
+        _add_usage(tx, [row["host"]], -row["vcpus"], -row["memory_mib"])
+    tx.delete(ALLOCATIONS, of_server)
     if host:
         tx.insert(ALLOCATIONS, server_id=server_id, host=host, vcpus=vcpus, memory_mib=memory_mib)
-        _count(tx, [host], vcpus, memory_mib)
+        _add_usage(tx, [host], vcpus, memory_mib)
 
 
-def _count(tx: Transaction, names: Sequence[str], vcpus: int, memory_mib: int) -> None:
+def _add_usage(tx: Transaction, names: Sequence[str], vcpus: int, memory_mib: int) -> None:
     used = update(HOSTS).values(
         vcpus_used=HOSTS.c.vcpus_used + vcpus, memory_used_mib=HOSTS.c.memory_used_mib + memory_mib
     )

@@ -60,23 +60,23 @@ def _handle_migration(tx: Transaction, report: Report, migration: MigrationRow) 
 
 
 def _handle_guest(tx: Transaction, server: ServerRow, guest: Found | None, problem: str) -> None:
-    is_well = states.is_as_desired(server["power"], server["starts"], guest)
+    is_as_desired = states.is_as_desired(server["power"], server["starts"], guest)
     reported = _stored_state(guest) | ({"problem": problem} if problem else {})
-    if is_well:
+    if is_as_desired:
         reported["as_of"] = server["revision"]
     elif problem:
         reported["troubled_ms"] = server["found"].get("troubled_ms", tx.now_ms)
     if reported != server["found"]:
         tx.update(SERVERS, SERVERS.c.id == server["id"], found=reported)
         tx.changed.add(server["id"])
-    if server["task_state"] == states.SUSPENDING and problem and not is_well:
+    if server["task_state"] == states.SUSPENDING and problem and not is_as_desired:
         _fail(tx, server, f"Server {server['id']} could not be suspended: {problem}.", 500)
         servers.notify_host(tx, server, power=Power.ON)
     elif is_troubled(tx, reported) and _follows_guest(server):
         reason = f"The host cannot run server {server['id']}: {problem}."
         _fail(tx, server, reason, states.TRANSIENT, vm_state=states.ERROR)
     else:
-        _reconcile(tx, server, guest, is_well=is_well)
+        _reconcile(tx, server, guest, is_as_desired=is_as_desired)
 
 
 def is_troubled(tx: Transaction, reported: Json) -> bool:
@@ -94,12 +94,14 @@ def _fail(tx: Transaction, server: ServerRow, reason: str, code: int, **values: 
     servers.set_fault(tx, server["id"], reason, code, task_state="", **values)
 
 
-def _reconcile(tx: Transaction, server: ServerRow, guest: Found | None, *, is_well: bool) -> None:
+def _reconcile(
+    tx: Transaction, server: ServerRow, guest: Found | None, *, is_as_desired: bool
+) -> None:
     is_transient = servers.has_transient_fault(server)
     before = states.State(server["vm_state"], server["task_state"], server["power"])
     may_heal = is_transient and before.vm == states.ERROR
     after = states.reconcile(before, server["starts"], guest, may_heal=may_heal)
-    if is_transient and is_well and after.vm != states.ERROR:
+    if is_transient and is_as_desired and after.vm != states.ERROR:
         servers.change(tx, server["id"], fault=None)
     if after == before:
         return

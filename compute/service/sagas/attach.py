@@ -106,7 +106,7 @@ def detach(tx: Transaction, server_id: str, volume_id: str) -> None:
     if disk["number"] == 0:
         raise InvalidError("Cannot detach a root device volume")
     tx.update(DISKS, DISKS.c.id == disk["id"], dies_with_server=False)
-    _leave(tx, server, "detach_volume", DISKS, disk["id"])
+    _start_detach(tx, server, "detach_volume", DISKS, disk["id"])
 
 
 def record_extension(tx: Transaction, server_id: str, volume_id: str, size_gib: int) -> None:
@@ -156,7 +156,7 @@ def unplug(tx: Transaction, server_id: str, port_id: str) -> None:
     if not tx.row(select(INTERFACES).filter_by(id=port_id, server_id=server_id)):
         raise NotFoundError(f"Port id {port_id} could not be found.")
     server = servers.find_ready(tx, server_id, "detach_interface", *_FOR_PORTS)
-    _leave(tx, server, "detach_interface", INTERFACES, port_id)
+    _start_detach(tx, server, "detach_interface", INTERFACES, port_id)
 
 
 async def forget_lost_ports(compute: Compute, server_ids: Sequence[str]) -> int:
@@ -175,7 +175,7 @@ async def forget_lost_ports(compute: Compute, server_ids: Sequence[str]) -> int:
     return len(lost)
 
 
-def _leave(tx: Transaction, server: ServerRow, action: str, table: Table, id_: str) -> None:
+def _start_detach(tx: Transaction, server: ServerRow, action: str, table: Table, id_: str) -> None:
     """Start detaching a device, unless that is already under way."""
     waiting = select(actions.SAGAS.c.facts).filter_by(server_id=server["id"], name=UNPLUG.name)
     if all(facts["id"] != id_ for facts in tx.column(waiting)):
@@ -219,11 +219,11 @@ def _is_off(server: ServerRow) -> bool:
 async def _plug(job: Job, facts: Facts) -> None:
     """Hot-plug a device and wait for the guest. A stopped guest gets it at its next start."""
 
-    def has_it(_tx: Transaction, server: ServerRow) -> bool:
+    def is_attached(_tx: Transaction, server: ServerRow) -> bool:
         return _is_off(server) or facts["id"] in server["found"]["devices"]
 
     await _set_state(job, facts)
-    await guests.wait(job, has_it, f"The {facts['table']} was not attached", DEADLINE_S)
+    await guests.wait(job, is_attached, f"The {facts['table']} was not attached", DEADLINE_S)
     if facts["table"] == DISKS.name:
         await job.compute.clients.volumes.complete(facts["id"])
 

@@ -72,7 +72,7 @@ class Job:
         return Job(self.compute, await self.compute.write(SYSTEM, run))
 
 
-def _leave(_tx: Transaction, _server: ServerRow, _facts: Facts) -> None:
+def _no_change(_tx: Transaction, _server: ServerRow, _facts: Facts) -> None:
     """Do nothing; the default for `succeed` and `fail`."""
 
 
@@ -91,8 +91,8 @@ class ServerSaga(Saga):
     """
 
     task: str = ""
-    succeed: Callable[[Transaction, ServerRow, Facts], None] = _leave
-    fail: Callable[[Transaction, ServerRow, Facts], None] = _leave
+    succeed: Callable[[Transaction, ServerRow, Facts], None] = _no_change
+    fail: Callable[[Transaction, ServerRow, Facts], None] = _no_change
 
     def start(
         self, tx: Transaction, server: ServerRow, action: str = "", /, **facts: object
@@ -104,7 +104,7 @@ class ServerSaga(Saga):
         if self.task not in ("", server["task_state"]):
             fault = server["fault"] if server["vm_state"] == states.ERROR else None
             servers.change(tx, server["id"], task_state=self.task, fault=fault)
-        tx.begun.add(server["id"])
+        tx.started_sagas.add(server["id"])
         return number
 
 

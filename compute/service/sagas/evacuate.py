@@ -48,10 +48,10 @@ def evacuate(tx: Transaction, server_id: str, host: str = "", *, stops: bool = F
 
 def _is_due(tx: Transaction) -> ColumnElement[bool]:
     """Return the SQL condition for launched servers with no task and no recent fault."""
-    has_rested = SERVERS.c.fault.is_(None) | (
+    may_retry = SERVERS.c.fault.is_(None) | (
         SERVERS.c.updated_at < format_time_ms(tx.now_ms - RETRY_MS)
     )
-    return (SERVERS.c.task_state == "") & (SERVERS.c.launched_at != "") & has_rested
+    return (SERVERS.c.task_state == "") & (SERVERS.c.launched_at != "") & may_retry
 
 
 def _should_run(server: ServerRow) -> bool:
@@ -76,7 +76,7 @@ def stranded(tx: Transaction, *conditions: ColumnElement[bool]) -> list[str]:
     return [row["id"] for row in rows if _should_run(row)]
 
 
-def rescue_stranded(tx: Transaction, server_id: str) -> None:
+def evacuate_stranded(tx: Transaction, server_id: str) -> None:
     """Evacuate a server if its host is still down. If no other host fits, record a fault."""
     if not stranded(tx, SERVERS.c.id == server_id):
         return
@@ -91,7 +91,7 @@ def rescue_stranded(tx: Transaction, server_id: str) -> None:
         servers.set_fault(tx, server_id, reason, states.TRANSIENT, vm_state=state)
 
 
-def unsettled(tx: Transaction, *conditions: ColumnElement[bool]) -> list[str]:
+def recoverable(tx: Transaction, *conditions: ColumnElement[bool]) -> list[str]:
     """Return the ids of servers on live hosts that a failed saga left without a guest."""
     is_up = SERVERS.c.host.in_(select(HOSTS.c.name).where(hosts.is_up(tx)))
     left = select(SERVERS).filter_by(deleted_at="", vm_state=states.ERROR, is_defined=False)
@@ -102,9 +102,9 @@ def unsettled(tx: Transaction, *conditions: ColumnElement[bool]) -> list[str]:
     ]
 
 
-def try_again(tx: Transaction, server_id: str) -> None:
-    """Start recovering a server's disks, ports and guest, if it is still `unsettled`."""
-    if unsettled(tx, SERVERS.c.id == server_id):
+def recover(tx: Transaction, server_id: str) -> None:
+    """Start recovering a server's disks, ports and guest, if it is still `recoverable`."""
+    if recoverable(tx, SERVERS.c.id == server_id):
         server = servers.find(tx, server_id)
         moves = tx.rows(select(migrations.MIGRATIONS).filter_by(server_id=server_id))
         left = sorted({move[end] for move in moves for end in ("source", "destination")})

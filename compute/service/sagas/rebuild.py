@@ -44,7 +44,7 @@ def rebuild(
         "image_properties": image.for_guests(),
     }
     servers.change(tx, server_id, **new)
-    stays = [row for row in others if not row["role"] or keeps_ephemeral]
+    kept = [row for row in others if not row["role"] or keeps_ephemeral]
     REBUILD.start(
         tx,
         server,
@@ -54,7 +54,7 @@ def rebuild(
         keeps_ephemeral=keeps_ephemeral,
         before={name: value for name, value in server.items() if name in new},
         power=Power.OFF if server["vm_state"] == states.STOPPED else Power.ON,
-        is_abrupt=not keeps_root and not stays,  # no disk survives, so skip the shutdown
+        is_abrupt=not keeps_root and not kept,  # no disk survives, so skip the shutdown
     )
 
 
