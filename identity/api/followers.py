@@ -7,7 +7,7 @@ from starlette.responses import Response
 from atoll.web import Call, Limits, Route
 from atoll.web.app import read_body
 from identity.facade import Identity
-from identity.service.followers import answer
+from identity.service.followers import respond
 
 PATH = "/v3/roster"
 _SHORT = Limits(body_size_bytes_max=1024)
@@ -15,8 +15,8 @@ _SHORT = Limits(body_size_bytes_max=1024)
 
 async def tell_changes(identity: Identity, call: Call[None]) -> Response:
     """Return the roster's changes to a machine of the cluster, which encrypts its request."""
-    question = await read_body(call.request, _SHORT.body_size_bytes_max)
-    changes = await identity.read(answer, question)
+    body = await read_body(call.request, _SHORT.body_size_bytes_max)
+    changes = await identity.read(respond, body)
     return Response(changes, media_type="application/octet-stream")
 
 

@@ -22,7 +22,7 @@ from identity.defaults import NAME
 from identity.roster.entries import SECRETS_CONTEXT
 from identity.roster.file import RosterFile
 from identity.roster.folder import IdentityFolder
-from identity.service.followers import make_question, take_answer
+from identity.service.followers import apply_response, encode_request
 from identity.settings import IdentitySettings
 
 INTERVAL_S = 0.5
@@ -106,14 +106,14 @@ class _Follower:
 
     async def _ask(self, client: HttpClient) -> bool:
         """Request and apply changes; return whether identity answered."""
-        question = make_question(self._sealer, self._roster, wall_s(self._world.clock))
+        request = encode_request(self._sealer, self._roster, wall_s(self._world.clock))
         target = urlsplit(self._home).path.rstrip("/") + PATH
         try:
-            answer = await client.request("POST", target, (), question)
+            answer = await client.request("POST", target, (), request)
             if answer.status != 200:
                 raise HttpFailedError(f"{self._home} answered {answer.status}")
             await self._world.threads.run(
-                take_answer, self._sealer, self._roster, question, answer.body
+                apply_response, self._sealer, self._roster, request, answer.body
             )
         except (HttpFailedError, UnsealError) as error:
             if not self._reason:

@@ -17,7 +17,7 @@ from identity.roster.file import RosterFile
 from identity.roster.folder import IdentityFolder
 from identity.roster.offline import RosterUsers
 from identity.roster.tokens import Tokens
-from identity.service.followers import make_question, take_answer
+from identity.service.followers import apply_response, encode_request
 from tests.chassis.asgi_client import ask
 from tests.identity.identity_cloud import IdentityCloud, open_cloud
 
@@ -36,10 +36,10 @@ class OtherMachine:
 
     async def follow(self) -> int:
         """Ask once; return how many entries changed."""
-        question = make_question(self.sealer, self.roster, self.cloud.identity.now_s())
+        question = encode_request(self.sealer, self.roster, self.cloud.identity.now_s())
         answer = await ask(self.cloud.app, "POST", "/v3/roster", body=question)
         assert answer.status == 200, answer
-        return take_answer(self.sealer, self.roster, question, answer.body)
+        return apply_response(self.sealer, self.roster, question, answer.body)
 
     def knows(self, user_id: str) -> bool:
         """Return whether there is such a user."""
@@ -71,13 +71,13 @@ async def test_another_machine_learns_of_each_change(
 
 
 async def test_nobody_else_can_ask_or_answer(cloud: IdentityCloud, other: OtherMachine) -> None:
-    question = make_question(other.sealer, other.roster, cloud.identity.now_s())
+    question = encode_request(other.sealer, other.roster, cloud.identity.now_s())
     for wrong in (b"", question[:-1], bytes(100)):
         assert (await ask(cloud.app, "POST", "/v3/roster", body=wrong)).status == 401
     answer = await ask(cloud.app, "POST", "/v3/roster", body=question)
-    another = make_question(other.sealer, other.roster, cloud.identity.now_s())
+    another = encode_request(other.sealer, other.roster, cloud.identity.now_s())
     with pytest.raises(UnsealError):
-        take_answer(other.sealer, other.roster, another, answer.body)
+        apply_response(other.sealer, other.roster, another, answer.body)
     cloud.clock.ahead_s += 3600
     assert (await ask(cloud.app, "POST", "/v3/roster", body=question)).status == 401
 
