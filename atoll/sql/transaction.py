@@ -38,7 +38,7 @@ from sqlalchemy import (
 from atoll.failures import NotFoundError
 from atoll.ids import new_uuid
 from atoll.json_types import Json
-from atoll.sql.typed_table import RowT, TypedTable
+from atoll.sql.typed_table import PlainTable, RowT, TypedTable
 from atoll.times import TimeFormat, format_time_ms
 from atoll.world import Random
 
@@ -148,15 +148,15 @@ class Transaction:
         return bool(self.column(select(literal(1)).where(*conditions).limit(1)))
 
     @overload
-    def where(  # type: ignore[overload-overlap]
+    def where(
         self, table: TypedTable[RowT], /, *conditions: ColumnElement[bool], **values: str | int
     ) -> list[RowT]: ...
     @overload
     def where(
-        self, table: Table, /, *conditions: ColumnElement[bool], **values: str | int
+        self, table: PlainTable, /, *conditions: ColumnElement[bool], **values: str | int
     ) -> list[Json]: ...
     def where(
-        self, table: Table, /, *conditions: ColumnElement[bool], **values: str | int
+        self, table: Any, /, *conditions: ColumnElement[bool], **values: str | int
     ) -> list[Any]:
         """Return the rows that meet the conditions and have the given column values."""
         query = _select_by(table, self.ORDER, *values)
@@ -164,18 +164,18 @@ class Transaction:
         return _as_dicts(self.connection.execute(query, values))
 
     @overload
-    def find(self, table: TypedTable[RowT], id_: str) -> RowT | None: ...  # type: ignore[overload-overlap]
+    def find(self, table: TypedTable[RowT], id_: str) -> RowT | None: ...
     @overload
-    def find(self, table: Table, id_: str) -> Json | None: ...
-    def find(self, table: Table, id_: str) -> Any:
+    def find(self, table: PlainTable, id_: str) -> Json | None: ...
+    def find(self, table: Any, id_: str) -> Any:
         """Return the row with an id, or None."""
         return next(iter(self.where(table, id=id_)), None) if id_ else None
 
     @overload
-    def get(self, table: TypedTable[RowT], id_: str, kind: str = "") -> RowT: ...  # type: ignore[overload-overlap]
+    def get(self, table: TypedTable[RowT], id_: str, kind: str = "") -> RowT: ...
     @overload
-    def get(self, table: Table, id_: str, kind: str = "") -> Json: ...
-    def get(self, table: Table, id_: str, kind: str = "") -> Any:
+    def get(self, table: PlainTable, id_: str, kind: str = "") -> Json: ...
+    def get(self, table: Any, id_: str, kind: str = "") -> Any:
         """Return the row with an id. `kind` names it in the error, instead of the table's name.
 
         Raises:
@@ -187,10 +187,10 @@ class Transaction:
         return row
 
     @overload
-    def by_id(self, table: TypedTable[RowT], ids: Iterable[str | None]) -> dict[str, RowT]: ...  # type: ignore[overload-overlap]
+    def by_id(self, table: TypedTable[RowT], ids: Iterable[str | None]) -> dict[str, RowT]: ...
     @overload
-    def by_id(self, table: Table, ids: Iterable[str | None]) -> dict[str, Json]: ...
-    def by_id(self, table: Table, ids: Iterable[str | None]) -> dict[str, Any]:
+    def by_id(self, table: PlainTable, ids: Iterable[str | None]) -> dict[str, Json]: ...
+    def by_id(self, table: Any, ids: Iterable[str | None]) -> dict[str, Any]:
         """Return the rows with the given ids, keyed by id. Empty and unknown ids are skipped."""
         unique = set(filter(None, ids))
         rows = self.where(table, table.c.id.in_(unique)) if unique else []
@@ -202,10 +202,10 @@ class Transaction:
         return key and key[0]
 
     @overload
-    def create(self, table: TypedTable[RowT], /, **values: object) -> RowT: ...  # type: ignore[overload-overlap]
+    def create(self, table: TypedTable[RowT], /, **values: object) -> RowT: ...
     @overload
-    def create(self, table: Table, /, **values: object) -> Json: ...
-    def create(self, table: Table, /, **values: object) -> Any:
+    def create(self, table: PlainTable, /, **values: object) -> Json: ...
+    def create(self, table: Any, /, **values: object) -> Any:
         """Insert a row and return it. Its id, times, user and project are filled in by default."""
         defaults = {"project_id": self.caller.project_id, "user_id": self.caller.user_id}
         defaults |= {"id": self.new_id(), "created_at": self.now(), "updated_at": self.now()}

@@ -12,14 +12,26 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Generic, TypeVar
+from typing import Generic, NewType, Protocol, TypeVar
 
 from sqlalchemy import Table
 
 RowT = TypeVar("RowT", bound=Mapping[str, object])
+_TypedName = NewType("_TypedName", str)
 
 
 class TypedTable(Table, Generic[RowT]):
     """A table whose rows a `Transaction` returns as a `TypedDict`."""
 
     inherit_cache = True
+    fullname: _TypedName  # the narrower type keeps it from matching `PlainTable`
+
+
+class PlainTable(Protocol):
+    """Any `Table` but a `TypedTable`, for the overloads that return untyped rows.
+
+    If a `TypedTable` matched those too, mypy would return `Any` for each row type with an `Any` or
+    `Json` column, and check none of its keys.
+    """
+
+    fullname: str

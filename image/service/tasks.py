@@ -87,7 +87,7 @@ def begin(
     if plan.method != COPY:
         images.put(tx, image["id"], status=IMPORTING)
     quotas.check(tx, limits, image["owner"], quotas.UPLOADS, quotas.SIZE)
-    task: TaskRow = tx.create(
+    return tx.create(
         tasks,
         image_id=image_id,
         number=1 + max((task["number"] for task in others), default=0),
@@ -100,12 +100,11 @@ def begin(
         attempts=0,
         message="",
     )
-    return task
 
 
 def get(tx: Transaction, task_id: str) -> TaskRow:
     """Return a task of the caller's project; raises NotFoundError."""
-    task: TaskRow = tx.get(tasks, task_id, "task")
+    task = tx.get(tasks, task_id, "task")
     if not images.owns(tx.caller, task["owner"]):
         raise NotFoundError("task", task_id)
     return task

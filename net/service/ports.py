@@ -383,7 +383,7 @@ def _drop_stale_references(tx: Transaction, port_id: str, kept: Sequence[str]) -
         (model.local_associations, "fixed_port_id", "fixed_ip"),
         (model.local_ips, "local_port_id", "local_ip_address"),
     ):
-        for row in tx.where(table, **{key: port_id}):
+        for row in tx.rows(select(table).filter_by(**{key: port_id})):
             if row[address] not in kept:
                 tx.touch("router", row.get("router_id"))
                 tx.touch("network", *tx.column(served.filter_by(local_ip_id=row["id"])))
