@@ -66,7 +66,7 @@ def catalog(
     listed = [] if file else trio.run(_logged_in().request, "GET", "/v2/catalog")["entries"]
     entries = own or {one["name"]: one for one in listed}
     if unknown := [name for name in names if name not in entries]:
-        raise OperatorError(f"the catalogue has no {unknown[0]}; there are {', '.join(entries)}")
+        raise OperatorError(f"the catalog has no {unknown[0]}; there are {', '.join(entries)}")
     if not names and not wants_all:
         for name, entry in entries.items():
             click.echo(f"{name:<16} {entry['title']:<20} {entry['url']}")

@@ -181,8 +181,7 @@ deleted_images = Table(
     METADATA,
     Column("id", String(_ID), primary_key=True),
 )
-"""Ids are never reused, because servers, bases and other clouds assume that the data is the same.
-"""
+"""Ids are never reused: servers, bases and other clouds assume that an id's data never changes."""
 
 tasks = TypedTable[TaskRow](
     "tasks",

@@ -149,7 +149,7 @@ def _dynamic_vhd(sample: Sample) -> int:
 def _fixed_vhd(sample: Sample) -> int:
     size, kind = Sample(sample.tail[-_SECTOR:]).fields(">48xQ4xI", 0)
     if kind != _VHD_FIXED:
-        raise InvalidError("The image is damaged: it ends as a dynamic VHD, and begins as none.")
+        raise InvalidError("The image is damaged: it has a dynamic VHD's footer but no header.")
     return _covered(size, sample.size_bytes - _SECTOR)
 
 

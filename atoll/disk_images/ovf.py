@@ -98,8 +98,8 @@ def _parse(data: bytes) -> Element:
     try:
         declared = _ENCODING.match(data := data.lstrip())  # expat lacks the East Asian encodings
         if declared and codecs.lookup(declared[1].decode()).name in _QUADRATIC_CODECS:
-            raise LookupError(f"{declared[1][:20].decode()} is no character set")
+            raise LookupError(f"{declared[1][:20].decode()} is not a character set")
         parser.Parse(data.decode(declared[1].decode()) if declared else data, True)
     except (expat.ExpatError, LookupError, ValueError) as error:
-        raise InvalidError(f"The OVA's description is no XML: {error}.") from error
+        raise InvalidError(f"The OVA's description is not valid XML: {error}.") from error
     return builder.close()

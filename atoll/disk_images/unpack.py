@@ -153,7 +153,7 @@ def _archive(layer: _Layer, write: Callable[[bytes], object], size_bytes_max: in
             if member.isdir() or name.endswith(_NO_DISKS) or name.startswith("._"):  # of macOS
                 continue
             if not member.isreg() or (file := archive.extractfile(member)) is None:
-                raise UnsafeImageError(f"{member.name[:100]!r} in the archive is no plain file.")
+                raise UnsafeImageError(f"{member.name[:100]!r} in the archive is not a plain file.")
             if name.endswith(".ovf"):
                 description = read_description(file.read(DESCRIPTION_SIZE_BYTES_MAX))
             elif disk is not None:

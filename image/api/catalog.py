@@ -43,7 +43,7 @@ async def refresh_entry(images: Images, call: Call[Refresh]) -> ResponseBody:
     caller, name = caller_of(call), call.path["name"]
     entry = call.body.entry or (await _entries(images)).get(name)
     if entry is None:
-        raise NotFoundError("entry of the catalogue", name[:64])
+        raise NotFoundError("catalog entry", name[:64])
     if call.body.entry:
         protections_of(images, call).check_change({}, entry.properties)
     check_url(entry.url, images.settings)
@@ -78,7 +78,7 @@ async def _entries(images: Images) -> dict[str, Entry]:
     try:
         return await images.world.threads.run(read_catalog, images.settings.catalog_file)
     except InvalidError as error:
-        raise UnavailableError(f"The cloud's catalogue cannot be used: {error}.") from error
+        raise UnavailableError(f"The cloud's catalog cannot be used: {error}.") from error
 
 
 ROUTES = (

@@ -147,9 +147,8 @@ class _Definitions:
 
     async def create(self, images: Images, call: Call[Any]) -> ResponseBody:
         """Add a definition."""
-        return (await self._set(images, call, lambda old: [*old[self.name], call.body.stored()]))[
-            -1
-        ]
+        new = call.body.stored()
+        return (await self._set(images, call, lambda old: [*old[self.name], new]))[-1]
 
     async def create_tag(self, images: Images, call: Call[None]) -> ResponseBody:
         """Add a tag."""

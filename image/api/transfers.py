@@ -104,9 +104,8 @@ async def download_image(images: Images, call: Call[None]) -> Response:
         raise HttpError(416, "The image has no such range.", headers)
     if spans and len(spans) > 1:
         raise InvalidError("An image is read one range at a time.")
-    probe = partial(
-        images.data.jobs.drain, sink=_drop
-    )  # fail while an error status can still be sent
+    # Read one byte first, to fail while an error status can still be sent.
+    probe = partial(images.data.jobs.drain, sink=_drop)
     await images.cache.send(image, 0, min(1, size_bytes), probe)
     return _Download(images, image, spans[0] if spans else None)
 

@@ -73,21 +73,19 @@ async def read_bundle(
             except NotFoundError as error:
                 raise InvalidError(f"A part of the bundle is missing: {name}.") from error
             if digest.hexdigest() != sha1:
-                raise InvalidError(f"A part has not the digest that the manifest says: {name}.")
+                raise InvalidError(f"Part {name} does not match its digest in the manifest.")
 
     def write(piece: bytes) -> None:
         trio.from_thread.run(sink, piece)
 
     async def unpack(chunks: Chunks) -> None:
         source = Blocking(Splitter(chunks))
+        own_thread = threads.limited(1)  # it is occupied for the whole stream
         try:
-            await threads.limited(1).run(
-                _unpack, bundle, source, write
-            )  # the thread is occupied for the whole stream
+            await own_thread.run(_unpack, bundle, source, write)
         except InvalidError:
-            async for (
-                _
-            ) in chunks:  # a damaged part is the real cause, and is detected only at its end
+            # A damaged part may be the real cause, and is detected only at its end.
+            async for _ in chunks:
                 pass
             raise
 
@@ -97,9 +95,8 @@ async def read_bundle(
 
 
 def _unpack(bundle: Bundle, source: Readable, write: Callable[[bytes], object]) -> None:
-    decrypted = cast(
-        Any, _Decrypted(source, bundle)
-    )  # gzip expects a full file object, but only reads
+    # gzip expects a full file object, but only reads.
+    decrypted = cast(Any, _Decrypted(source, bundle))
     archive = _Archive(gzip.GzipFile(mode="rb", fileobj=decrypted))
     try:
         with tarfile.open(mode="r|", fileobj=cast(Any, archive), bufsize=2**18) as members:
@@ -107,7 +104,7 @@ def _unpack(bundle: Bundle, source: Readable, write: Callable[[bytes], object]) 
             if not member or not member.isreg() or not (disk := members.extractfile(member)):
                 raise InvalidError("The bundle's archive does not begin with a plain file.")
             if member.size != bundle.size_bytes:
-                raise InvalidError("The bundle's disk has not the size that the manifest says.")
+                raise InvalidError("The bundle's disk does not match the size in the manifest.")
             archive.remaining_bytes += member.size
             while piece := disk.read(PIECE_SIZE_BYTES):
                 write(piece)
@@ -118,7 +115,7 @@ def _unpack(bundle: Bundle, source: Readable, write: Callable[[bytes], object]) 
         message = "The bundle cannot be decrypted and unpacked with the keys in its manifest."
         raise InvalidError(message) from None
     if archive.digest.hexdigest() != bundle.sha1:
-        raise InvalidError("The whole bundle has not the digest that the manifest says.")
+        raise InvalidError("The whole bundle does not match the digest in the manifest.")
 
 
 class _Decrypted:
@@ -156,6 +153,6 @@ class _Archive:
         data = self._source.read(size)
         self.remaining_bytes -= len(data)
         if self.remaining_bytes < 0:
-            raise InvalidError("The bundle's archive has more in it than one disk.")
+            raise InvalidError("The bundle's archive contains more than one disk.")
         self.digest.update(data)
         return data

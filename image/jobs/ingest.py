@@ -72,7 +72,7 @@ class Intake:
                 nursery.start_soon(consume, receiver)
             await source(take)
             if self.size_bytes_due not in (None, self.size_bytes):
-                raise InvalidError(f"{self.size_bytes} bytes came, not {self.size_bytes_due}.")
+                raise InvalidError(f"Received {self.size_bytes} bytes, not {self.size_bytes_due}.")
             await pass_on()
             for sender, _ in channels:
                 sender.close()
@@ -80,7 +80,7 @@ class Intake:
     def _count(self, size_bytes: int) -> None:
         self.size_bytes += size_bytes
         if self.size_bytes_due is not None and self.size_bytes > self.size_bytes_due:
-            raise InvalidError(f"More bytes came than {self.size_bytes_due}.")
+            raise InvalidError(f"Received more than the announced {self.size_bytes_due} bytes.")
         check_size(max(self.size_bytes, self.size_bytes_due or 0), self.size_bytes_max)
 
     async def digest(self, algorithm: str, chunks: Chunks) -> None:

@@ -38,10 +38,8 @@ class Parts:
         data, part_size_bytes_min = self.data, -(-size_bytes // PARTS_MAX)
         if image["status"] == UPLOADING:
             location = await self._find(image)
-            if size_bytes != location["size"] or part_size_bytes not in (
-                None,
-                location["part_size"],
-            ):
+            has_other_parts = part_size_bytes not in (None, location["part_size"])
+            if size_bytes != location["size"] or has_other_parts:
                 sizes = f"{location['size']} bytes in parts of {location['part_size']}"
                 raise ConflictError(f"The image waits for {sizes}.")
             return

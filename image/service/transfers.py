@@ -264,7 +264,9 @@ class Data:
                 left -= 1
             except Failure as failure:
                 failed_stores.add(location["store"])
-                log.warning("bytes wait for removal", store=location["store"], reason=str(failure))
+                log.warning(
+                    "image data cannot be deleted yet", store=location["store"], reason=str(failure)
+                )
         return left
 
     async def _remove(self, location: LocationRow) -> None:

@@ -63,7 +63,7 @@ def claim(tx: Transaction, location: LocationRow, status: str, limits: Limits) -
     """
     image = images.row(tx, location["image_id"])
     if image["status"] != QUEUED:
-        raise ConflictError(f"An image that is {image['status']} takes no data.")
+        raise ConflictError(f"The image is {image['status']}; only a queued one accepts data.")
     _refuse_signed(image)
     locations.add(tx, location)
     images.put(tx, image["id"], status=status, data=location["id"], updated_at=tx.now())
@@ -104,7 +104,7 @@ def validate(
     if container == "bare":
         container = image["container_format"] or container
         if container == "compressed" and is_disk(image):
-            raise InvalidError("The image is said to be compressed, but not by gzip, xz or zstd.")
+            raise InvalidError("The image is declared compressed, but is not gzip, xz or zstd.")
     own = properties_of(image["extra"])
     offered = list(content.properties.items())[: max(0, PROPERTIES_MAX - len(own))]
     return {

@@ -154,12 +154,12 @@ async def test_a_bad_bundle_fails_with_its_cause(user: User) -> None:
     told = await user.fails({MANIFEST: good, "disk.part.0": first})
     assert told == "A part of the bundle is missing: of/today/disk.part.1."
     told = await user.fails({**files, "disk.part.0": bytes(2**23)})  # longer than all buffers
-    assert told == "A part has not the digest that the manifest says: of/today/disk.part.0."
+    assert told == "Part of/today/disk.part.0 does not match its digest in the manifest."
     assert "parts are too large" in await user.fails({"disk.part.0": bytes(12 * 2**20)})
     await user.upload(files)
     for name, value, cause in (
-        ("digest", "0" * 40, "whole bundle has not the digest"),
-        ("size", len(DISK) - 1, "has not the size"),
+        ("digest", "0" * 40, "whole bundle does not match the digest"),
+        ("size", len(DISK) - 1, "does not match the size"),
         ("size", 2**40, "unpacks to more"),
     ):
         assert cause in await user.fails({MANIFEST: with_value(good, name, value)})
@@ -167,8 +167,8 @@ async def test_a_bad_bundle_fails_with_its_cause(user: User) -> None:
     link.type, header.type, header.size = tarfile.SYMTYPE, tarfile.XHDTYPE, 2**32
     for spoil, cause in (
         (lambda _: link.tobuf(), "plain file"),
-        (lambda _: header.tobuf() + bytes(2**23), "more in it than one disk"),
-        (lambda archive: archive + bytes(2**23), "more in it than one disk"),
+        (lambda _: header.tobuf() + bytes(2**23), "more than one disk"),
+        (lambda archive: archive + bytes(2**23), "more than one disk"),
         (lambda archive: archive[: 2**21], UNREADABLE),
     ):
         assert cause in await user.fails(user.bundle(archive_as=spoil))

@@ -147,13 +147,13 @@ def test_an_ova_describes_itself(encoding: str) -> None:
         ("cut off", lambda: converted("vdi")[: 2**16]),
         ("cut off", lambda: iso(1025)),
         ("another archive", lambda: gzip.compress(gzip.compress(DISK))),
-        ("no plain file", lambda: archive({"disk.vmdk": "elsewhere"})),
+        ("not a plain file", lambda: archive({"disk.vmdk": "elsewhere"})),
         ("several disks", lambda: archive({"a": DISK, "b": DISK})),
         ("no disk", lambda: archive({"a.mf": b""})),
         ("cannot be unpacked", lambda: ova()[:50_000]),
         ("outside", lambda: ova(DESCRIPTION.replace("disk.vmdk", "../disk").encode())),
         ("DOCTYPE", lambda: ova(b'<!DOCTYPE a [<!ENTITY b "c">]><a>&b;</a>')),
-        ("no XML", lambda: ova(b"<a>")),
+        ("not valid XML", lambda: ova(b"<a>")),
     ],
 )
 def test_refusals(reason: str, make: Callable[[], bytes]) -> None:

@@ -39,7 +39,7 @@ async def test_a_refused_upload_leaves_nothing(cloud: IdentityCloud, guest: Pers
         (converted("qcow2", "-B", "disk", "-F", "raw"), {}, 400, "backing file"),
         (b"<html>Not Found</html>", {}, 400, "is raw"),
         (good, {"content_md5": "0" * 32}, 400, "checksum is wrong"),
-        (good, {"x_openstack_image_size": "7"}, 400, "More bytes"),
+        (good, {"x_openstack_image_size": "7"}, 400, "more than the announced"),
         (good, {"x_openstack_image_size": "7000000"}, 400, "not 7000000"),
         (good, {"x_openstack_image_size": "70000000"}, 413, "16777216"),
         (good[:24] + (2**25).to_bytes(8) + good[32:], {}, 413, "16777216"),

@@ -90,7 +90,7 @@ def test_wildcards_of_ec2():
     [
         (b"<a>" * 50_000 + b"</a>" * 50_000, "64 levels"),
         (b"<a>" + b"<b/>" * 60_000 + b"</a>", "50000 elements"),
-        (b'<?xml version="1.0" encoding="punycode"?><a/>-', "no character set"),
+        (b'<?xml version="1.0" encoding="punycode"?><a/>-', "not a character set"),
     ],
     ids=range(3),
 )

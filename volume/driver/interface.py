@@ -56,7 +56,7 @@ class Driver(Protocol):
         """Return version stamps for some of a disk's chunks. Equal stamps imply equal data."""
 
     def filling(self, disk_id: str, size_bytes: int) -> AbstractAsyncContextManager[Blocks]:
-        """Yield a zeroed buffer disk, which becomes `disk_id` on success unless that exists."""
+        """Yield a zeroed temporary disk, which on success becomes `disk_id` unless that exists."""
 
     def reading(self, disk_id: str) -> AbstractAsyncContextManager[Blocks]:
         """Open a disk that is not exported, for reading."""

@@ -202,7 +202,7 @@ def detach(tx: Transaction, attachment_id: str, *, is_owner: bool = False) -> No
     """Delete an attachment. Its export is closed before the volume is exported again.
 
     Args:
-        is_owner: whether the compute service is the caller, or the detachment is forced.
+        is_owner: whether the compute service is the caller, or an administrator resets the status.
 
     Raises:
         ConflictError: the compute service created the attachment, and `is_owner` is false.
@@ -260,10 +260,8 @@ def expire_late(tx: Transaction, connected: Mapping[str, bool | None]) -> int:
     reachable = {id_ for name, _, id_ in late_exports(tx) if backends.get(tx, name).is_up}
     count = 0
     for attachment in tx.late(attachments):
-        id_, may_wait = (
-            attachment["id"],
-            tx.now_ms < attachment["deadline_ms"] + liveness.VOLUME.down_ms,
-        )
+        id_ = attachment["id"]
+        may_wait = tx.now_ms < attachment["deadline_ms"] + liveness.VOLUME.down_ms
         if may_wait and id_ in reachable and connected.get(id_) is None:
             if id_ in connected:
                 _mark_unconfirmed(tx, attachment)

@@ -204,8 +204,7 @@ def reset(tx: Transaction, table: Table, row: OwnedRow, status: str) -> None:
     """Reset a resource's status, and fail its pending tasks so that they do not change it later."""
     for pending in tasks.of_subject(tx, row["id"]):
         _fail(tx, pending, "An administrator has reset the state.")
-    offers = tx.where(model.transfers, volume_id=row["id"])
-    tx.remove(model.transfers, *(one["id"] for one in offers))
+    tx.delete(model.transfers, model.transfers.c.volume_id == row["id"])
     deadline_ms = 0 if status in _STABLE else tx.client_deadline_ms
     tx.change(table, row["id"], status=status, deadline_ms=deadline_ms)
 

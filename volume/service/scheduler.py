@@ -188,8 +188,8 @@ def mismatch(backend: Backend, specs: Mapping[str, str | None]) -> str:
 def matches(value: object, spec: str) -> bool:
     """Return whether a capability meets an extra spec such as "<is> True" or ">= 10"."""
     match spec.split():
-        case ["<is>", truth]:
-            return str(value).lower() == truth.lower()
+        case ["<is>", boolean]:
+            return str(value).lower() == boolean.lower()
         case ["<in>", part]:
             return part in str(value)
         case ["<or>", *choices]:

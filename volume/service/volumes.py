@@ -334,9 +334,7 @@ def delete(
         close(tx, volume, attachment)
     if not keeps_disk:
         tasks.delete_disk(tx, volume)
-    tx.remove(
-        transfers, *(attachment["id"] for attachment in tx.where(transfers, volume_id=volume_id))
-    )
+    tx.delete(transfers, transfers.c.volume_id == volume_id)
     tx.remove(volumes, volume_id)
     metered.report(tx, volume, is_gone=True)
 

@@ -123,11 +123,8 @@ def switch_service(tx: Transaction, call: Call[Target]) -> ResponseBody:
 def freeze(tx: Transaction, call: Call[Target]) -> Response:
     """Freeze or thaw a back end. A frozen one creates and deletes no volumes or snapshots."""
     is_frozen = call.request.scope["path"].rstrip("/").endswith("/freeze")
-    if not (
-        members := [
-            backend for backend in _members(tx, call.body) if backend.is_frozen != is_frozen
-        ]
-    ):
+    members = [backend for backend in _members(tx, call.body) if backend.is_frozen != is_frozen]
+    if not members:
         raise InvalidError(
             f"There is no such service that is {'thawed' if is_frozen else 'frozen'}."
         )

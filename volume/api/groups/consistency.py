@@ -127,7 +127,10 @@ def clone_group(tx: Transaction, call: Call[Any]) -> ResponseBody:
     source_id, snapshot_id = params.source_cgid or "", params.cgsnapshot_id or ""
     if bool(source_id) == bool(snapshot_id):
         raise InvalidError("Either 'cgsnapshot_id' or 'source_cgid' must be provided.")
-    (get if source_id else _get_snapshot)(tx, source_id or snapshot_id)
+    if source_id:  # `groups.clone` would also accept groups of other types
+        get(tx, source_id)
+    else:
+        _get_snapshot(tx, snapshot_id)
     return {"consistencygroup": _show(groups.clone(tx, source_id, snapshot_id, **params.names()))}
 
 

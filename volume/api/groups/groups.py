@@ -193,11 +193,8 @@ def reset_snapshot(tx: Transaction, call: Call[Any]) -> None:
     reconcile.reset(tx, model.group_snapshots, row, body_of(call).status)
 
 
-_ONE, _SNAPSHOT, _PERMISSION = (
-    "groups/{group_id}",
-    "group_snapshots/{group_snapshot_id}",
-    "update_group",
-)
+_ONE, _SNAPSHOT = "groups/{group_id}", "group_snapshots/{group_snapshot_id}"
+_PERMISSION = "update_group"
 _REPLICATION = (
     "enable_replication",
     "disable_replication",

@@ -83,11 +83,8 @@ def delete_encryption(tx: Transaction, call: Call[None]) -> None:
     tx.change(model.types, _existing(tx, call)["volume_type_id"], encryption=None)
 
 
-_PATH, _PERMISSION, _BODY = (
-    "types/{type_id}/encryption",
-    "update_type",
-    enclosed("encryption", Encryption),
-)
+_PATH, _PERMISSION = "types/{type_id}/encryption", "update_type"
+_BODY = enclosed("encryption", Encryption)
 ROUTES = (
     operation(f"GET {_PATH}", get_encryption, "get_type"),
     operation(f"POST {_PATH}", create_encryption, _PERMISSION, _BODY),

@@ -57,8 +57,8 @@ class _Operations(Generic[TypeT]):
 
     def find(self, tx: Transaction, call: Call[None]) -> ResponseBody:
         """List types."""
-        params = call.query.get("is_public", "").lower()
-        is_public = None if params == "none" else not params or call.query.flag("is_public")
+        requested = call.query.get("is_public", "").lower()
+        is_public = None if requested == "none" else not requested or call.query.flag("is_public")
         table, seen = self.kinds.table, self.kinds.visible(tx, is_public=is_public)
         lister = Lister(f"{self.name}s", table, ("name", "extra_specs"), ("is_public",))
         only = table.c.id.in_([one["id"] for one in seen])
