@@ -27,7 +27,7 @@ from compute.service.public_keys import read_public_keys
 from dashboard.routing import read_form
 from identity.api.bodies import NewApplicationCredential
 from identity.rbac import access_rules
-from identity.service.access_keys import _read_key
+from identity.service.access_keys import _parse_key
 from image.service import patch
 from net.service import ip
 from net.service.balancers import certificates, pem
@@ -101,7 +101,7 @@ def test_limits_of_ovf(document, message):
 
 def test_json_inside_a_string_is_limited():
     with pytest.raises(InvalidError, match="64 levels"):
-        _read_key("[" * 50_000)
+        _parse_key("[" * 50_000)
 
 
 async def test_a_form_has_a_limited_number_of_fields():
@@ -168,7 +168,7 @@ PARSERS = {
         ['[{"op": "add", "path": "/tags/-", "value": "a"}, {"remove": "/a"}]'],
         Failure,
     ),
-    "access key": (_read_key, ['{"access": "0123456789abcdef", "secret": "b"}'], Failure),
+    "access key": (_parse_key, ['{"access": "0123456789abcdef", "secret": "b"}'], Failure),
     "access rule": (
         lambda text: access_rules.permits([("", "", "", text[:128])], "", "", "/a" * 2000),
         ["/**/{id}/*/a/**/b"],
