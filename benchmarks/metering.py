@@ -58,9 +58,9 @@ def run(quick: bool) -> list[Row]:
     return rows
 
 
-def _row(name: str, count: int, tx: Callable[[], None]) -> Row:
+def _row(name: str, count: int, function: Callable[[], None]) -> Row:
     begin_s = time.process_time()
-    tx()
+    function()
     cpu_s = (time.process_time() - begin_s) * MEASURES / count
     return value_row(f"{MEASURES:,} {name}, CPU s", cpu_s, at_most=SHARE_S)
 

@@ -15,7 +15,10 @@ IMAGE = ROOT / "build" / "debian.qcow2"
 MOUNT = "mount -t 9p -o trans=virtio,ro"
 SCRIPT = f"""
 {MOUNT} project /srv
-printf '#!/bin/sh\\nexec python3 -S /srv/tests/compute/systemd_node.py "$@"' >/usr/bin/atoll
+cat >/usr/bin/atoll <<'END'
+#!/bin/sh
+exec env PYTHONPATH=/srv python3 -S /srv/tests/compute/systemd_node.py "$@"
+END
 chmod 777 /usr/bin/atoll /dev/ttyS1
 cp /mnt/*.service /etc/systemd/system
 for starts in x xx; do

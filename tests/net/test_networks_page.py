@@ -54,7 +54,7 @@ def test_commands_work_and_print_what_the_page_shows(tmp_path: Path) -> None:
         paste(printed.splitlines()[-1])
         assert "Port db has no running guest." in paste(question, 1)
         assert "yes " in paste("atoll reach 10.64.0.4 192.0.2.7 --udp 53")
-        assert "no port 'nobody'" in paste("atoll reach nobody db", 2)
+        assert "'nobody' is neither a port" in paste("atoll reach nobody db", 2)
         assert "OS_PASSWORD is not set" in paste("OS_PASSWORD= atoll reach shop db", 2)
         check_bill(cloud.folder.root)
     finally:

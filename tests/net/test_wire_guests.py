@@ -349,7 +349,7 @@ def test_a_guest_cannot_use_up_what_its_neighbours_need() -> None:
 def test_two_clouds_on_a_machine_leave_each_other_alone(wire: Lab) -> None:
     wire.reconcile(document(1, lan(port := guest_port(11, OPEN))))
     other = Host("f" * 32)
-    other.take(replace(document(1, None, revision=9), cloud=other.cloud))
+    other.set_desired(replace(document(1, None, revision=9), cloud=other.cloud))
     assert not other.reconcile().unknown
     remove_networks(other.cloud)
     assert wire.leased(port)

@@ -122,7 +122,6 @@ async def cloud(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterato
         yield Cloud(app, clock, admin, things)
 
 
-@pytest.mark.slow
 async def make_things(cloud: Cloud, name: str) -> dict[str, str]:
     """Return ids of real things by their names in paths; a service's own operations make them."""
     things = dict(cloud.things)
@@ -137,6 +136,7 @@ async def make_things(cloud: Cloud, name: str) -> dict[str, str]:
     return things
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", DECLARATIONS)
 async def test_nobody_gets_in_who_may_not(cloud: Cloud, name: str) -> None:
     service, things = DECLARATIONS[name], await make_things(cloud, name)

@@ -102,9 +102,9 @@ class User:
         """See that something is refused, and return the sentence."""
         answer = await self.ask(method, path, body)
         assert answer.status == status, answer
-        (body,) = answer.json.values()
-        assert body["code"] == status
-        return str(body["message"])
+        (error,) = answer.json.values()
+        assert error["code"] == status
+        return str(error["message"])
 
 
 @dataclass

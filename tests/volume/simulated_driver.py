@@ -80,7 +80,7 @@ class SimulatedDriver:
 
     async def create(self, disk_id: str, size_bytes: int) -> None:
         """Have a disk of zeroes."""
-        await self._tx()
+        await self._begin()
         self.disks.setdefault(disk_id, _Disk(size_bytes))
 
     async def clone(self, disk_id: str, size_bytes: int, source_id: str) -> None:
@@ -105,7 +105,7 @@ class SimulatedDriver:
     @asynccontextmanager
     async def filling(self, disk_id: str, size_bytes: int) -> AsyncIterator[Blocks]:
         """Yield zeroes that become a disk."""
-        await self._tx()
+        await self._begin()
         yield (disk := _Disk(size_bytes))
         self.disks.setdefault(disk_id, disk)
 
@@ -121,7 +121,7 @@ class SimulatedDriver:
 
     async def delete(self, disk_id: str) -> None:
         """Have no such disk."""
-        await self._tx()
+        await self._begin()
         self.disks.pop(disk_id, None)
 
     async def export(self, order: Open) -> str:
@@ -151,13 +151,13 @@ class SimulatedDriver:
         """Do nothing: there are no processes."""
         await trio.lowlevel.checkpoint()
 
-    async def _tx(self) -> None:
+    async def _begin(self) -> None:
         await trio.lowlevel.checkpoint()
         if self.failure:
             raise DriverError(self.failure)
 
     async def _of(self, disk_id: str) -> _Disk:
-        await self._tx()
+        await self._begin()
         if disk_id not in self.disks:
             raise DriverError(f"There is no disk {disk_id}.")
         return self.disks[disk_id]

@@ -28,18 +28,18 @@ SKIPPED = {
 
 
 def configuration(cloud: VolumeCloud, folder: Path) -> dict[str, dict[str, Any]]:
-    body = cloud.credentials()
+    variables = cloud.credentials()
     features = ("multi_backend", "manage_volume", "manage_snapshot", "extend_attached_volume")
     return {
         "DEFAULT": {"log_file": folder / "tempest.log"},
         "oslo_concurrency": {"lock_path": folder},
         "auth": {
             "admin_username": "admin",
-            "admin_password": body["OS_PASSWORD"],
+            "admin_password": variables["OS_PASSWORD"],
             "admin_project_name": "admin",
             "admin_domain_name": "Default",
         },
-        "identity": {"uri_v3": body["OS_AUTH_URL"], "region": body["OS_REGION_NAME"]},
+        "identity": {"uri_v3": variables["OS_AUTH_URL"], "region": variables["OS_REGION_NAME"]},
         "service_available": {"nova": HAS_SERVERS},
         "validation": {"run_validation": False},
         "network-feature-enabled": {"ipv6": False},

@@ -23,14 +23,14 @@ class VolumeCloud(RunningCloud):
     """Asks by plain HTTP."""
 
     def log_in(self) -> None:
-        body, admin = self.credentials(), {"name": "admin", "domain": {"id": "default"}}
-        password = {"user": {**admin, "password": body["OS_PASSWORD"]}}
+        variables, admin = self.credentials(), {"name": "admin", "domain": {"id": "default"}}
+        password = {"user": {**admin, "password": variables["OS_PASSWORD"]}}
         auth = {
             "identity": {"methods": ["password"], "password": password},
             "scope": {"project": {**admin, "name": "demo"}},
         }
         self._headers = {"content-type": "application/json", "openstack-api-version": "volume 3.66"}
-        url, body = f"{body['OS_AUTH_URL']}/auth/tokens", json.dumps({"auth": auth}).encode()
+        url, body = f"{variables['OS_AUTH_URL']}/auth/tokens", json.dumps({"auth": auth}).encode()
         with urlopen(Request(url, body, self._headers), timeout=PATIENCE_S) as answer:
             self._headers["x-auth-token"] = answer.headers["x-subject-token"]
             catalog = json.load(answer)["token"]["catalog"]

@@ -1,4 +1,4 @@
-"""Lets the tests here import what lies beside this file, and the Swift API's harness."""
+"""Fixtures of the tests of encryption."""
 
 import pytest
 

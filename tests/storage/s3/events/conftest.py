@@ -1,1 +1,0 @@
-"""Where events_steps lies."""

@@ -1,1 +1,0 @@
-"""Lets the tests here import what lies beside this file."""
