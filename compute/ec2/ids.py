@@ -16,7 +16,7 @@ from atoll.invariant import invariant
 from atoll.sql import Database
 from compute.ec2.errors import Ec2Error
 from compute.ec2.model import short_ids
-from compute.ec2.records import AT_ONCE_MAX
+from compute.ec2.records import AT_ONCE_MAX, read_rows
 from compute.metadata.documents import ec2_id
 
 _FORM: Final = re.compile(r"[0-9a-f]{8}(?:[0-9a-f]{9})?")
@@ -154,8 +154,8 @@ def _known(connection: Connection, ids: list[Id]) -> dict[Id, str]:
     for start in range(0, len(ids), AT_ONCE_MAX):
         batch = ids[start : start + AT_ONCE_MAX]
         is_in_batch = short_ids.c.resource_id.in_({one.resource_id for one in batch})
-        for row in connection.execute(select(short_ids).where(is_in_batch)):
-            known[Id(kinds[row.kind], row.resource_id)] = row.id
+        for row in read_rows(connection, short_ids, is_in_batch):
+            known[Id(kinds[row["kind"]], row["resource_id"])] = row["id"]
     return {one: known[one] for one in ids if one in known}
 
 
@@ -189,6 +189,6 @@ def _resource(connection: Connection, kind: ResourceType, short_id: str) -> str 
 def _names(connection: Connection, uuids: Iterable[str]) -> dict[str, str]:
     """Return one short id for each UUID. A router gets its VPC id, not its route table id."""
     order = [kind.prefix for kind in RESOURCE_TYPES]
-    rows = connection.execute(select(short_ids).where(short_ids.c.resource_id.in_(list(uuids))))
-    last_first = sorted(rows, key=lambda row: order.index(row.kind), reverse=True)
-    return {row.resource_id: row.id for row in last_first}
+    rows = read_rows(connection, short_ids, short_ids.c.resource_id.in_(list(uuids)))
+    last_first = sorted(rows, key=lambda row: order.index(row["kind"]), reverse=True)
+    return {row["resource_id"]: row["id"] for row in last_first}

@@ -110,10 +110,8 @@ async def copy_images(ec2: Ec2) -> Report:
     for image_id, (project_id, location) in pending.items():
         try:
             outcome = await _copy(ec2, project_id, image_id, location)
-        except (
-            ConflictError,
-            UnavailableError,
-        ) as error:  # Another process copies it, or a service is down.
+        except (ConflictError, UnavailableError) as error:
+            # Another process copies it, or a service is down.
             log.debug("an image is not copied yet", image=image_id, reason=str(error))
             outcome = "waiting"
         report[outcome] += 1

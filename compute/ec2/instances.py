@@ -141,7 +141,7 @@ def _unless(
 async def _change(
     account: Account, params: _InstancesRequest, change: Callable[[Transaction, str], None]
 ) -> Result:
-    """Apply a change to all named servers in one tx: if it fails for one, none changes."""
+    """Apply a change to all named servers in one transaction: all of them change, or none."""
     ids = await account.find_all(INSTANCE, params.instance_id)
 
     def run(tx: Transaction) -> list[tuple[ServerRow, ServerRow]]:

@@ -2,17 +2,29 @@
 
 from __future__ import annotations
 
-from sqlalchemy import Column, String, Table, UniqueConstraint
+from typing import TypedDict
+
+from sqlalchemy import Column, String, UniqueConstraint
 
 from atoll.sql import Schema
 from atoll.sql.columns import new_metadata
+from atoll.sql.typed_table import TypedTable
 
 SHORT_ID_LENGTH = 32
 RESOURCE_ID_LENGTH = 64
 TAG_KEY_LENGTH, TAG_VALUE_LENGTH = 128, 256
 METADATA = new_metadata()
 
-short_ids = Table(
+
+class ShortIdRow(TypedDict):
+    """An id such as `i-0123456789abcdef0`. A router has two: as a VPC, and as a route table."""
+
+    id: str
+    kind: str
+    resource_id: str
+
+
+short_ids = TypedTable[ShortIdRow](
     "short_id",
     METADATA,
     Column("id", String(SHORT_ID_LENGTH), primary_key=True),
@@ -20,9 +32,18 @@ short_ids = Table(
     Column("resource_id", String(RESOURCE_ID_LENGTH), nullable=False),
     UniqueConstraint("kind", "resource_id"),
 )
-"""Ids such as `i-0123456789abcdef0`. A router has two: as a VPC, and as a route table."""
 
-tags = Table(
+
+class TagRow(TypedDict):
+    """A tag on a short id. Each project sees only its own tags, even on a shared image."""
+
+    project_id: str
+    resource_id: str
+    key: str
+    value: str
+
+
+tags = TypedTable[TagRow](
     "tag",
     METADATA,
     Column("project_id", String(64), primary_key=True),
@@ -30,9 +51,18 @@ tags = Table(
     Column("key", String(TAG_KEY_LENGTH), primary_key=True),
     Column("value", String(TAG_VALUE_LENGTH), nullable=False),
 )
-"""Tags by short id. Each project sees only its own tags, even on a shared image."""
 
-facts = Table(
+
+class FactRow(TypedDict):
+    """A further attribute of a resource; see `compute.ec2.records.Fact`."""
+
+    resource_id: str
+    name: str
+    project_id: str
+    value: str
+
+
+facts = TypedTable[FactRow](
     "fact",
     METADATA,
     Column("resource_id", String(RESOURCE_ID_LENGTH), primary_key=True),
@@ -40,6 +70,5 @@ facts = Table(
     Column("project_id", String(64), nullable=False, index=True),
     Column("value", String(255), nullable=False),
 )
-"""Further attributes of resources; see `compute.ec2.records.Fact`."""
 
 SCHEMA = Schema("ec2", METADATA, "compute.ec2.migrations")

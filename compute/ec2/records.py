@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from enum import StrEnum
+from typing import cast
 
-from sqlalchemy import Connection, delete, insert, select
+from sqlalchemy import ColumnElement, Connection, delete, insert, select
 
-from compute.ec2.model import facts, tags
+from atoll.sql.typed_table import RowT, TypedTable
+from compute.ec2.model import FactRow, TagRow, facts, tags
 
 AT_ONCE_MAX = 500
 """The maximum number of resource ids in one query."""
@@ -34,17 +36,24 @@ class Fact(StrEnum):
     """A hash of the parameters that were sent with a client token."""
 
 
+def read_rows(
+    connection: Connection, table: TypedTable[RowT], *conditions: ColumnElement[bool]
+) -> list[RowT]:
+    """Return the matching rows of a table, in the order of its primary key."""
+    query = select(table).where(*conditions).order_by(*table.primary_key)
+    return [cast("RowT", row) for row in connection.execute(query).mappings()]
+
+
 def read_facts(connection: Connection, project_id: str, name: Fact) -> dict[str, str]:
     """Return one fact for all of a project's resources that have it, by UUID."""
     matches = (facts.c.project_id == project_id) & (facts.c.name == name.value)
-    return {row.resource_id: row.value for row in connection.execute(select(facts).where(matches))}
+    return {row["resource_id"]: row["value"] for row in read_rows(connection, facts, matches)}
 
 
 def sources(connection: Connection) -> dict[str, tuple[str, str]]:
     """Return the project id and "bucket/object" of each pending copy, by image id."""
-    query = select(facts).where(facts.c.name == Fact.SOURCE.value)
-    rows = connection.execute(query.order_by(facts.c.resource_id))
-    return {row.resource_id: (row.project_id, row.value) for row in rows}
+    rows = read_rows(connection, facts, facts.c.name == Fact.SOURCE.value)
+    return {row["resource_id"]: (row["project_id"], row["value"]) for row in rows}
 
 
 def facts_of(connection: Connection, resource_ids: Sequence[str], name: Fact) -> dict[str, str]:
@@ -52,8 +61,8 @@ def facts_of(connection: Connection, resource_ids: Sequence[str], name: Fact) ->
     values: dict[str, str] = {}
     for start in range(0, len(resource_ids), AT_ONCE_MAX):
         is_in_batch = facts.c.resource_id.in_(resource_ids[start : start + AT_ONCE_MAX])
-        query = select(facts).where(is_in_batch, facts.c.name == name.value)
-        values |= {row.resource_id: row.value for row in connection.execute(query)}
+        rows = read_rows(connection, facts, is_in_batch, facts.c.name == name.value)
+        values |= {row["resource_id"]: row["value"] for row in rows}
     return values
 
 
@@ -62,7 +71,7 @@ def set_facts(
 ) -> None:
     """Store one fact for some resources, replacing older values."""
     forget(connection, values, name)
-    rows = [
+    rows: list[FactRow] = [
         {"resource_id": id_, "name": name.value, "project_id": project_id, "value": value}
         for id_, value in values.items()
     ]
@@ -80,9 +89,8 @@ def forget(connection: Connection, resource_ids: Iterable[str], *names: Fact) ->
 def read_tags(connection: Connection, project_id: str) -> dict[str, dict[str, str]]:
     """Return a project's tags, by short id and key."""
     by_resource: dict[str, dict[str, str]] = {}
-    of_project = select(tags).where(tags.c.project_id == project_id)
-    for row in connection.execute(of_project.order_by(tags.c.resource_id, tags.c.key)):
-        by_resource.setdefault(row.resource_id, {})[row.key] = row.value
+    for row in read_rows(connection, tags, tags.c.project_id == project_id):
+        by_resource.setdefault(row["resource_id"], {})[row["key"]] = row["value"]
     return by_resource
 
 
@@ -91,7 +99,7 @@ def set_tags(
 ) -> None:
     """Add tags to resources, replacing those with the same keys."""
     remove_tags(connection, project_id, short_ids, dict.fromkeys(new))
-    rows = [
+    rows: list[TagRow] = [
         {"project_id": project_id, "resource_id": id_, "key": key, "value": value}
         for id_ in short_ids
         for key, value in new.items()
