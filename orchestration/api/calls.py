@@ -149,12 +149,14 @@ def _environment(written: Mapping[str, Any] | str) -> Mapping[str, Any]:
     unknown = sorted(sections.keys() - _ENVIRONMENT)
     if unknown:
         raise StackValidationFailed(f'environment has wrong section "{unknown[0]}"')
-    for name in ("event_sinks", "parameter_merge_strategies"):
-        if sections.get(name):
-            raise NotSupported(f"The environment section {name} is not supported.")
-    for name in ("parameters", "parameter_defaults", "resource_registry"):
+    if sections.get("event_sinks"):
+        raise NotSupported("The environment section event_sinks is not supported.")
+    merging = "parameter_merge_strategies"
+    for name in ("parameters", "parameter_defaults", "resource_registry", merging):
         if not isinstance(sections.get(name) or {}, dict):
             raise StackValidationFailed("it must be a mapping", name)
+    if any(strategy != "overwrite" for strategy in (sections.get(merging) or {}).values()):
+        raise NotSupported(f"Of the {merging}, only overwrite is supported.")
     return sections
 
 

@@ -21,7 +21,7 @@ from orchestration.errors import NotFound, ResourceNotFound
 from orchestration.facade import Orchestration
 from orchestration.model import StackRow, StackSummaryRow
 from orchestration.model import resources as table
-from orchestration.resources.nested import MEMBER_FAILED
+from orchestration.resources.nested import MEMBER_FAILED, own_attributes
 from orchestration.service import resources, stacks
 from orchestration.service.transaction import Transaction
 from orchestration.template.limits import check
@@ -92,7 +92,8 @@ async def get_resource(state: Orchestration, call: Call[None]) -> ResponseBody:
     def run(transaction: Transaction) -> Json:
         row, rows = _find_resource(transaction, stack, name)
         view = views.resource(call, stack, row, rows, _times(transaction, stack["id"])[row.id])
-        return {**view, "description": "", "attributes": masked(row.state.attributes)}
+        attributes = masked(own_attributes(row.state.attributes))
+        return {**view, "description": "", "attributes": attributes}
 
     return {"resource": await state.read(run)}
 

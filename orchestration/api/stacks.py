@@ -44,7 +44,7 @@ from orchestration.facade import Orchestration
 from orchestration.model import SUMMARY, StackRow, StackSummaryRow
 from orchestration.model import stacks as table
 from orchestration.service import exports, stacks
-from orchestration.service.stacks import REVISION_HEADER
+from orchestration.service.stacks import ON_FAILURE_HEADER, REVISION_HEADER
 from orchestration.service.transaction import Transaction
 from orchestration.service.trusts import Rights, delegate, release
 from orchestration.template.design import StackDefinition, StackIdentity, StackInputs
@@ -98,8 +98,8 @@ async def _checked(
     """Validate a request; return the stack's definition and the forecast of its changes."""
     project_id, clients = call.path["project_id"], state.clients
     imports = await state.read(stacks.exports, project_id)
-    options = StackIdentity(name=name, id=stack_id, project_id=project_id, region=clients.region)
-    definition = await compute(state, call, build, inputs, options, imports)
+    identity = StackIdentity(name=name, id=stack_id, project_id=project_id, region=clients.region)
+    definition = await compute(state, call, build, inputs, identity, imports)
     properties = await compute(state, call, check, definition)
     await compute(state, call, check_nesting, definition)
     rights = Rights(
@@ -144,7 +144,11 @@ async def create_stack(state: Orchestration, call: Call[NewStack]) -> ResponseBo
     """Create a stack."""
     project_id, identity = call.project_in_path(), state.clients.identity
     body, things = await state.read(abandon.adopted, project_id, call.body)
-    inputs = replace(await compute(state, call, inputs_from, body), things=things)
+    inputs = replace(
+        await compute(state, call, inputs_from, body),
+        things=things,
+        deletes_on_failure=call.request.headers.get(ON_FAILURE_HEADER) == "DELETE",
+    )
     limit = limit_of(await identity.quotas("orchestration", project_id), STACKS_QUOTA)
     await state.read(_check_new, project_id, body.stack_name, limit)
     stack_id = await state.read(Transaction.new_id)

@@ -25,6 +25,7 @@ from orchestration.cloudformation.forms import (
 )
 from orchestration.cloudformation.request_tokens import once
 from orchestration.model import StackRow
+from orchestration.service.stacks import ON_FAILURE_HEADER
 from orchestration.template.design import StackInputs
 from orchestration.template.template import parse
 
@@ -71,7 +72,7 @@ async def _create(account: Account, params: CreateStack) -> None:
         body["timeout_mins"] = params.timeout_in_minutes
     if params.on_failure:
         body["disable_rollback"] = params.on_failure == "DO_NOTHING"
-    await account.heat("POST", "stacks", body)
+    await account.heat("POST", "stacks", body, {ON_FAILURE_HEADER: params.on_failure or ""})
 
 
 def path_of(stack: StackRow) -> str:

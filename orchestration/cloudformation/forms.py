@@ -70,7 +70,7 @@ class CreateStack(StackRequest):
     """Parameters of CreateStack."""
 
     timeout_in_minutes: Annotated[int, Field(ge=1, le=10_080)] | None = None
-    on_failure: Literal["DO_NOTHING", "ROLLBACK"] | None = None
+    on_failure: Literal["DO_NOTHING", "ROLLBACK", "DELETE"] | None = None
     enable_termination_protection: Literal[False] = False
 
 

@@ -9,7 +9,7 @@ from orchestration.errors import ExportInUse, StackValidationFailed
 from orchestration.model import StackRow
 from orchestration.service import exports, resources, stacks
 from orchestration.service.transaction import Transaction
-from orchestration.template.design import EMPTY_STACK
+from orchestration.template.design import EMPTY_STACK, StackDefinition
 from orchestration.template.values import has_unknown
 
 
@@ -27,24 +27,32 @@ class Outputs(NamedTuple):
     exported: dict[str, str]
 
 
-def complete(tx: Transaction, stack: StackRow, snapshot: StackSnapshot, outputs: Outputs) -> None:
-    """End an action whose steps all succeeded. It still fails if it would change an export in use.
+def export_conflict(
+    tx: Transaction, stack: StackRow, definition: StackDefinition, outputs: Outputs
+) -> str:
+    """Return why a creation or update may not publish these outputs; empty if it may.
 
     The preflight cannot foresee an export that follows an attribute of an updated resource.
     """
-    if (
-        stack["action"] in (Action.CREATE, Action.UPDATE)
-        and not snapshot.definition.inputs.is_lenient
-    ):
-        desired = {name: outputs.values[output] for name, output in outputs.exported.items()}
-        try:
-            exports.check_update(
-                tx, snapshot.definition.identity.region, stack["project_id"], stack, desired
-            )
-        except (ExportInUse, StackValidationFailed) as failure:
-            fail(tx, stack, str(failure))
-            return
-    _succeed(tx, stack, snapshot, outputs)
+    if stack["action"] not in (Action.CREATE, Action.UPDATE) or definition.inputs.is_lenient:
+        return ""
+    desired = {name: outputs.values[output] for name, output in outputs.exported.items()}
+    try:
+        exports.check_update(tx, definition.identity.region, stack["project_id"], stack, desired)
+    except (ExportInUse, StackValidationFailed) as failure:
+        return str(failure)
+    return ""
+
+
+def complete(tx: Transaction, stack: StackRow, snapshot: StackSnapshot, outputs: Outputs) -> None:
+    """End an action whose steps all succeeded. It still fails if it would change an export in use.
+
+    That failure is not rolled back: the old resources are deleted, and would come back empty.
+    """
+    if reason := export_conflict(tx, stack, snapshot.definition, outputs):
+        stacks.change(tx, stack["id"], {"status": Status.FAILED, "reason": reason})
+    else:
+        _succeed(tx, stack, snapshot, outputs)
 
 
 def _succeed(tx: Transaction, stack: StackRow, snapshot: StackSnapshot, outputs: Outputs) -> None:
@@ -101,11 +109,15 @@ def fail(tx: Transaction, stack: StackRow, reason: str) -> None:
     if not is_undone:
         failed = {"status": Status.FAILED, "reason": reason}
         if action == Action.ROLLBACK:
-            failed["reason"] = f"{reason}; the rollback was caused by:  {stack['cause']}"
+            failed["reason"] = f"{reason}; the rollback was caused by: {stack['cause']}"
         stacks.change(tx, stack["id"], failed)
         return
     stacks.change(tx, stack["id"], {"status": Status.FAILED, "reason": reason})
-    roll_back(tx, stack, reason)
+    inputs = stacks.inputs_of(tx, stack)
+    if action == Action.CREATE and inputs and inputs.deletes_on_failure:
+        stacks.remove(tx, stack)
+    else:
+        roll_back(tx, stack, reason)
 
 
 def roll_back(tx: Transaction, stack: StackRow, cause: str) -> StackRow:

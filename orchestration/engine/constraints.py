@@ -7,8 +7,12 @@ from collections.abc import Callable, Mapping
 from ipaddress import ip_address, ip_network
 from typing import Final
 
+from atoll.failures import InvalidError
+from atoll.json_input import parse_json
+from atoll.times import parse_datetime
 from orchestration.errors import RequestLimitExceeded, StackValidationFailed, at
 from orchestration.resources.properties import Find
+from orchestration.resources.resource_type import RefusedError
 from orchestration.template.design import StackDefinition
 from orchestration.template.secrecy import redacting
 from orchestration.template.values import as_text
@@ -16,24 +20,29 @@ from orchestration.template.values import as_text
 VALUES_MAX: Final = 1000
 """Values with a custom constraint in one template; each may cost a request to a service."""
 _COLLECTIONS: Final = {
-    "cinder.snapshot": "snapshot",
-    "cinder.volume": "volume",
+    **{f"cinder.{name}": name for name in ("backup", "snapshot", "volume")},
+    "cinder.vtype": "volume_type",
     "glance.image": "image",
-    "neutron.network": "network",
-    "neutron.port": "port",
-    "neutron.router": "router",
-    "neutron.security_group": "security_group",
-    "neutron.subnet": "subnet",
-    "nova.flavor": "flavor",
+    **{f"keystone.{name}": name for name in ("domain", "group", "project", "role", "user")},
+    **{f"neutron.{name}": name for name in ("network", "port", "router", "security_group")},
+    **{f"neutron.{name}": name for name in ("address_scope", "qos_policy", "segment")},
+    **{f"neutron.{name}": name for name in ("subnet", "subnetpool")},
+    **{f"nova.{name}": name for name in ("flavor", "network", "server")},
     "nova.keypair": "key",
-    "nova.network": "network",
-    "nova.server": "server",
+    **{f"octavia.{name}": name for name in ("l7policy", "listener", "loadbalancer", "pool")},
 }
+_LABEL: Final = r"(?!-)[a-zA-Z0-9-]{1,63}(?<!-)"
+_DNS_NAME: Final = re.compile(rf"(?=.{{1,255}}\Z){_LABEL}(\.{_LABEL})*\.?")
 _FORMATS: Final[Mapping[str, Callable[[str], object]]] = {
+    "dns_domain": lambda text: text.endswith(".") and _DNS_NAME.fullmatch(text),
+    "dns_name": _DNS_NAME.fullmatch,
     "ip_addr": ip_address,
     "ip_or_cidr": lambda text: ip_network(text, strict=False),
+    "iso_8601": parse_datetime,
+    "json_string": lambda text: [parse_json(text.encode(), "The value")],  # "0" is valid too
     "mac_addr": re.compile(r"[0-9a-fA-F]{2}([:-][0-9a-fA-F]{2}){5}").fullmatch,
     "net_cidr": lambda text: "/" in text and ip_network(text, strict=False),
+    "rel_dns_name": lambda text: not text.endswith(".") and _DNS_NAME.fullmatch(text),
 }
 
 
@@ -64,7 +73,12 @@ async def _check(constraint: str, value: str, find: Find) -> None:
             f"The custom constraint {constraint[:100]} is not supported. Remove it."
         )
     if value and constraint in _COLLECTIONS:
-        await find(_COLLECTIONS[constraint], value)
+        try:
+            await find(_COLLECTIONS[constraint], value)
+        except RefusedError as error:
+            if error.status >= 500:
+                raise
+            raise StackValidationFailed(f"{constraint} cannot be checked: {error}") from error
     elif value and not _has_format(constraint, value):
         raise StackValidationFailed(f"{value[:100]!r} violates the constraint {constraint}.")
 
@@ -72,5 +86,5 @@ async def _check(constraint: str, value: str, find: Find) -> None:
 def _has_format(constraint: str, value: str) -> bool:
     try:
         return bool(_FORMATS[constraint](value))
-    except ValueError:
+    except (ValueError, InvalidError):
         return False

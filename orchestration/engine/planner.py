@@ -13,7 +13,12 @@ from typing import Any, Final
 
 from orchestration.engine.policies import RETAIN_EXCEPT_ON_CREATE, Policies, policies_of
 from orchestration.errors import StackValidationFailed, at
-from orchestration.resources.nested import MEMBER_FAILED, NestedStack, TemplateResource
+from orchestration.resources.nested import (
+    MEMBER_FAILED,
+    NestedStack,
+    TemplateResource,
+    own_attributes,
+)
 from orchestration.resources.properties import UNCERTAIN, read_properties
 from orchestration.resources.registry import type_named
 from orchestration.resources.resource_type import ResourceType
@@ -190,7 +195,7 @@ class CurrentResources:
         if row is None or not row.thing_id:
             return UNKNOWN
         if attribute in ("", "show"):
-            return dict(row.state.attributes)
+            return own_attributes(row.state.attributes)
         return row.resource_type.attribute(row.state.attributes, attribute)
 
 
@@ -203,17 +208,22 @@ def plan(snapshot: StackSnapshot) -> list[Step]:
             if not snapshot.is_current(row) and row.thing_id and not row.is_former
         ]
     current = {row.name: row for row in snapshot.rows if not row.is_former}
-    done = {
-        name
-        for name, row in current.items()
-        if snapshot.is_current(row) and row.status == Status.COMPLETE
+    if is_converged(snapshot):
+        return list(_cleanup(snapshot, current))
+    return [] if snapshot.failures else list(_advance(snapshot, current, _done(snapshot)))
+
+
+def is_converged(snapshot: StackSnapshot) -> bool:
+    """Return whether all resources of the template are complete, so that only deletions remain."""
+    return snapshot.definition.resources.keys() <= _done(snapshot)
+
+
+def _done(snapshot: StackSnapshot) -> set[str]:
+    return {
+        row.name
+        for row in snapshot.rows
+        if not row.is_former and snapshot.is_current(row) and row.status == Status.COMPLETE
     }
-    steps: list[Step] = []
-    if snapshot.definition.resources.keys() - done:
-        if not snapshot.failures:
-            steps = list(_advance(snapshot, current, done))
-        return steps
-    return list(_cleanup(snapshot, current))
 
 
 def _advance(
@@ -340,10 +350,8 @@ def _step_type(
         is_sound = True
     if not is_same_type or not is_sound or not row.thing_id:
         return StepType.RETIRE, ()
-    changed, resolved = (
-        resource_type.changes(row.state.properties, properties),
-        row.state.resolved or {},
-    )
+    changed = resource_type.changes(row.state.properties, properties)
+    resolved = row.state.resolved or {}
     if row.state.former:  # an earlier update did not complete, so its properties are uncertain
         changed = [*changed, *resource_type.changes(row.state.former, resolved)]
     elif row.status == Status.COMPLETE:  # an id in place of its name is no change

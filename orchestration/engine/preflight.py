@@ -121,9 +121,13 @@ class Preflight:
             type_of=lambda one: type_of(one, definition.inputs),
         )
         steps, foreseen = await self._run(_walk, snapshot)
-        for step in steps.values():
-            if step.type is StepType.REFUSE:
-                raise StackValidationFailed(step.reason)
+        if refused := [name for name, step in steps.items() if step.type is StepType.REFUSE]:
+            # The cause may be an attribute that the update provides, such as a new nested output.
+            worst = await self._worst_case(snapshot, steps)
+            for name in refused:
+                if worst[name].type is StepType.REFUSE:
+                    raise StackValidationFailed(steps[name].reason)
+                steps[name] = worst[name]
         exported = await self._run(_exports, definition, foreseen)
         project_id = self._client.rights.project_id
         await self._state.read(exports.check_update, self._region, project_id, stack, exported)
@@ -139,14 +143,18 @@ class Preflight:
         ):
             if row and isinstance(row.resource_type, NestedStack) and not row.is_kept:
                 await self._state.read(exports.check_delete, self._region, project_id, row.thing_id)
-        updated = [name for name, step in steps.items() if step.type is StepType.UPDATE]
-        worst = (await self._run(_walk, snapshot, updated))[0] if updated else steps
+        worst = await self._worst_case(snapshot, steps)
         conditional = [
             name
             for name in steps
             if worst[name].type is StepType.RETIRE and steps[name].type is not StepType.RETIRE
         ]
         return Forecast(steps=steps, removed=removed, conditional=conditional)
+
+    async def _worst_case(self, snapshot: StackSnapshot, steps: dict[str, Step]) -> dict[str, Step]:
+        """Return the steps if all attributes of the updated resources change."""
+        updated = [name for name, step in steps.items() if step.type is StepType.UPDATE]
+        return (await self._run(_walk, snapshot, updated))[0] if updated else steps
 
     async def _rows(self, definition: StackDefinition, stack: StackRow) -> list[StackResource]:
         """Return a stack's resources as the engine will see them when the update starts."""

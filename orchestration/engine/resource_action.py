@@ -107,9 +107,8 @@ class ResourceWorker:
             raise
         except Exception as error:  # resource types may come from plug-ins
             properties = dict(row.state.properties)
-            chain = (
-                None if has_secret(properties) else error
-            )  # any exception in the chain may quote a secret
+            # Any exception in the chain may quote a secret.
+            chain = None if has_secret(properties) else error
             reason = redact(f"{wire_name_of(error)}: {error}", properties)
             log.error("a resource failed", chain, type=row.type, resource=row.name, reason=reason)
             reason = f"{wire_name_of(error)}: resources.{row.name}: {error}"

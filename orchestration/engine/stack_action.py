@@ -82,6 +82,7 @@ class StackAction:
         self._worker = ResourceWorker(orchestration, holder, stack, definition.inputs)
         self._working: dict[str, trio.CancelScope] = {}
         self._compute = partial(orchestration.compute, stack["project_id"])
+        self._has_checked_exports = False
         self.wake_up = wake_up
 
     async def run(self) -> None:
@@ -117,6 +118,9 @@ class StackAction:
                 # Planning evaluates the template, so it must not hold the database's write lock.
                 # Its steps stay valid: meanwhile only resources that are in progress can change.
                 steps = [] if stop else await self._compute(planner.plan, snapshot)
+                if not stop and (conflict := await self._export_conflict(snapshot)):
+                    await self._orchestration.write(self._record_result, snapshot, None, conflict)
+                    return
                 if steps:
                     continue
                 if not self._working and not snapshot.is_working:
@@ -201,6 +205,19 @@ class StackAction:
             is_rollback=stack["action"] == Action.ROLLBACK,
             rows=resources.of_stack(tx, stack["id"]),
             type_of=lambda type_: type_of(type_, inputs),
+        )
+
+    async def _export_conflict(self, snapshot: StackSnapshot) -> str:
+        """Check the exports once, before the deletions, while a rollback still loses nothing."""
+        if self._has_checked_exports or not planner.is_converged(snapshot):
+            return ""
+        self._has_checked_exports = True
+        is_exporting = any(one.export for one in self._definition.outputs().values())
+        if snapshot.is_working or not (is_exporting or self._stack["exports"]):
+            return ""  # an earlier process began the deletions, or there is nothing to check
+        outputs = await self._compute(completion.evaluate_outputs, await self._refreshed(snapshot))
+        return await self._orchestration.read(
+            completion.export_conflict, self._stack, self._definition, outputs
         )
 
     async def _end(self, snapshot: StackSnapshot, stop: str) -> None:

@@ -8,7 +8,7 @@ from itertools import count, islice
 from typing import Any, Final
 
 from atoll.failures import InvalidError
-from orchestration.resources.nested import NestedStack, group_of
+from orchestration.resources.nested import NestedStack, group_of, own_attributes
 from orchestration.resources.properties import INTEGER, LIST, MAP, NUMBER, Property
 from orchestration.resources.resource_type import Job
 from orchestration.template.design import StackInputs
@@ -131,11 +131,8 @@ class ResourceGroup(NestedStack):
         former = job.memory.get("removed", {})
         removed = {} if job["removal_policies_mode"] == "update" else dict(former)
         for entry in listed:
-            if (
-                name := known.get(entry)
-                or former.get(entry)
-                or (entry if entry.isdecimal() else "")
-            ):
+            name = known.get(entry) or former.get(entry) or (entry if entry.isdecimal() else "")
+            if name:
                 removed[entry] = name
         if len(removed) > REMOVED_MAX:
             raise InvalidError(f"Removal policies can name at most {REMOVED_MAX} members.")
@@ -217,7 +214,7 @@ class ResourceGroup(NestedStack):
         return {
             "refs": [reference for reference, _ in members.values()],
             "refs_map": {name: reference for name, (reference, _) in members.items()},
-            "members": {name: dict(attributes) for name, (_, attributes) in members.items()},
+            "members": {name: own_attributes(values) for name, (_, values) in members.items()},
         }
 
     def has_attribute(self, _name: str) -> bool:

@@ -177,7 +177,7 @@ class WaitConditionHandle(ResourceType):
     properties: Mapping[str, Property] = {
         "signal_transport": Property(
             default="TOKEN_SIGNAL",
-            unsupported=("TEMP_URL_SIGNAL", "ZAQAR_SIGNAL", "NO_SIGNAL"),
+            unsupported=("ZAQAR_SIGNAL",),
             about="Signals are sent by HTTP to a signed URL.",
         )
     }
@@ -220,9 +220,7 @@ class WaitConditionHandle(ResourceType):
 
 
 _SIGNAL: Final = "signal "
-"""Each signal has its own key in the memory, so that concurrent signals do not overwrite each
-other.
-"""
+"""Each signal has its own memory key, so that concurrent signals do not overwrite each other."""
 
 
 def signals_in(memory: Mapping[str, Any]) -> dict[str, Any]:

@@ -132,8 +132,7 @@ class AccessKey(ResourceType):
         """Create the access key, and store its secret.
 
         Keys carry no mark. If a crash loses the response, the key cannot be told from one that
-        somebody
-        else created meanwhile, so it is left behind; nobody knows its secret.
+        somebody else created meanwhile, so it is left behind; nobody knows its secret.
         """
         key = (await job.store.iam("CreateAccessKey", UserName=job["UserName"]))["AccessKey"]
         await job.note(secret=key["SecretAccessKey"], key=key["AccessKeyId"])

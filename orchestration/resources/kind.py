@@ -5,11 +5,9 @@ from orchestration.resources.resource_type import (
     Children,
     Job,
     RefusedError,
-    ResourceType,
     Store,
     StoreAnswer,
 )
-
-Kind = ResourceType
+from orchestration.resources.resource_type import ResourceType as Kind
 
 __all__ = ["Child", "Children", "Job", "Kind", "RefusedError", "Store", "StoreAnswer"]

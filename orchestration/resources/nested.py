@@ -24,6 +24,13 @@ from orchestration.template.substitution import members
 
 MEMBER_FAILED: Final = "member_failed"
 """Memory key: a check failed only inside the nested stack, so an update must not replace it."""
+_RESOURCES: Final = "OS::resources"
+"""The key under which a template resource stores its resources' references and attributes."""
+
+
+def own_attributes(attributes: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a resource's stored attributes, without those kept for `resource.NAME`."""
+    return {name: value for name, value in attributes.items() if name != _RESOURCES}
 
 
 class NestedStack(ResourceType):
@@ -192,12 +199,23 @@ class TemplateResource(NestedStack):
         return replace(job.given, template=job.given.files[self.type], parameters=job.properties)
 
     async def show(self, job: Job) -> Mapping[str, Any]:
-        """Return the nested stack's outputs."""
-        return dict((await self._get_child(job)).outputs)
+        """Return the nested stack's outputs, and its resources for `attribute`."""
+        child = await self._get_child(job)
+        resources = {name: [ref, dict(values)] for name, (ref, values) in child.resources.items()}
+        return {**child.outputs, _RESOURCES: resources}
 
-    def has_attribute(self, name: str) -> bool:
-        """Accept any name but Heat's `resource.NAME`; one that is not an output is null."""
-        return not name.startswith("resource.")
+    def has_attribute(self, _name: str) -> bool:
+        """Return True; a name that is neither an output nor an inner resource's is null."""
+        return True
+
+    def attribute(self, attributes: Mapping[str, Any], name: str) -> Any:
+        """Return an output, or an inner resource's reference or attribute: `resource.NAME.ATTR`."""
+        while name not in attributes and name.startswith("resource."):
+            inner, _, name = name.removeprefix("resource.").partition(".")
+            reference, attributes = attributes.get(_RESOURCES, {}).get(inner, (None, {}))
+            if not name:
+                return reference
+        return attributes.get(name)
 
     def reference(self, thing_id: str, attributes: Mapping[str, Any]) -> Any:
         """Return the output `OS::stack_id` if the template has it, or else the stack's id."""

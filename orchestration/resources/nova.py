@@ -97,7 +97,6 @@ class Server(ResourceType):
         "user_data_format": Property(
             default="RAW",
             choices=("RAW", "HEAT_CFNTOOLS", "SOFTWARE_CONFIG"),
-            unsupported=("SOFTWARE_CONFIG",),
             about="Guests get the user data as it is written.",
         ),
         "metadata": Property(

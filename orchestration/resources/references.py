@@ -42,6 +42,16 @@ def _of_network(word: str, members: str) -> Collection:
     return Collection(word=word, service="network", path=path, members=members)
 
 
+def _of_octavia(word: str, members: str) -> Collection:
+    path = f"/v2/lbaas/{members}"
+    return Collection(word=word, service="load-balancer", path=path, members=members)
+
+
+def _of_keystone(word: str, members: str) -> Collection:
+    path = f"/v3/{members}"
+    return Collection(word=word, service="identity", path=path, members=members, has_free_ids=True)
+
+
 COLLECTIONS: Final[Mapping[str, Collection]] = MappingProxyType(
     {
         "network": _of_network("Network", "networks"),
@@ -49,6 +59,34 @@ COLLECTIONS: Final[Mapping[str, Collection]] = MappingProxyType(
         "port": _of_network("Port", "ports"),
         "router": _of_network("Router", "routers"),
         "security_group": _of_network("SecurityGroup", "security_groups"),
+        "subnetpool": _of_network("SubnetPool", "subnetpools"),
+        "address_scope": _of_network("AddressScope", "address_scopes"),
+        "segment": _of_network("Segment", "segments"),
+        "qos_policy": Collection(
+            word="QoSPolicy", service="network", path="/v2.0/qos/policies", members="policies"
+        ),
+        "loadbalancer": _of_octavia("LoadBalancer", "loadbalancers"),
+        "listener": _of_octavia("Listener", "listeners"),
+        "pool": _of_octavia("Pool", "pools"),
+        "l7policy": _of_octavia("L7Policy", "l7policies"),
+        "domain": _of_keystone("Domain", "domains"),
+        "project": _of_keystone("Project", "projects"),
+        "user": _of_keystone("User", "users"),
+        "group": _of_keystone("Group", "groups"),
+        "role": _of_keystone("Role", "roles"),
+        "volume_type": Collection(
+            word="VolumeType",
+            service="volume",
+            path="/v3/{project_id}/types",
+            members="volume_types",
+            filters_names=False,
+        ),
+        "backup": Collection(
+            word="VolumeBackup",
+            service="volume",
+            path="/v3/{project_id}/backups",
+            members="backups",
+        ),
         "image": Collection(word="Image", service="image", path="/v2/images", members="images"),
         "server": Collection(
             word="Server", service="compute", path="/v2.1/servers", members="servers"
@@ -80,7 +118,7 @@ async def find_id(request: Request, project_id: str, collection: str, named: Any
     """Resolve a name or id to an id.
 
     Args:
-        kind: a key of `COLLECTIONS`, or `KEY`.
+        collection: a key of `COLLECTIONS`, or `KEY`.
 
     Raises:
         StackValidationFailed: the name is unknown or ambiguous.

@@ -50,9 +50,8 @@ class AutoScalingGroup(ResourceGroup):
         """Return the desired number of members; `present` is the current number, if known."""
         size, desired = job.memory.get("size", present), job["desired_capacity"]
         is_new = job.former and "desired_capacity" in self.changes(job.former, job.properties)
-        if desired is not None and (
-            size is None or is_new
-        ):  # a new desired_capacity overrides earlier signals
+        # A new desired_capacity overrides earlier signals.
+        if desired is not None and (size is None or is_new):
             size = desired
         return self.clamped(job, job["min_size"] if size is None else int(size))
 

@@ -22,6 +22,8 @@ TIMEOUT_MIN: Final = 60
 """Default timeout of a stack action."""
 REVISION_HEADER: Final = "x-atoll-stack-revision"
 """With this header, an update is refused unless the stack still has that revision."""
+ON_FAILURE_HEADER: Final = "x-atoll-on-failure"
+"""Carries CloudFormation's `OnFailure`, because Heat's API cannot express the value DELETE."""
 
 InputsColumn: TypeAlias = Literal["sealed_wanted", "sealed_settled"]
 
@@ -172,9 +174,8 @@ def remove(tx: Transaction, stack: StackRow, rights: Rights | None = None) -> St
     for nested in tx.rows(unfinished, StackSummaryRow):
         if nested["action"] != Action.DELETE and nested["status"] == Status.IN_PROGRESS:
             stop(tx, nested, f"Stack {nested['action']} was stopped to delete the parent stack")
-        elif (
-            nested["action"] == Action.DELETE
-        ):  # an earlier attempt, whose trust is about to be deleted
+        elif nested["action"] == Action.DELETE:
+            # This is an earlier attempt, whose trust is about to be deleted.
             lent = rights and replace(rights, is_own=False)
             start_action(tx, _require(tx, nested["id"]), Action.DELETE, lent)
     return start_action(tx, stack, Action.DELETE, rights, EMPTY_STACK)

@@ -33,6 +33,7 @@ class StackInputs:
         types: the environment's `resource_registry`: type → another type, or a template file.
         things: resource name → the `id` and `memory` of a physical resource to adopt.
         is_lenient: whether an earlier release accepted it, ignoring what it did not support.
+        deletes_on_failure: whether a failed creation deletes the stack instead of rolling back.
     """
 
     template: str | Mapping[str, Any]
@@ -42,6 +43,7 @@ class StackInputs:
     types: Mapping[str, str] = field(default_factory=dict)
     things: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
     is_lenient: bool = False
+    deletes_on_failure: bool = False
 
     @cached_property
     def _parsed(self) -> dict[str, Template]:
@@ -168,7 +170,7 @@ class StackDefinition:
             follows: returns the resource types that a type implicitly depends on.
         """
         # Bit sets with one bit for each resource: its transitive dependencies, and itself.
-        bits = {name: 1 << path for path, name in enumerate(self.resources)}
+        bits = {name: 1 << index for index, name in enumerate(self.resources)}
         reach = dict(bits)
         for name in self.order():
             for other in self.dependencies[name]:

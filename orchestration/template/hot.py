@@ -109,7 +109,7 @@ def _repeat(evaluate: Evaluator, arguments: Any) -> Any:
     rows = product(*every) if is_mixed else zip_longest(*every)
     template, budget = arguments["template"], evaluate.budget
     copies = [evaluate(fill(budget, template, dict(zip(loops, row, strict=True)))) for row in rows]
-    return [entries for entries in copies if entries is not ABSENT]
+    return [copy for copy in copies if copy is not ABSENT]
 
 
 def _map_merge(values: Any) -> dict[str, Any]:

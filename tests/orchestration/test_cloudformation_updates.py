@@ -137,13 +137,16 @@ async def test_an_export_in_use_does_not_change_through_an_attribute(heat):
     def exporting(name):
         output = {"Value": {"Fn::GetAtt": ["N", "name"]}, "Export": {"Name": "x"}}
         network = {"Type": "OS::Neutron::Net", "Properties": {"name": name}}
-        return aws({"N": network}, Outputs={"O": output})
+        word = {"Type": "OS::Heat::RandomString", "Properties": {"salt": name}}
+        return aws({"N": network, "Replaced": word, name: HANDLE}, Outputs={"O": output})
 
     exporter = await Stack.create(heat.tenant, exporting("old"))
     await Stack.create(
         heat.tenant, aws({}, Outputs={"O": {"Value": {"Fn::ImportValue": "x"}}}), "u"
     )
+    ids = await exporter.ids()
     await exporter.update(exporting("new"), "ROLLBACK_COMPLETE", disable_rollback=False)
+    assert await exporter.ids() == ids
     assert "u imports it" in (await heat.tenant.show(exporter.path))["stack_status_reason"]
     assert await heat.tenant.outputs(exporter.path) == {"O": "old"}
 
@@ -159,6 +162,14 @@ async def test_a_request_with_the_same_token_is_performed_once(alone):
     await actions.delete_stack(account, forms.DeleteStack(**fields))
     await alone.tenant.becomes(f"stacks/s/{first['StackId'].rpartition('/')[2]}", "DELETE_COMPLETE")
     assert await actions.create_stack(account, request) != first
+
+
+async def test_on_failure_can_delete_the_stack(alone):
+    body = json.dumps(aws({"B": BROKEN}))
+    request = forms.CreateStack(stack_name="s", template_body=body, on_failure="DELETE")
+    created = await actions.create_stack(account_of(alone), request)
+    id_ = created["StackId"].rpartition("/")[2]
+    await alone.tenant.becomes(f"stacks/s/{id_}", "DELETE_COMPLETE")
 
 
 async def test_capabilities_that_are_sent_must_suffice(alone):

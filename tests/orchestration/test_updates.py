@@ -247,6 +247,17 @@ async def test_custom_constraints_are_checked_or_refused(heat):
     await stack.refuses(constrained("nova.flavor", "none"), "(none) could not be found")
     await stack.refuses(constrained("ip_addr", "999.1"), "ip_addr")
     await stack.refuses(constrained("net_cidr", "10.0.0.0/99"), "net_cidr")
+    for name, good, bad in (
+        ("cinder.vtype", "__DEFAULT__", "none"),
+        ("dns_name", "web.example.org", "-web"),
+        ("iso_8601", "2026-01-31T08:00:00Z", "soon"),
+        ("json_string", "0", "{"),
+        ("keystone.project", heat.tenant.project_id, "none"),
+    ):
+        await stack.update(constrained(name, good))
+        await stack.refuses(constrained(name, bad), "parameters.x")
+    for name in ("cinder.backup", "neutron.qos_policy", "neutron.subnetpool"):
+        await stack.refuses(constrained(name, "none"), "(none) could not be found")
     await stack.refuses(constrained("trove.flavor", "a"), "trove.flavor is not supported")
 
 
@@ -258,5 +269,26 @@ async def test_a_nested_template_chooses_its_reference(alone):
     outer = with_output(hot({"a": resource("a.yaml")}), "id", ref("a"))
     stack = await Stack.create(alone.tenant, outer, files=files)
     assert await alone.tenant.outputs(stack.path) == {"id": "chosen"}
-    reaching = with_output(outer, "id", {"get_attr": ["a", "resource.b.size"]})
-    await stack.refuses(reaching, "(a resource.b.size) is incorrect", files=files)
+
+
+async def test_get_attr_reaches_into_nested_templates(alone):
+    files = {
+        "a.yaml": str(hot({"b": resource("b.yaml")})),
+        "b.yaml": str(hot({"c": resource("OS::Heat::Value", value=7)})),
+    }
+    paths = {"all": [], "ref": ["resource.b"], "deep": ["resource.b.resource.c.value"]}
+    outputs = {name: {"value": {"get_attr": ["a", *path]}} for name, path in paths.items()}
+    template = {**hot({"a": resource("a.yaml")}), "outputs": outputs}
+    stack = await Stack.create(alone.tenant, template, files=files)
+    expected = {"all": {}, "ref": (await stack.ids())["b"], "deep": 7}
+    assert await alone.tenant.outputs(stack.path) == expected
+
+
+async def test_an_update_can_use_a_new_output_of_a_nested_template(alone):
+    nested = {"a": resource("a.yaml")}
+    stack = await Stack.create(alone.tenant, hot(nested), files={"a.yaml": str(hot({}))})
+    files = {"a.yaml": str({**hot({}), "outputs": {"new": {"value": 1}}})}
+    user = resource("OS::Heat::Value", value={"get_attr": ["a", "new"]})
+    environment = {"parameter_merge_strategies": {"default": "overwrite"}}
+    await stack.update(hot({**nested, "b": user}), files=files, environment=environment)
+    assert list(await stack.ids()) in (["a", "b"], ["b", "a"])
