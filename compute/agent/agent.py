@@ -198,10 +198,8 @@ class Agent:
             return liveness.COMPUTE.report_s
         if now < retry.retry_at:
             return retry.retry_at - now
-        if (
-            observed and observed.phase is Phase.STALLED
-        ):  # it stalls again while its disk is offline
-            retry.retry_at = now + REPEAT_S
+        if observed and observed.phase is Phase.STALLED:
+            retry.retry_at = now + REPEAT_S  # it stalls again at once while its disk is offline
         retry.is_busy = True
         nursery.start_soon(self._run_steps, guest_id, retry, steps)
         return REPEAT_S

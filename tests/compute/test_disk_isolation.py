@@ -8,11 +8,14 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+import trio
 
 from atoll.world import real_world
 from compute.driver.libvirt.description import disk_xml, qemu_uid
 from compute.driver.qemu.devices import export_of, socket_of
-from compute.driver.qemu.folder import GuestFolder, open_folders
+from compute.driver.qemu.driver import QemuDriver
+from compute.driver.qemu.folder import GuestFolder, Spec, open_folders
+from compute.driver.qemu.users import GuestUsers
 from compute.protocol.desired_state import Disk
 from storage.volume.nbd import grants
 from tests.cloud.running_cloud import RunningCloud
@@ -126,6 +129,32 @@ async def test_without_root_a_socket_gets_an_acl(
         assert (can_open(7001, disk), can_open(7002, disk)) == (True, False)
         granted.revoke(7001, disk.id)
         assert not can_open(7001, disk)
+
+
+@pytest.mark.parametrize("damage", ["{", " " * 2**19], ids=["truncated", "too large"])
+async def test_a_guest_with_a_damaged_record_is_deleted_and_loses_its_grants(
+    damage: str, tmp_path: Path
+) -> None:
+    world, users = real_world(), GuestUsers(7000, 7000, 10, is_root=True)
+    mine, plugged, theirs = (
+        Disk(id=new_id(), uri=f"nbd+unix:///{name}?socket={tmp_path}/nbd.sock")
+        for name in ("default/a", "b", "c")
+    )
+    one, granted = guest(mine), grants.Grants(tmp_path)
+    folder = GuestFolder(world.disk, tmp_path / one.id)
+    folder.make()
+    hardware = {"machine": "pc", "cpu": "max", "accelerator": "tcg"}
+    folder.write(Spec(cloud=CLOUD, guest=one, user=1, folders={str(tmp_path): 9}, **hardware))
+    granted.allow(7002, export_of(theirs))
+    for _ in range(2):  # the second time, the record is written anew
+        folder.grants.allow(7001, [mine, plugged])
+        assert folder.grants.uids() == {7001}
+        (folder.path / "grants.json").write_text(damage)
+    async with trio.open_nursery() as nursery:
+        await QemuDriver(tmp_path, None, users, None, world, nursery).forget(one.id)
+    assert not folder.path.exists()
+    assert [granted.allows(7001, export_of(disk)) for disk in (mine, plugged)] == [False, False]
+    assert granted.allows(7002, export_of(theirs))
 
 
 def test_libvirt_gets_no_token_and_names_its_user() -> None:

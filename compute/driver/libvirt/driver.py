@@ -9,7 +9,6 @@ from typing import Any, TypeVar
 
 import libvirt
 import trio
-from pydantic import ValidationError
 
 from atoll.errors import OperatorError
 from atoll.qmp import RefusedError
@@ -182,14 +181,14 @@ class LibvirtDriver(BasicDriver):
         try:
             if self._connection is not None and self._guest_folder(guest.id).processes():
                 self._allow(guest.id, guest.disks)
-        except (OSError, DiskError, ValidationError) as error:
+        except (OSError, DiskError) as error:
             raise DriverError(guest.id, str(error)) from error
 
     def revoke_disks(self, guest_id: str, keep: Collection[str]) -> None:
         """See `compute.driver.interface.Granting`."""
         try:
             self._guest_folder(guest_id).grants.revoke(keep)
-        except (OSError, DiskError, ValidationError) as error:
+        except (OSError, DiskError) as error:
             raise DriverError(guest_id, str(error)) from error
 
     def _allow(self, guest_id: str, disks: Iterable[Disk]) -> None:
@@ -295,7 +294,7 @@ class LibvirtDriver(BasicDriver):
         try:
             with trio.move_on_after(deadline_s):
                 return await self._world.threads.run_apart(run)
-        except (libvirt.libvirtError, RefusedError, DiskError, OSError, ValidationError) as error:
+        except (libvirt.libvirtError, RefusedError, DiskError, OSError) as error:
             raise DriverError(guest_id, str(error)) from error
         raise DriverError(guest_id, "libvirtd does not answer")
 

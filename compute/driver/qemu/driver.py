@@ -51,6 +51,7 @@ from compute.driver.streams import Buffered, SocketEnd, pour
 from compute.driver.this_host import this_host
 from compute.protocol.desired_state import Disk, Guest
 from compute.settings import ComputeSettings
+from storage.volume.nbd.grants import Grants
 
 START_DEADLINE_S = 30.0
 DISK_RESERVED_MIB = 1024
@@ -166,7 +167,7 @@ class QemuDriver:
         with _driver_errors(guest_id):
             self._guest_folder(guest_id).drop_saved()
             await self._end(guest_id)
-            self._guest_folder(guest_id).grants.revoke()
+            self._revoke_all(self._guest_folder(guest_id))
 
     async def forget(self, guest_id: str) -> None:
         """Destroy a guest, and delete its folder and cgroup."""
@@ -322,7 +323,7 @@ class QemuDriver:
                     spec = self._specify(cloud, guest, folder, folders)
                     if incoming:
                         spec, fds["state"] = transfer.adopt(incoming[0], spec), incoming[1]
-                    folder.grants.revoke()  # left by a process that crashed
+                    self._revoke_all(folder)  # left by a process that crashed
                     folder.write(spec)
                     folder.grants.allow(self._users.uid(spec.user), guest.disks)
                     command = command_line(spec, self._users, fds, taps)
@@ -421,9 +422,14 @@ class QemuDriver:
         folder = self._guest_folder(guest_id)
         if spec := folder.read():
             return {spec.user}
-        with suppress(ValidationError):  # one damaged folder must not block all starts
-            return {uid - self._users.first_user for uid in folder.grants.uids()}
-        return set()
+        return {uid - self._users.first_user for uid in folder.grants.uids()}
+
+    def _revoke_all(self, folder: GuestFolder) -> None:
+        """Revoke a guest's grants. If their record is damaged, find them by the guest's uid."""
+        if folder.grants.is_damaged() and (spec := folder.read()):
+            for sockets in spec.folders:
+                Grants(Path(sockets)).revoke_user(self._users.uid(spec.user))
+        folder.grants.revoke()
 
     def _change_seen(self) -> None:
         self._change.set()

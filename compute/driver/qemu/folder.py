@@ -29,7 +29,7 @@ import trio
 from pydantic import Field, TypeAdapter
 
 from atoll.world import Disk as FileSystem
-from atoll.world import read_file
+from atoll.world import FileTooLargeError, read_file
 from compute.driver.interface import Found, Phase
 from compute.driver.qemu.devices import explain
 from compute.driver.qemu.grants import GuestGrants
@@ -122,7 +122,7 @@ class GuestFolder:
         try:
             data = read_file(self._files, self.path / "spec.json", _SPEC_SIZE_BYTES_MAX)
             return SPEC.validate_python(json.loads(data))
-        except (FileNotFoundError, ValueError):
+        except (FileNotFoundError, FileTooLargeError, ValueError):
             return None
 
     def found(self, phase: Phase, reason: str = "") -> Found:

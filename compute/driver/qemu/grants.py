@@ -2,6 +2,9 @@
 
 Uids are reused by later guests. So each grant is recorded in the guest's folder before it is
 created, and the record is deleted only after the grant.
+
+A damaged record counts as empty, because it must not keep a guest from stopping. `allow` writes it
+again for a running guest; the QEMU driver revokes by uid what a damaged record no longer lists.
 """
 
 from __future__ import annotations
@@ -11,10 +14,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
-from pydantic import TypeAdapter
+from pydantic import TypeAdapter, ValidationError
 
 from atoll.world import Disk as FileSystem
-from atoll.world import read_file
+from atoll.world import FileTooLargeError, read_file
 from compute.driver.qemu.devices import export_of, socket_of
 from compute.protocol.desired_state import Disk
 from storage.volume.nbd.grants import Grants
@@ -40,7 +43,7 @@ _RECORD = TypeAdapter(_Record)
 
 
 class GuestGrants:
-    """The grants of the guest in a folder. Methods raise OSError, DiskError or ValidationError."""
+    """The grants of the guest in a folder. Methods raise OSError or DiskError."""
 
     def __init__(self, files: FileSystem, folder: Path) -> None:
         self._files = files
@@ -49,6 +52,10 @@ class GuestGrants:
     def exists(self) -> bool:
         """Return whether the guest has any grant."""
         return self._path.exists()
+
+    def is_damaged(self) -> bool:
+        """Return whether the record exists but is invalid. An empty record is never stored."""
+        return self.exists() and not self._read()
 
     def allow(self, uid: int, disks: Iterable[Disk]) -> None:
         """Let the guest's user open some disks."""
@@ -72,17 +79,18 @@ class GuestGrants:
     def revoke(self, keep: Collection[str] = ()) -> None:
         """Revoke all grants, except those for the disks whose ids are in `keep`."""
         recorded = self._read()
-        if revoked := [grant for grant in recorded if grant.disk_id not in keep]:
-            for grant in revoked:
-                Grants(grant.sockets).revoke(grant.uid, grant.export)
+        revoked = [grant for grant in recorded if grant.disk_id not in keep]
+        for grant in revoked:
+            Grants(grant.sockets).revoke(grant.uid, grant.export)
+        if revoked or self.is_damaged():
             self._write(tuple(grant for grant in recorded if grant not in revoked))
 
     def _read(self) -> tuple[_Grant, ...]:
         try:
             data = read_file(self._files, self._path, _RECORD_SIZE_BYTES_MAX)
-        except FileNotFoundError:
+            return _RECORD.validate_json(data).grants
+        except (FileNotFoundError, FileTooLargeError, ValidationError):
             return ()
-        return _RECORD.validate_json(data).grants
 
     def _write(self, grants: tuple[_Grant, ...]) -> None:
         if grants:

@@ -103,6 +103,8 @@ class Exports:
         Connections of the same attachment whose clients have left are ended first. A write of
         theirs that still waits would overwrite what the new client writes.
 
+        A client with `Trust.LOCAL` is served only if `is_granted(name)` is true.
+
         Raises:
             VolumeError: there is none of this name, for this client.
         """

@@ -17,7 +17,7 @@ import struct
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
-from urllib.parse import quote
+from urllib.parse import quote, unquote
 
 from blake3 import blake3
 
@@ -61,6 +61,11 @@ class Grants:
         """Refuse new connections of a user to an export."""
         self._path(uid, export).unlink(missing_ok=True)
         self.restrict_socket(export)
+
+    def revoke_user(self, uid: int) -> None:
+        """Refuse new connections of a user to all exports."""
+        for grant in list(self._folder.glob(f"{uid}.*")):
+            self.revoke(uid, unquote(grant.name.partition(".")[2]))
 
     def restrict_socket(self, export: str) -> None:
         """If an export has a socket of its own, let only its guest and us connect to it."""
