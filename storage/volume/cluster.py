@@ -99,6 +99,9 @@ class Memory(Protocol):
     def create(self, name: str, size_bytes: int) -> memoryview:
         """Return a new region of zeroes."""
 
+    def names(self) -> list[str]:
+        """Return the names of this node's regions."""
+
     def read(self, name: str) -> bytes | None:
         """Return the content of a region, or None if it is gone."""
 

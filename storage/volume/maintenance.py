@@ -70,6 +70,7 @@ class Upkeep:
             nursery.start_soon(_every, CLEAN_S, self.clean)
             nursery.start_soon(_every, CLEAN_S, self.copy_bases)
             nursery.start_soon(_every, TIDY_S, self.tidy)
+            nursery.start_soon(_every, TIDY_S, self._volumes.owner.sweep_watermarks)
             nursery.start_soon(_every, AUDIT_S, self.audit)
             nursery.start_soon(_every, TIDY_S, self.merge)
             nursery.start_soon(_every, CLEAN_S, self.order)

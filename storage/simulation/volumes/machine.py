@@ -84,6 +84,10 @@ class ModelMemory:
         self.regions[name] = bytearray(size_bytes)
         return memoryview(self.regions[name])
 
+    def names(self) -> list[str]:
+        """Return the names of the regions."""
+        return list(self.regions)
+
     def read(self, name: str) -> bytes | None:
         """Return the content of a region, or None if it is gone."""
         return bytes(self.regions[name]) if name in self.regions else None

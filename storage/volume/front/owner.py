@@ -17,7 +17,7 @@ from storage.volume.errors import ERRORS, FailedError, UnreachableError
 from storage.volume.front.lease import LEASE_S, Lease
 from storage.volume.front.recovery import Recovered, Recovery
 from storage.volume.front.volume import TICK_S, Volume
-from storage.volume.front.watermark import Watermark
+from storage.volume.front.watermark import Watermark, volume_of
 from storage.volume.segments.cleaning import LIVE_SHARE_MAX_IF_FULL, Cleaner
 from storage.volume.segments.reading import Readers
 from storage.volume.waiting import Locks, gather
@@ -99,11 +99,15 @@ class Owner:
     async def _take_over(self, lease: Lease, found: Recovered) -> Watermark:
         """Become the writer, and replace the watermark of the previous one."""
         memory, previous = self._cluster.memory, lease.register.watermark
-        watermark = Watermark(memory, self._readers.copies.world.random, found.end)
+        watermark = Watermark(
+            memory, self._readers.copies.world.random, lease.register.ref, found.end
+        )
         try:
             await lease.change(partial(self._begin, found, watermark.name))
         except BaseException:
-            memory.remove(watermark.name)  # nothing was promised under it
+            # Safe even if the register was written: all its segments have ended, so it is not
+            # exposed, and the next recovery needs no watermark.
+            memory.remove(watermark.name)
             raise
         memory.remove(previous)
         return watermark
@@ -220,6 +224,21 @@ class Owner:
             self._cluster.memory.remove(volume.register.watermark)
             if self.open.get(volume.register.id) is volume:
                 del self.open[volume.register.id]
+
+    async def sweep_watermarks(self) -> None:
+        """Delete the watermarks that no register names, such as those of deleted volumes."""
+        memory = self._cluster.memory
+        # A volume that is being opened has a watermark before its register names it.
+        candidates = {
+            name: ref
+            for name in memory.names()
+            if (ref := volume_of(name)) and not self._locks[ref.id].locked()
+        }
+        for name, ref in candidates.items():
+            with suppress(*ERRORS):  # the next sweep tries again
+                register = await self._catalog.find(ref)
+                if register is None or register.watermark != name:
+                    memory.remove(name)
 
     async def make_room(self) -> None:
         """Give back what this node can, at any price. Who waits for it meanwhile shares it."""

@@ -13,7 +13,9 @@ import struct
 from typing import Final, NamedTuple
 
 from atoll.world import Random
+from storage.volume.catalog.register import Ref
 from storage.volume.cluster import Memory
+from storage.volume.model import NAME
 
 HEAD: Final = b"ATOLLWM\x01"
 _REGION: Final = struct.Struct("<8sQQ")
@@ -30,12 +32,12 @@ class Watermark:
     """The watermark of an open volume. It has to be raised before a client gets its answer.
 
     Attributes:
-        name: the name of its region; the register records it.
+        name: the name of its region, `POOL+VOLUME+ID+NONCE`; the register records it.
         positions: the fields of `Promised`, as 64-bit words.
     """
 
-    def __init__(self, memory: Memory, random: Random, position: int) -> None:
-        self.name = random.randbytes(16).hex()
+    def __init__(self, memory: Memory, random: Random, volume: Ref, position: int) -> None:
+        self.name = "+".join((*volume.key.split("/"), volume.id, random.randbytes(16).hex()))
         region = memory.create(self.name, _REGION.size)
         _REGION.pack_into(region, 0, HEAD, position, position)
         self.positions = region[len(HEAD) :].cast("Q")
@@ -51,6 +53,14 @@ class Watermark:
     def unmap(self) -> None:
         """Release the mapping and its descriptor. The region stays for the next recovery."""
         self.positions = memoryview(bytearray(self.positions)).cast("Q")
+
+
+def volume_of(name: str) -> Ref | None:
+    """Return the volume that a region belongs to, or None if the region is not a watermark."""
+    match name.split("+"):
+        case [pool, volume, id_, _] if NAME.fullmatch(pool) and NAME.fullmatch(volume):
+            return Ref(f"{pool}/{volume}", id_)
+    return None
 
 
 def read_watermark(memory: Memory, name: str) -> Promised | None:

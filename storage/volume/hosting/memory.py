@@ -8,6 +8,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from blake3 import blake3
+
 from atoll.log import get_logger
 
 SHARED_MEMORY: Final = Path("/dev/shm")  # noqa: S108 - names are random, and files are private
@@ -18,7 +20,9 @@ log = get_logger()
 class TmpfsMemory:
     """Implements `storage.volume.cluster.Memory`."""
 
-    def __init__(self, folder: Path = SHARED_MEMORY) -> None:
+    def __init__(self, owner: str, folder: Path = SHARED_MEMORY) -> None:
+        """Use the regions of `owner`, a text that no other node on this machine has."""
+        self._prefix = f"atoll-{blake3(os.fsencode(owner)).hexdigest(8)}-"
         self._folder = folder
 
     def create(self, name: str, size_bytes: int) -> memoryview:
@@ -31,6 +35,11 @@ class TmpfsMemory:
             log.warning("a crash of this process would end attachments", reason=str(error))
             self.remove(name)
             return memoryview(bytearray(size_bytes))
+
+    def names(self) -> list[str]:
+        """Return the names of this node's regions."""
+        paths = self._folder.glob(f"{self._prefix}*")
+        return [path.name.removeprefix(self._prefix) for path in paths]
 
     def read(self, name: str) -> bytes | None:
         """Return the content of a region, or None if it is gone."""
@@ -45,7 +54,7 @@ class TmpfsMemory:
             self._path(name).unlink()
 
     def _path(self, name: str) -> Path:
-        return self._folder / f"atoll-{name}"
+        return self._folder / (self._prefix + name)
 
 
 def _private(path: str, flags: int) -> int:

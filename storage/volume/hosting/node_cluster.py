@@ -32,7 +32,8 @@ class NodeCluster:
     def __init__(self, world: World, node: Node, links: Links) -> None:
         self.node = node.identity.address or ALONE
         self.boot = moment(world.clock).boot or world.random.randbytes(8).hex()
-        self.memory: Memory = TmpfsMemory()
+        # A copy of the data folder has the same node id, and must not delete our regions.
+        self.memory: Memory = TmpfsMemory(f"{node.identity.node_id} {node.folder.root.resolve()}")
         self.registers: Objects = StoreObjects(node, VOLUMES)
         self.segments: Objects = StoreObjects(
             node, VOLUME_SEGMENTS, node.store.policies.default.number

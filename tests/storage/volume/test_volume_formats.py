@@ -8,10 +8,10 @@ from trio.testing import MockClock
 
 from atoll.world.simulated import simulated_world
 from storage.simulation.volumes.machine import ModelMemory
-from storage.volume.catalog.register import Attachment, Copy, Listing, Snapshot
+from storage.volume.catalog.register import Attachment, Copy, Listing, Ref, Snapshot
 from storage.volume.cluster import Site
 from storage.volume.errors import DamagedError
-from storage.volume.front.watermark import Watermark, read_watermark
+from storage.volume.front.watermark import Watermark, read_watermark, volume_of
 from storage.volume.segments.layout import ClosedHead, FileName
 from tests.storage.volume.volume_rig import A, nodes
 
@@ -48,7 +48,8 @@ def test_segments() -> None:
 
 def test_a_watermark() -> None:
     memory = ModelMemory()
-    watermark = Watermark(memory, simulated_world(0).random, 1)
+    watermark = Watermark(memory, simulated_world(0).random, Ref("pool/a", "1f"), 1)
+    assert (volume_of(watermark.name), volume_of("a+b")) == (Ref("pool/a", "1f"), None)
     watermark.note_written(2)
     assert memory.read(watermark.name) == b"ATOLLWM\x01\2\0\0\0\0\0\0\0\1\0\0\0\0\0\0\0"
     assert read_watermark(memory, watermark.name) == (2, 1)

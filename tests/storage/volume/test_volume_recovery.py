@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import replace
 
 import pytest
@@ -10,8 +11,10 @@ from trio.testing import MockClock
 
 from native.volume import BLOCK_BYTES
 from storage.simulation.volumes.machine import LAYOUT
-from storage.volume.errors import DamagedError, EndedError
+from storage.volume.errors import DamagedError, EndedError, UnreachableError
+from storage.volume.front.lease import Lease
 from storage.volume.hosting.memory import TmpfsMemory
+from storage.volume.maintenance import TIDY_S
 from tests.storage.volume.volume_rig import A, Node, block, nodes
 
 
@@ -66,6 +69,52 @@ async def test_without_its_watermark_an_attachment_ends(autojump_clock: MockCloc
             await node.read(export)
 
 
+async def test_an_unconfirmed_takeover_keeps_the_attachment_and_leaves_no_watermark(
+    autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with nodes() as (node,):
+        export = await node.attach()
+        await node.write(export, 0, 1, flushes=False)
+        change = Lease.change
+
+        async def change_without_answer(lease: Lease, how) -> None:
+            monkeypatch.undo()
+            await change(lease, how)
+            raise UnreachableError("the answer was lost")
+
+        monkeypatch.setattr(Lease, "change", change_without_answer)
+        await node.restart()
+        with suppress(UnreachableError):
+            await node.volumes.owner.volume((await node.register()).ref)
+        assert Lease.change is change
+        assert await node.read(export) == [1]
+        await node.volumes.owner.sweep_watermarks()
+        assert [*node.machine.memory.regions] == [(await node.register()).watermark]
+
+
+@pytest.mark.parametrize("is_killed", [False, True])
+async def test_a_deleted_volume_leaves_no_watermark(
+    is_killed: bool, autojump_clock: MockClock
+) -> None:
+    async with nodes() as (node,):
+        await node.write(A, 0, 1)
+        await node.detach()
+        if is_killed:
+            await node.restart()
+        await node.volumes.delete(A)
+        await trio.sleep(TIDY_S + 10)
+        assert node.machine.memory.regions == {}
+
+
+async def test_a_sweep_keeps_the_watermark_that_recovery_needs(autojump_clock: MockClock) -> None:
+    async with nodes() as (node,):
+        export = await node.attach()
+        await node.write(export, 0, 1, flushes=False)
+        await node.restart()
+        await node.volumes.owner.sweep_watermarks()
+        assert await node.read(export) == [1]
+
+
 async def test_a_killed_writer_of_an_earlier_release_keeps_its_guests(
     autojump_clock: MockClock,
 ) -> None:
@@ -96,11 +145,12 @@ async def test_a_damaged_block_of_the_last_flush_is_the_only_error(
 
 
 def test_shared_memory_outlives_its_mapping(tmp_path) -> None:
-    memory = TmpfsMemory(tmp_path)
+    memory = TmpfsMemory("node", tmp_path)
     memory.create("a", 4)[:] = b"mark"
     assert (memory.read("a"), memory.read("b")) == (b"mark", None)
+    assert (memory.names(), TmpfsMemory("other", tmp_path).names()) == (["a"], [])
     memory.remove("a")
     assert list(tmp_path.iterdir()) == []
-    missing = TmpfsMemory(tmp_path / "missing")
+    missing = TmpfsMemory("node", tmp_path / "missing")
     missing.create("a", 4)[:] = b"mark"
-    assert missing.read("a") is None
+    assert (missing.read("a"), missing.names()) == (None, [])
