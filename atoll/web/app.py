@@ -27,7 +27,6 @@ from atoll.failures import (
     UnauthenticatedError,
 )
 from atoll.invariant import invariant
-from atoll.listing import FIRST
 from atoll.log import get_logger, request_id
 from atoll.policy import NOBODY, Caller, Rule, permits, require
 from atoll.sql import DatabaseError
@@ -35,7 +34,6 @@ from atoll.sql.outbox import Companion
 from atoll.web.call import Call, origin
 from atoll.web.errors import HttpError, Problem, UnknownActionError, problem_of
 from atoll.web.microversion import NONE, Microversion, check_fields
-from atoll.web.query import Query
 from atoll.web.rate import RateLimiter
 from atoll.web.route import Route, RouteTable
 from atoll.web.service import Service
@@ -192,20 +190,20 @@ class ServiceApp(Generic[S]):
         trace.route = route
         rule = self._rules[route.permission]
         await self._admit(request, route, rule, trace)
-        query = Query(request.scope["query_string"], self._service.query_style)
         call: Call[Any] = Call(
             request=request,
             caller=trace.caller,
             path=path,
-            query=query,
+            query_style=self._service.query_style,
             body=await self._read_body(request, route, data),
             rule=rule,
             rules=self._rules,
             request_id=id_,
             random=self._world.random,
             version=version,
-            page=route.listing.read(query.multi_items()) if route.listing else FIRST,
         )
+        if route.listing:
+            call.page = route.listing.read(call.query.multi_items())
         if versions:
             check_fields(call.body, version)
         try:

@@ -13,7 +13,7 @@ from atoll.listing import FIRST, Page
 from atoll.policy import Caller, Rule, permits, require
 from atoll.sql import transaction
 from atoll.web.microversion import Microversion
-from atoll.web.query import Query
+from atoll.web.query import DEFAULT_STYLE, Query, QueryStyle
 from atoll.world import Random
 
 B = TypeVar("B")
@@ -46,15 +46,19 @@ class Call(Generic[B]):
     request: Request
     caller: Caller
     path: Mapping[str, str]
-    query: Query
     body: B
     rule: Rule
-    rules: Mapping[str, Rule]
     request_id: str
     random: Random
     version: Microversion
     page: Page = FIRST
     is_judged: bool = field(default=False)
+    rules: Mapping[str, Rule] = field(default_factory=dict)
+    query_style: QueryStyle = DEFAULT_STYLE
+    query: Query = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.query = Query(self.request.scope.get("query_string", b""), self.query_style)
 
     @property
     def is_read(self) -> bool:

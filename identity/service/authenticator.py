@@ -113,10 +113,10 @@ class Authenticator(Transactions):
         """Count a wrong attempt."""
         self._guesses.note(whose, address, self.world.clock.monotonic_s())
 
-    async def run_slow(self, function: Callable[..., T], *arguments: object) -> T:
+    async def run_slow(self, work: Callable[..., T], *arguments: object) -> T:
         """Run a function that hashes secrets, in a thread.
 
         Only a few run at once, so that other work gets CPU time.
         """
         async with self._hashing:
-            return await self.world.threads.run(function, *arguments)
+            return await self.world.threads.run(work, *arguments)

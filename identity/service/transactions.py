@@ -89,17 +89,17 @@ class Transactions:
         result, _ = await self._write(lambda tx: function(tx, *args, **kwargs))
         return result
 
-    async def ask(self, query: DirectoryQuery) -> Any:
+    async def ask(self, question: DirectoryQuery) -> Any:
         """Return the answer of a domain's server, and store the users and groups in it.
 
         Raises:
             DirectoryError: the server cannot answer.
             DatabaseError: the database cannot answer.
         """
-        domain_id = query.domain_id
+        domain_id = question.domain_id
         config = await self._database.read(read_config, self._sealer, domain_id)
         server = self.directories.server(domain_id, config.get(LDAP, {}))
-        answer, actors = translated(await server.ask(query.method, *query.arguments))
+        answer, actors = translated(await server.ask(question.method, *question.arguments))
         if actors and await self._database.read(
             lambda tables: ShadowActors(tables).changed(actors)
         ):

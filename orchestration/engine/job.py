@@ -88,10 +88,10 @@ class ResourceJob:
         """
         return (await self._find(thing_id)).state.memory
 
-    async def pass_on(self, thing_id: str, body: Mapping[str, Any]) -> None:
+    async def pass_on(self, thing_id: str, told: Mapping[str, Any]) -> None:
         """Forward a signal to the resource in this stack that has the reference `thing_id`."""
         row = await self._find(thing_id)
-        await row.resource_type.signal(self._for(row), body)
+        await row.resource_type.signal(self._for(row), told)
 
     async def _find(self, thing_id: str) -> StackResource:
         rows = await self.orchestration.read(resources.of_stack, self.stack["id"])

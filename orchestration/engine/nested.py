@@ -35,7 +35,7 @@ class NestedStacks:
         self._resource_id = resource_id
         self._rights = replace(rights, is_own=False)
 
-    async def create(self, name: str, inputs: StackInputs) -> str:
+    async def create(self, name: str, given: StackInputs) -> str:
         """Start creating the nested stack, unless it exists; return its id."""
 
         def run(transaction: Transaction) -> str:
@@ -44,7 +44,7 @@ class NestedStacks:
             self._check_not_deleting(transaction)
             nested = stacks.create(
                 transaction,
-                inputs,
+                given,
                 self._rights,
                 stack_id=transaction.new_id(),
                 name=name,
@@ -63,19 +63,19 @@ class NestedStacks:
         """Return the id of the nested stack, or an empty string."""
         return await self._orchestration.read(self._find_id)
 
-    async def update(self, stack_id: str, inputs: StackInputs) -> None:
+    async def update(self, stack_id: str, given: StackInputs) -> None:
         """Start updating the nested stack, if its inputs have changed or it has failed."""
 
         def run(transaction: Transaction) -> None:
             stack = self._get(transaction, stack_id)
             if stack is None:
                 raise EntityNotFound("Stack", stack_id)
-            old, new = transaction.open(stack["sealed_wanted"], stack_id), stacks.stored(inputs)
+            old, new = transaction.open(stack["sealed_wanted"], stack_id), stacks.stored(given)
             is_same = old == new and masked(old) == masked(new)  # a value may have become secret
             # A successful check may have followed a failed update.
             if not is_same or stack["status"] == Status.FAILED or stack["action"] == Action.CHECK:
                 self._check_not_deleting(transaction)
-                stacks.start_action(transaction, stack, Action.UPDATE, self._rights, inputs)
+                stacks.start_action(transaction, stack, Action.UPDATE, self._rights, given)
                 tree.check(transaction, stack_id)
 
         await self._orchestration.write(run)

@@ -147,7 +147,7 @@ class Nothing(ResourceType):
         """Return an id; there is nothing to create."""
         return job.full_name
 
-    def schema(self, inputs: Any) -> Properties:
+    def schema(self, given: Any) -> Properties:
         """Return a schema that accepts any property."""
         return _ANYTHING
 
@@ -203,9 +203,9 @@ class WaitConditionHandle(ResourceType):
             "signal": json.dumps({"alarm_url": url}),
         }
 
-    async def signal(self, job: Job, body: Mapping[str, Any]) -> None:
+    async def signal(self, job: Job, told: Mapping[str, Any]) -> None:
         """Store a signal, replacing an earlier one with the same id."""
-        words = {name.lower(): value for name, value in body.items()}
+        words = {name.lower(): value for name, value in told.items()}
         status = str(words.get("status", "SUCCESS")).upper()
         if status not in ("SUCCESS", "FAILURE"):
             raise InvalidError(

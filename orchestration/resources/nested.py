@@ -181,9 +181,9 @@ class TemplateResource(NestedStack):
         self.type = name
         self.about = "A resource type that a template defines."
 
-    def schema(self, inputs: StackInputs) -> Properties:
+    def schema(self, given: StackInputs) -> Properties:
         """Return a property for each of the template's parameters."""
-        template = inputs.template_in(self.type)
+        template = given.template_in(self.type)
         return {
             name: Property(
                 type=ANY if one.type == JSON else _TYPES[one.type],

@@ -54,18 +54,18 @@ class Property:
 Properties = Mapping[str, Property]
 
 
-def read_properties(properties: Properties, values: Mapping[str, Any]) -> dict[str, Any]:
+def read_properties(properties: Properties, given: Mapping[str, Any]) -> dict[str, Any]:
     """Validate and convert property values, and apply defaults. Unset properties are omitted.
 
     Raises:
         StackValidationFailed: a property is missing, unknown or invalid.
     """
-    unknown = [name for name in values if name not in properties]
+    unknown = [name for name in given if name not in properties]
     if unknown:
         raise StackValidationFailed(f"Unknown Property {masked(unknown[0])}")
     converted = {}
     for name, schema in properties.items():
-        value = values.get(name)
+        value = given.get(name)
         if value is None and schema.is_required:
             raise StackValidationFailed(f"Property {name} not assigned")
         if value is None:

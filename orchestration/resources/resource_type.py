@@ -65,13 +65,13 @@ class Child:
 class Children(Protocol):
     """Operations on the nested stack of a resource."""
 
-    async def create(self, name: str, inputs: StackInputs) -> str:
+    async def create(self, name: str, given: StackInputs) -> str:
         """Start creating the nested stack, unless it exists; return its id."""
 
     async def find(self) -> str:
         """Return the id of the nested stack, or an empty string."""
 
-    async def update(self, stack_id: str, inputs: StackInputs) -> None:
+    async def update(self, stack_id: str, given: StackInputs) -> None:
         """Start updating the nested stack, if its inputs have changed or it has failed."""
 
     async def delete(self, stack_id: str) -> None:
@@ -190,7 +190,7 @@ class Job(Protocol):
     async def recall(self, thing_id: str) -> Mapping[str, Any]:
         """Return the `memory` of the resource in this stack that has the reference `thing_id`."""
 
-    async def pass_on(self, thing_id: str, body: Mapping[str, Any]) -> None:
+    async def pass_on(self, thing_id: str, told: Mapping[str, Any]) -> None:
         """Forward a signal to the resource in this stack that has the reference `thing_id`."""
 
     def now_s(self) -> float:
@@ -272,7 +272,7 @@ class ResourceType:
         """
         return True
 
-    async def signal(self, job: Job, body: Mapping[str, Any]) -> None:
+    async def signal(self, job: Job, told: Mapping[str, Any]) -> None:
         """Handle a signal to the resource.
 
         Raises:
@@ -288,7 +288,7 @@ class ResourceType:
         """Return the value of `get_attr` and `Fn::GetAtt`."""
         return pick(attributes, [name])
 
-    def schema(self, inputs: StackInputs) -> Properties:
+    def schema(self, given: StackInputs) -> Properties:
         """Return the property schema, which may depend on the stack's files."""
         return self.properties
 

@@ -85,19 +85,19 @@ class AutoScalingGroup(ResourceGroup):
         written = job["rolling_updates"]  # earlier releases stored it without the defaults
         return None if written is None else read_properties(ROLLING.members, written)
 
-    async def signal(self, job: Job, body: Mapping[str, Any]) -> None:
+    async def signal(self, job: Job, told: Mapping[str, Any]) -> None:
         """Resize the group as a scaling policy requests, unless the cooldown is still running.
 
         Raises:
             ConflictError: the group is still being updated.
         """
         now_s = job.now_s()
-        if now_s - job.memory.get("changed_s", 0.0) < max(job["cooldown"], body.get("cooldown", 0)):
+        if now_s - job.memory.get("changed_s", 0.0) < max(job["cooldown"], told.get("cooldown", 0)):
             return
         child = await job.children.look(job.id)
         if child is None or child.status == "IN_PROGRESS" or job.memory.get("batches"):
             raise ConflictError(f"The group {job.name} is still changing.")
-        size = self.clamped(job, adjusted(self.size(job), body))
+        size = self.clamped(job, adjusted(self.size(job), told))
         if size != self.size(job):
             await job.note(size=size, changed_s=now_s)
             await job.note(**await self.membership(job))
@@ -167,9 +167,9 @@ class ScalingPolicy(ResourceType):
         url = job.signal_url()
         return {"alarm_url": url, "signal_url": url}
 
-    async def signal(self, job: Job, body: Mapping[str, Any]) -> None:
+    async def signal(self, job: Job, told: Mapping[str, Any]) -> None:
         """Send the adjustment to the group, unless the signal has a state other than "alarm"."""
-        if body.get("current", body.get("state", "alarm")) != "alarm":
+        if told.get("current", told.get("state", "alarm")) != "alarm":
             return
         adjustment = {
             "adjustment": job["scaling_adjustment"],

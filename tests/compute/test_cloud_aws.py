@@ -41,7 +41,8 @@ def test_a_server_by_aws(
 ) -> None:
     for name, value in cloud.credentials().items():
         monkeypatch.setenv(name, value)
-    s3, ec2 = boto3.client("s3"), boto3.client("ec2")
+    session = boto3.Session()  # the default one would keep the keys of an earlier cloud
+    s3, ec2 = session.client("s3"), session.client("ec2")
 
     def aws(*words: str) -> Any:
         done = subprocess.run([AWS, "ec2", *words], capture_output=True, text=True, check=False)
@@ -75,7 +76,8 @@ def test_a_bundle_boots_though_control_was_killed(
 ) -> None:
     for name, value in cloud.credentials().items():
         monkeypatch.setenv(name, value)
-    s3, ec2 = boto3.client("s3"), boto3.client("ec2")
+    session = boto3.Session()  # the default one would keep the keys of an earlier cloud
+    s3, ec2 = session.client("s3"), session.client("ec2")
     token = subprocess.check_output([OPENSTACK, "token", "issue", "-f", "value", "-c", "id"])
     services = os.environ["AWS_ENDPOINT_URL_EC2"].removesuffix("/ec2")
 

@@ -1,8 +1,10 @@
 """Every Python name that a released version offered still imports from its old path."""
 
 import hashlib
+import inspect
 from importlib import import_module
 from pathlib import Path
+from pkgutil import resolve_name
 
 from tests.released.public_names import members
 
@@ -29,6 +31,35 @@ def test_every_name_is_still_there():
 def test_a_missing_name_is_noticed():
     assert missing("atoll.usage", "Usage", "amounts", "colour") == ["atoll.usage.Usage.colour"]
     assert missing("atoll.nothing", "Usage") == ["atoll.nothing.Usage"]
+
+
+def incompatibility(path, *released):
+    """Return why calls that fitted one line of signatures.txt no longer do, or None.
+
+    In that file, `*name` is a keyword-only parameter, and `name=` one with a default.
+    """
+    signature = inspect.signature(resolve_name(path))
+    positional = [name.strip("=") for name in released if not name.startswith("*")]
+    if list(signature.parameters)[: len(positional)] != positional:
+        return f"{path} must begin with the parameters {positional}"
+    try:
+        signature.bind(**{name.strip("*="): None for name in released})
+        signature.bind(**{name.strip("*"): None for name in released if not name.endswith("=")})
+    except TypeError as error:
+        return f"{path}: {error}"
+    return None
+
+
+def test_every_call_still_fits():
+    lines = (FROZEN / "signatures.txt").read_text().splitlines()
+    assert list(filter(None, (incompatibility(*line.split()) for line in lines))) == []
+
+
+def test_a_changed_signature_is_noticed():
+    assert incompatibility("atoll.failures.NotFoundError", "kind", "name") is None
+    assert incompatibility("atoll.failures.NotFoundError", "kind", "id")
+    assert incompatibility("atoll.failures.NotFoundError", "kind", "name=")
+    assert incompatibility("atoll.failures.NotFoundError", "kind", "name", "*hint=")
 
 
 def test_the_frozen_files_are_unchanged():
