@@ -1,1 +1,1 @@
-"""How the tables of EC2's API came to be."""
+"""Schema migrations of the EC2 service."""
