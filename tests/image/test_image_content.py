@@ -104,6 +104,7 @@ def test_an_endless_header_is_not_read() -> None:
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.process
 def test_an_ova_describes_itself(encoding: str) -> None:
     properties = {
         "ovf_name": "büro",

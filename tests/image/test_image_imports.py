@@ -35,6 +35,7 @@ async def cached(admin: Person) -> set[str]:
     return {one["image_id"] for one in shown["cached_images"]}
 
 
+@pytest.mark.process
 async def test_web_download(cloud: IdentityCloud, guest: Person, web: WebServer) -> None:
     image, url = await create(guest), web.put("disk", DATA)
     for method, reason in (

@@ -53,6 +53,7 @@ async def test_a_refused_upload_leaves_nothing(cloud: IdentityCloud, guest: Pers
     assert (await upload(guest, image, good)).status == 204
 
 
+@pytest.mark.process
 async def test_the_bytes_say_what_an_image_is(cloud: IdentityCloud, guest: Person) -> None:
     for data, disk, container in (
         (gzip.compress(converted("qcow2")), "qcow2", "compressed"),

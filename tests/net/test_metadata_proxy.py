@@ -20,6 +20,7 @@ class Counting(MetadataProxy):
         await super()._run_once()
 
 
+@pytest.mark.process
 async def test_a_process_that_dies_with_unread_messages_is_replaced(
     monkeypatch: pytest.MonkeyPatch, nursery: trio.Nursery
 ) -> None:
