@@ -14,7 +14,7 @@ def error_message(body: bytes) -> str:
     except ValueError:
         return body.decode("utf-8", "replace")[:_LENGTH_MAX]
     nested = document.values() if isinstance(document, dict) else ()
-    for key in ("message", "description"):
+    for key in ("message", "description", "faultstring"):
         for candidate in (document, *nested):
             if isinstance(candidate, dict) and key in candidate:
                 return str(candidate[key])

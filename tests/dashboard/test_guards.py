@@ -182,7 +182,7 @@ async def test_refusals_are_pages_that_say_why(cloud: DashboardCloud) -> None:
         "servers/new", do="create", name="kept", image="none", size="1", boot="#!/bin/sh"
     )
     assert page.status == 422
-    for text in ("This was not done", "Can not find requested image none", "#!"):
+    for text in ("The action failed", "Can not find requested image none", "#!"):
         assert text in page.text
     assert 'value="kept"' in page.html
     for name in ("", "a/b"):
@@ -196,6 +196,8 @@ async def test_refusals_are_pages_that_say_why(cloud: DashboardCloud) -> None:
         (b'{"error": {"code": 401, "message": "No."}}', "No."),
         (b'{"NeutronError": {"type": "X", "message": "No.", "detail": ""}}', "No."),
         (b'{"code": 400, "message": "No."}', "No."),
+        (b'{"faultcode": "Client", "faultstring": "No.", "debuginfo": null}', "No."),
+        (b'{"error_message": {"faultcode": "Client", "faultstring": "No."}}', "No."),
         (b"<html>", "<html>"),
         (b"{}", "{}"),
     ],
