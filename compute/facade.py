@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
+from typing import Protocol
 
 import trio
 from blake3 import blake3
 from sqlalchemy import Connection
+from starlette.requests import Request
+from starlette.responses import Response
 
 from atoll.agent.revisions import Version
 from atoll.bus import Body
@@ -16,6 +19,7 @@ from atoll.sql.runner import TransactionRunner
 from atoll.sql.transaction import SYSTEM, Caller
 from atoll.usage import Usage
 from atoll.web import ServiceContext
+from atoll.world import Stream
 from compute.clients.networks import Interfaces, Networks, Port
 from compute.clients.volumes import Images
 from compute.protocol.reports import Report
@@ -144,6 +148,27 @@ class Compute(TransactionRunner[Transaction]):
             UnavailableError: the agent does not respond before the deadline.
         """
         return await self._context.bus.call(f"compute.{host}", request, deadline_s=deadline_s)
+
+
+class ConsoleService(Protocol):
+    """The console service, for a web application that embeds server consoles."""
+
+    @property
+    def has_libraries(self) -> bool:
+        """Whether noVNC and xterm.js are installed."""
+
+    def send(self, name: str) -> Response:
+        """Return a console page, script or style sheet; raises `NotFoundError`."""
+
+    def upgrade(self, request: Request, use: Callable[[Stream], Awaitable[None]]) -> Response:
+        """Accept a WebSocket handshake; `use` then runs with the connection's byte stream."""
+
+    async def connect(self, token: str, protocol: str, user: Stream) -> None:
+        """Relay between a stream and a "serial" or "vnc" console until either side closes.
+
+        Raises:
+            Failure: the token is invalid or has expired, or the console is unreachable.
+        """
 
 
 def _derive(secret: bytes, purpose: str) -> bytes:

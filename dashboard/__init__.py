@@ -1,1 +1,1 @@
-"""The dashboard: pages for browsers, which ask the cloud's APIs as their users could."""
+"""The web dashboard. It calls the cloud's public APIs with the signed-in user's token."""

@@ -1,7 +1,7 @@
-"""Asks the cloud's services for what pages show and do.
+"""Calls the cloud's APIs on behalf of a browser.
 
-A question has the user's own token and address. So a page can do nothing that its user could not do
-from the command line, and the audit log names who did it, and from where.
+Each request carries the user's own token and IP address. A page can therefore do nothing that the
+user could not do from the command line, and the audit log records the real user and address.
 """
 
 from __future__ import annotations
@@ -17,26 +17,23 @@ from atoll.web import HttpError
 from atoll.web.operations import Operations, Reply
 
 VERSIONS: Final = {"compute": {"openstack-api-version": "compute 2.47"}}
-"""From this microversion on, a server has its size in it, also if the flavor is gone."""
+"""From this microversion on, a server embeds its flavor's details, even of a deleted flavor."""
 
 RECEIPT: Final = "openstack-auth-receipt"
 PASSED_ON: Final = ("retry-after", RECEIPT)
-"""Headers of a refusal that say how to go on."""
+"""Headers of an error response that the caller needs in order to retry."""
 Query: TypeAlias = Mapping[str, str | Sequence[str]]
-"""Name of a parameter → its value, or several."""
+"""Query parameters, each with one value or several."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Question:
-    """A request to a service.
+class ApiRequest:
+    """A request to a service's API.
 
     Attributes:
-        method: of HTTP.
-        service: its name in the registry.
-        path: the segments below the root of its API, not encoded.
-        query: the parameters.
-        body: see `Operations.ask`.
-        headers: more of them.
+        service: the service's name in the registry.
+        path: unencoded segments below the API's root.
+        body: see `InternalClient.request`.
     """
 
     method: str
@@ -47,38 +44,36 @@ class Question:
     headers: Mapping[str, str] = field(default_factory=dict)
 
 
-async def ask(
+async def send(
     operations: Operations,
-    question: Question,
+    api_request: ApiRequest,
     request: Request,
     token: str = "",
     project_id: str = "",
 ) -> Reply:
-    """Ask a service on behalf of a browser.
+    """Send a request to a service on behalf of a browser.
 
-    On cancel: what the service has begun may have happened or not.
+    On cancel: the service may or may not have carried out the request.
 
     Args:
-        operations: of the services that run here.
-        question: what is asked.
-        token: of its user; empty before they have one.
-        project_id: that the token is for.
+        token: the user's token; empty before signing in.
+        project_id: the token's project.
 
     Raises:
-        HttpError: the service refuses, or does not run.
-        ClientDisconnect: the browser left before it had sent what was to be passed on.
+        HttpError: the service returns an error or is not enabled.
+        ClientDisconnect: the browser disconnected before sending the whole body.
     """
-    if question.service not in operations:
-        raise HttpError(404, f"The service {question.service} does not run in this cloud.")
-    if not all(question.path):  # the request would be one about the whole list
-        raise HttpError(400, "Nothing was chosen. Choose something first.")
-    service = question.service
-    path = api_path(service, *question.path, project_id=project_id, query=question.query)
-    headers = {**VERSIONS.get(service, {}), **question.headers}
+    if api_request.service not in operations:
+        raise HttpError(404, f"The service {api_request.service} is not enabled in this cloud.")
+    if not all(api_request.path):  # an empty id would address the whole collection
+        raise HttpError(400, "Nothing is selected. Select a resource first.")
+    service = api_request.service
+    path = api_path(service, *api_request.path, project_id=project_id, query=api_request.query)
+    headers = {**VERSIONS.get(service, {}), **api_request.headers}
     client = InternalClient.for_request(operations, request, token)
     try:
         return await client.request(
-            service, question.method, path, body=question.body, headers=headers
+            service, api_request.method, path, body=api_request.body, headers=headers
         )
     except ServiceError as error:
         passed_on = {

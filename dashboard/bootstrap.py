@@ -1,4 +1,4 @@
-"""Tells on the start screen where the dashboard is."""
+"""Adds the dashboard's URL to the start screen of `atoll up`."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ SERVICE = "dashboard"
 
 
 def prepare(config: Config, data: Path, _world: World) -> Bootstrap:
-    """Return the lines of the start screen, if the dashboard runs."""
+    """Return the lines for the start screen, if the dashboard is enabled."""
     names = enabled_services(config, SERVICES)
     if SERVICE not in names:
         return Bootstrap()

@@ -1,4 +1,4 @@
-"""Asks before something is lost: what goes, what stays, and whether it can be undone."""
+"""Confirmation pages for destructive actions."""
 
 from __future__ import annotations
 
@@ -10,36 +10,40 @@ from dashboard.formatting import called, count
 from dashboard.page_context import PageContext, View
 
 
-def question(names: Sequence[str], thing: str, text: str, verb: str = "Delete") -> View:
-    """Return a question whose answer sends the same form again, with the field `sure`."""
+def confirm(names: Sequence[str], noun: str, text: str, verb: str = "Delete") -> View:
+    """Return a confirmation page that submits the same form again with the field `sure`."""
     is_one = len(names) == 1
-    what = names[0] if is_one else count(len(names), thing)
+    what = names[0] if is_one else count(len(names), noun)
     return View("confirm.html", what=what, names=() if is_one else names, text=text, verb=verb)
 
 
 @dataclass(frozen=True, slots=True)
 class Deletion:
-    """The action that deletes the ticked things.
+    """A form handler that deletes the selected resources after confirmation.
 
     Attributes:
-        thing: what each is called, and the field that has their ids.
-        path: service and path of their list in its API.
-        text: what goes with one, and what stays.
-        done: the message afterwards.
-        query: of the request that deletes one.
+        field: the form field with the ids.
+        path: the service, then the path of the collection in its API.
+        text: the consequences, shown on the confirmation page.
+        done: the status message afterwards.
+        query: parameters for each DELETE request.
+        noun: the resource type as users see it, if it differs from `field`.
     """
 
-    thing: str
+    field: str
     path: tuple[str, ...]
     text: str
     done: str = "Deleted"
     query: Query | None = None
+    noun: str = ""
 
-    async def __call__(self, visit: PageContext) -> View | str:
-        """Ask, or delete."""
-        ids = visit.typed.getlist(self.thing)
-        if ids and not visit.text("sure"):
-            names = [called(await visit.one(*self.path, one)) for one in ids]
-            return question(names, self.thing, self.text)
-        await visit.each(ids, lambda one: visit.ask("DELETE", *self.path, one, query=self.query))
+    async def __call__(self, context: PageContext) -> View | str:
+        """Ask for confirmation or, once confirmed, delete."""
+        ids = context.form.getlist(self.field)
+        if ids and not context.text("sure"):
+            names = [called(await context.get_one(*self.path, one)) for one in ids]
+            return confirm(names, self.noun or self.field, self.text)
+        await context.for_each(
+            ids, lambda one: context.call("DELETE", *self.path, one, query=self.query)
+        )
         return self.done if ids else ""

@@ -1,8 +1,8 @@
-"""Tells forms of the dashboard's own pages from those of foreign sites.
+"""Protection against cross-site request forgery.
 
-Browsers say where a request comes from, and pages cannot change what they say: `Sec-Fetch-Site`
-(Fetch Metadata, W3C), or `Origin` where the connection is not encrypted (RFC 6454). So forms need
-no secret of their own.
+Browsers send the origin of a request in headers that pages cannot change: `Sec-Fetch-Site` (Fetch
+Metadata, W3C), or `Origin` on unencrypted connections (RFC 6454). Forms therefore need no CSRF
+token.
 """
 
 from __future__ import annotations
@@ -14,14 +14,14 @@ from starlette.requests import Request
 from atoll.failures import ForbiddenError
 
 _OWN = ("same-origin", "none")
-"""`none` is the user themselves, who loads a page again."""
+"""`none` means that the user started the request, for example by reloading."""
 
 
 def check_origin(request: Request) -> None:
-    """Let a change pass only if it was asked for on a page of ours.
+    """Check that a request comes from one of the dashboard's own pages.
 
     Raises:
-        ForbiddenError: it was not, or the browser does not say.
+        ForbiddenError: the request is cross-site, or has neither header.
     """
     site = request.headers.get("sec-fetch-site")
     origin = urlsplit(request.headers.get("origin", "")).netloc.lower()
@@ -29,5 +29,5 @@ def check_origin(request: Request) -> None:
     if not is_own:
         raise ForbiddenError(
             "This form was not sent by a page of this dashboard, so nothing was changed. If you "
-            "sent it here, the proxy before the dashboard has to pass on the Host header."
+            "sent it from here, configure the reverse proxy to forward the Host header."
         )

@@ -1,4 +1,4 @@
-"""The dashboard as a service of the cloud."""
+"""Declares the dashboard as a service."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from atoll.control.addresses import STORE
 from atoll.errors import ConfigError
 from atoll.web import Problem, Service, ServiceContext
 from dashboard import extensions
-from dashboard.menu import PLACES
+from dashboard.menu import MENU
 from dashboard.page_context import Dashboard
 from dashboard.pages import access, files, images, overview, search, sign_in, stacks, usage, volumes
 from dashboard.pages.networks import addresses, balancers, networks, reach, rules
@@ -28,7 +28,7 @@ from dashboard.store.connections import Store
 from identity.facade import Identity
 
 if TYPE_CHECKING:
-    from compute.console.declaration import Consoles
+    from compute.facade import ConsoleService
 
 _SUBJECTS = (
     *(sign_in, overview, search, files, extensions),
@@ -43,25 +43,25 @@ ROUTES = tuple(chain.from_iterable(subject.ROUTES for subject in _SUBJECTS))
 
 @asynccontextmanager
 async def open_dashboard(context: ServiceContext) -> AsyncIterator[Dashboard]:
-    """Have the dashboard, in front of the services that run.
+    """Start the dashboard.
 
     Raises:
-        RefusedError: identity is none of them.
+        RefusedError: the identity service is not enabled.
     """
     context.service(Identity)
     world, certificate = context.world, context.config[ServerSettings].tls_certificate
     added, site = extensions.Extensions(), context.config[DashboardSettings].site_folder
     if site is not None and not site.is_dir():
-        raise ConfigError("dashboard", "site_folder", f"{site} is no folder")
+        raise ConfigError("dashboard", "site_folder", f"{site} is not a folder")
     async with aclosing(Store(world, context.urls[STORE], certificate)) as store:
         yield Dashboard(
             context.operations,
             store,
-            cast("Consoles | None", context.others.get("console")),
+            cast("ConsoleService | None", context.others.get("console")),
             Sessions(secret_of(context.data, world), world),
             Templates(world.clock, site, added.folders),
             added,
-            (*PLACES, *(one.place for one in added.pages.values())),
+            (*MENU, *(one.place for one in added.pages.values())),
             world,
             context.config,
             context.stopping,
@@ -69,7 +69,7 @@ async def open_dashboard(context: ServiceContext) -> AsyncIterator[Dashboard]:
 
 
 def error_body(problem: Problem) -> Mapping[str, object]:
-    """Write an error for programs; browsers get a page."""
+    """Return the JSON body of an error; browsers get an HTML page instead."""
     return {"error": problem.message}
 
 

@@ -14,11 +14,11 @@ SPACE: Final = "\N{NO-BREAK SPACE}"
 
 
 class State(NamedTuple):
-    """The state of a thing.
+    """A resource's status as it is displayed.
 
     Attributes:
-        kind: how it looks: ok, off, busy, warn or bad.
-        word: what it is.
+        kind: the CSS class: ok, off, busy, warn or bad.
+        word: the label.
     """
 
     kind: str
@@ -27,53 +27,53 @@ class State(NamedTuple):
 
 _SERVERS: Final[Mapping[str, State]] = {
     "ACTIVE": State("ok", "Running"),
-    "BUILD": State("busy", "Being created"),
+    "BUILD": State("busy", "Creating"),
     "ERROR": State("bad", "Failed"),
-    "HARD_REBOOT": State("busy", "Restarting"),
+    "HARD_REBOOT": State("busy", "Rebooting"),
     "PAUSED": State("off", "Paused"),
-    "REBOOT": State("busy", "Restarting"),
-    "REBUILD": State("busy", "Being rebuilt"),
-    "RESIZE": State("busy", "Being resized"),
+    "REBOOT": State("busy", "Rebooting"),
+    "REBUILD": State("busy", "Rebuilding"),
+    "RESIZE": State("busy", "Resizing"),
     "RESCUE": State("warn", "In rescue"),
-    "REVERT_RESIZE": State("busy", "Going back"),
+    "REVERT_RESIZE": State("busy", "Reverting"),
     "SHELVED": State("off", "Shelved"),
     "SHELVED_OFFLOADED": State("off", "Shelved"),
-    "MIGRATING": State("busy", "Moving"),
+    "MIGRATING": State("busy", "Migrating"),
     "SHUTOFF": State("off", "Stopped"),
     "SUSPENDED": State("off", "Suspended"),
-    "VERIFY_RESIZE": State("warn", "Resized"),
+    "VERIFY_RESIZE": State("warn", "Verify resize"),
 }
 SERVER_STATUSES: Final = frozenset(_SERVERS)
-"""All that a server can have until it is deleted."""
+"""Every status that a server can have before it is deleted."""
 _TASKS: Final[Mapping[str, State]] = {
-    "deleting": State("busy", "Being deleted"),
+    "deleting": State("busy", "Deleting"),
     "powering-off": State("busy", "Stopping"),
     "powering-on": State("busy", "Starting"),
 }
 _THINGS: Final[Mapping[str, State]] = {
     "active": State("ok", "Ready"),
-    "attaching": State("busy", "Being attached"),
-    "available": State("off", "Not attached"),
-    "creating": State("busy", "Being created"),
+    "attaching": State("busy", "Attaching"),
+    "available": State("off", "Available"),
+    "creating": State("busy", "Creating"),
     "deactivated": State("off", "Deactivated"),
-    "deleting": State("busy", "Being deleted"),
-    "detaching": State("busy", "Being detached"),
-    "extending": State("busy", "Growing"),
+    "deleting": State("busy", "Deleting"),
+    "detaching": State("busy", "Detaching"),
+    "extending": State("busy", "Extending"),
     "in-use": State("ok", "In use"),
-    "queued": State("off", "Without bytes"),
-    "reserved": State("busy", "Being attached"),
-    "backing-up": State("busy", "Being backed up"),
-    "downloading": State("busy", "Being filled"),
-    "importing": State("busy", "Being imported"),
-    "restoring": State("busy", "Being restored"),
-    "restoring-backup": State("busy", "Being restored"),
-    "reverting": State("busy", "Going back"),
+    "queued": State("off", "Queued"),
+    "reserved": State("busy", "Attaching"),
+    "backing-up": State("busy", "Backing up"),
+    "downloading": State("busy", "Downloading"),
+    "importing": State("busy", "Importing"),
+    "restoring": State("busy", "Restoring"),
+    "restoring-backup": State("busy", "Restoring"),
+    "reverting": State("busy", "Reverting"),
     "uploading": State("warn", "Partly uploaded"),
-    "saving": State("busy", "Being uploaded"),
+    "saving": State("busy", "Saving"),
 }
-_VERBS: Final = {"CREATE": "creat", "UPDATE": "updat", "DELETE": "delet", "CHECK": "check"}
+_PARTICIPLES: Final = {"CREATE": "Created", "UPDATE": "Updated", "DELETE": "Deleted"}
 SERVER_STATES: Final = {"ACTIVE": "Running", "SHUTOFF": "Stopped", "ERROR": "Failed"}
-"""States by which servers are found."""
+"""The statuses that the server list can be filtered by."""
 _CONTROL: Final = re.compile(
     r"\x1b\[[0-?]*[ -/]*[@-~]"  # colours and movements of the cursor (ECMA-48)
     r"|\x1b\][^\x07\x1b]*(?:\x07|\x1b\\)?|\x1b[@-_]?|[\x00-\x08\x0b-\x1f\x7f]"
@@ -86,21 +86,18 @@ _SPANS: Final = (
     ("minute", 60),
 )
 _SIGNS: Final = {"EUR": "€", "GBP": "£", "USD": "$"}
-_PLAIN_WORDS: Final = {
+_TERMS: Final = {
     "ec2 create credential": "create S3 key",
     "ec2 delete credential": "delete S3 key",
-    "flavor": "size",
-    "floatingip": "public address",
-    "key pair": "key",
-    "loadbalancer": "balancer",
-    "security group rule": "access rule",
-    "security group": "rule group",
+    "floatingip": "floating IP",
+    "floating ip": "floating IP",
+    "loadbalancer": "load balancer",
 }
 _UNITS: Final = ("bytes", "kB", "MB", "GB", "TB", "PB")
 
 
 def server_state(server: Mapping[str, Any]) -> State:
-    """Return the state of a server as Nova shows it."""
+    """Return the displayed state of a server from Nova's status and task state."""
     status = str(server["status"])
     task = _TASKS.get(server.get("OS-EXT-STS:task_state") or "")
     return task or _SERVERS.get(status) or State("warn", status.capitalize().replace("_", " "))
@@ -114,52 +111,50 @@ def thing_state(status: str) -> State:
 
 
 def stack_state(status: str) -> State:
-    """Return the state of a stack or of a resource: "CREATE_COMPLETE" is "Created"."""
+    """Return the state of a stack or of its resource: "CREATE_COMPLETE" is "Created"."""
     action, _, result = status.partition("_")
-    verb = _VERBS.get(action, action.lower())
+    label = status.capitalize().replace("_", " ")
     if result == "COMPLETE":
-        return State("ok", f"{verb}ed".capitalize())
-    if result == "FAILED":
-        return State("bad", f"Not {verb}ed")
-    return State("busy", f"Being {verb}ed") if result else State("off", status.capitalize())
+        return State("ok", _PARTICIPLES.get(action, label))
+    return State("bad" if result == "FAILED" else "busy" if result else "off", label)
 
 
 def memory(mib: int) -> str:
-    """Return an amount of memory: "512 MB", "2 GB"."""
+    """Format an amount of memory: "512 MB", "2 GB"."""
     return f"{mib}{SPACE}MB" if mib % 1024 else f"{mib // 1024}{SPACE}GB"
 
 
 def money(currency: str, amount: float | Decimal) -> str:
-    """Return an amount of money: "€ 1,204.50", "CHF 3.00"."""
+    """Format an amount of money: "€ 1,204.50", "CHF 3.00"."""
     return f"{_SIGNS.get(currency, currency)}{SPACE}{amount:,.2f}"
 
 
 def count(number: int, thing: str) -> str:
-    """Return a number of things: "1 server", "1,204 servers"."""
+    """Format a number with its noun: "1 server", "1,204 servers"."""
     ending = "" if number == 1 else "es" if thing.endswith("s") else "s"
     return f"{number:,}{SPACE}{thing}{ending}"
 
 
 def called(thing: Mapping[str, Any]) -> str:
-    """Return what people call a thing: its name, or what else tells it from others."""
+    """Return a resource's display name: its name, else another identifier such as its id."""
     keys = ("name", "stack_name", "floating_ip_address", "access", "id")
     return str(next(filter(None, map(thing.get, keys))))
 
 
 def names(things: Iterable[Mapping[str, Any]]) -> dict[str, str]:
-    """Return what things are called by their ids, in the order of the alphabet."""
+    """Return the display names of resources by id, sorted by name."""
     return {one["id"]: called(one) for one in sorted(things, key=called)}
 
 
 def words(name: str) -> str:
-    """Return a name of an API as words: "compute:stop_server" is "Stop server"."""
-    told = re.sub(r"_|(?<=[a-z])(?=[A-Z])", " ", name.rpartition(":")[2]).lower()
-    told = re.sub("|".join(_PLAIN_WORDS), lambda found: _PLAIN_WORDS[found[0]], told)
-    return told[:1].upper() + told[1:]
+    """Turn an API identifier into a label: "compute:stop_server" is "Stop server"."""
+    label = re.sub(r"_|(?<=[a-z])(?=[A-Z])", " ", name.rpartition(":")[2]).lower()
+    label = re.sub("|".join(_TERMS), lambda match: _TERMS[match[0]], label)
+    return label[:1].upper() + label[1:]
 
 
 def duration(seconds: float) -> str:
-    """Return about how long something takes: "5 hours", "14 months"."""
+    """Format an approximate duration: "5 hours", "14 months"."""
     for unit, size_s in _SPANS:
         if seconds >= 2 * size_s:
             return count(round(seconds / size_s), unit)
@@ -167,7 +162,7 @@ def duration(seconds: float) -> str:
 
 
 def size(size_bytes: float) -> str:
-    """Return a size as people compare it: "48 kB", "6.2 MB"."""
+    """Format a size in decimal units: "48 kB", "6.2 MB"."""
     unit = 0
     while size_bytes >= 999.5 and unit < len(_UNITS) - 1:
         size_bytes, unit = size_bytes / 1000, unit + 1
@@ -176,12 +171,12 @@ def size(size_bytes: float) -> str:
 
 
 def parse_time(text: str) -> datetime:
-    """Return a time of an API; all of them are in UTC, and few say so."""
+    """Parse an API timestamp; one without a time zone is in UTC."""
     return parse_datetime(text)
 
 
 def moment(text: str, now_s: float) -> str:
-    """Return a time by how near it is: "Today, 09:41 UTC", "12 December", "3 November 2025"."""
+    """Format a time relative to now: "Today, 09:41 UTC", "12 December", "3 November 2025"."""
     then, now = parse_time(text), datetime.fromtimestamp(now_s, UTC)
     for word, day in (("Today", now), ("Yesterday", now - timedelta(days=1))):
         if then.date() == day.date():
@@ -190,7 +185,7 @@ def moment(text: str, now_s: float) -> str:
 
 
 def plain(text: str) -> str:
-    """Return what a console shows, without the codes that steer a terminal."""
+    """Strip terminal control sequences from console output."""
     return _CONTROL.sub("", text.replace("\r\n", "\n"))
 
 

@@ -1,4 +1,4 @@
-"""Sends parts of a page again as they change: server-sent events (HTML Standard, section 9.2)."""
+"""Live updates of page parts, as server-sent events (HTML Standard, section 9.2)."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ from dashboard.responses import HEADERS
 
 INTERVAL_S: Final = 2.0
 AGAIN_MS: Final = 3000
-"""How long a browser waits before it connects again."""
+"""The delay before a browser reconnects."""
 
-Look = Callable[[], Awaitable[Mapping[str, str]]]
-"""Returns the parts as they are: id of the element → its HTML, empty if it is gone."""
+RenderParts = Callable[[], Awaitable[Mapping[str, str]]]
+"""Returns the current HTML of each live part by element id; empty if the part was removed."""
 _PART: Final = re.compile(r"<!--live (\S+)-->(.*?)<!--/live-->", re.DOTALL)
-"""What the macro `live` marks. No text of users looks like that: it is escaped."""
+"""The markers of the macro `live`. User text cannot imitate them because it is escaped."""
 
 
 def parts_of(html: str) -> Mapping[str, str]:
@@ -30,26 +30,26 @@ def parts_of(html: str) -> Mapping[str, str]:
     return dict(_PART.findall(html))
 
 
-def follow(visit: PageContext, look: Look) -> Response:
-    """Return parts of a page whenever they change, until the browser or the cloud ends it."""
-    headers = {**HEADERS, "x-accel-buffering": "no"}  # nginx would keep them back
-    events = _changes(visit.dashboard.stopping, look)
+def follow(context: PageContext, render: RenderParts) -> Response:
+    """Stream a page's parts as they change, until the browser leaves or the cloud stops."""
+    headers = {**HEADERS, "x-accel-buffering": "no"}  # or nginx would buffer the events
+    events = _changes(context.dashboard.stopping, render)
     return Stream(events, headers=headers, media_type="text/event-stream")
 
 
-async def _changes(stopping: trio.Event, look: Look) -> AsyncGenerator[str]:
-    shown: dict[str, str] = {}
+async def _changes(stopping: trio.Event, render: RenderParts) -> AsyncGenerator[str]:
+    sent: dict[str, str] = {}
     yield f"retry: {AGAIN_MS}\n\n"
     while not stopping.is_set():
         try:
-            found = await look()
-        except HttpError:  # signed out, or gone: the page finds out when it connects again
+            parts = await render()
+        except HttpError:  # signed out or deleted; the page learns which when it reconnects
             return
-        changed = {id_: html for id_, html in found.items() if shown.get(id_) != html}
-        shown = dict(found)
+        changed = {id_: html for id_, html in parts.items() if sent.get(id_) != html}
+        sent = dict(parts)
         for id_, html in changed.items():
             yield f"data: {to_json({'id': id_, 'html': html}).decode()}\n\n"
         if not changed:
-            yield ":\n\n"  # so that a browser that left is noticed
+            yield ":\n\n"  # a heartbeat, to detect a closed connection
         with trio.move_on_after(INTERVAL_S):
             await stopping.wait()

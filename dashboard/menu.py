@@ -1,4 +1,4 @@
-"""The menu. It has no entry of a service that does not run."""
+"""The navigation menu. Entries of disabled services are hidden."""
 
 from __future__ import annotations
 
@@ -8,15 +8,14 @@ from typing import Final, NamedTuple
 from atoll.web.operations import Operations
 
 
-class Place(NamedTuple):
-    """An entry of the menu.
+class MenuEntry(NamedTuple):
+    """A menu entry.
 
     Attributes:
-        icon: its picture in `icons.svg`.
-        path: below the dashboard's root.
-        label: its words.
-        service: without which the entry is left out.
-        is_operators: whether only administrators see it. The APIs decide what they may do.
+        icon: an id in `icons.svg`.
+        path: relative to the dashboard's root.
+        service: the entry is hidden unless this service is enabled.
+        is_operators: shown only to administrators. Authorization is up to the APIs.
     """
 
     icon: str
@@ -26,32 +25,32 @@ class Place(NamedTuple):
     is_operators: bool = False
 
 
-PLACES: Final = (
-    Place("overview", "", "Overview"),
-    Place("server", "servers", "Servers", "compute"),
-    Place("volume", "volumes", "Volumes", "volume"),
-    Place("image", "images", "Images", "image"),
-    Place("network", "networks", "Networks", "network"),
-    Place("bucket", "objects", "Objects"),
-    Place("stack", "stacks", "Stacks", "orchestration"),
-    Place("usage", "usage", "Usage", "metering"),
-    Place("key", "access", "Access"),
-    Place("node", "operator/nodes", "Nodes and devices", "admin", is_operators=True),
-    Place("server", "operator/hosts", "Hosts and services", is_operators=True),
-    Place("people", "operator/users", "Users and quotas", is_operators=True),
-    Place("list", "operator/audit", "Audit", "admin", is_operators=True),
+MENU: Final = (
+    MenuEntry("overview", "", "Overview"),
+    MenuEntry("server", "servers", "Servers", "compute"),
+    MenuEntry("volume", "volumes", "Volumes", "volume"),
+    MenuEntry("image", "images", "Images", "image"),
+    MenuEntry("network", "networks", "Networks", "network"),
+    MenuEntry("bucket", "objects", "Objects"),
+    MenuEntry("stack", "stacks", "Stacks", "orchestration"),
+    MenuEntry("usage", "usage", "Usage", "metering"),
+    MenuEntry("key", "access", "Access"),
+    MenuEntry("node", "operator/nodes", "Nodes and devices", "admin", is_operators=True),
+    MenuEntry("server", "operator/hosts", "Hosts and services", is_operators=True),
+    MenuEntry("people", "operator/users", "Users and quotas", is_operators=True),
+    MenuEntry("list", "operator/audit", "Audit", "admin", is_operators=True),
 )
 
 
-def shown_places(
-    places: Sequence[Place], services: Operations, *, is_operator: bool
-) -> list[Place]:
-    """Return the entries that somebody sees."""
+def visible_entries(
+    places: Sequence[MenuEntry], services: Operations, *, is_operator: bool
+) -> list[MenuEntry]:
+    """Return the menu entries that a user sees."""
     return [
         one for one in places if one.service in services and (is_operator or not one.is_operators)
     ]
 
 
-def current(places: Sequence[Place], path: str) -> Place | None:
-    """Return the entry that a page belongs to."""
+def current(places: Sequence[MenuEntry], path: str) -> MenuEntry | None:
+    """Return the menu entry that a page belongs to."""
     return next((one for one in places if f"{path}/".startswith(f"{one.path}/")), None)

@@ -1,4 +1,4 @@
-"""A request for a page by somebody who is signed in, and what every page needs."""
+"""The context that page handlers receive: session, form, and clients for the cloud's APIs."""
 
 from __future__ import annotations
 
@@ -6,10 +6,11 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mappin
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, Protocol, TypeAlias
 from urllib.parse import urlsplit
 
 import trio
+from markupsafe import Markup
 from starlette.datastructures import QueryParams
 from starlette.requests import Request
 from starlette.responses import Response
@@ -19,8 +20,8 @@ from atoll.log import get_logger
 from atoll.web import Call, HttpError
 from atoll.web.operations import Operations
 from atoll.world import World, wall_s
-from dashboard.apis import Query, Question, ask
-from dashboard.menu import Place, current, shown_places
+from dashboard.apis import ApiRequest, Query, send
+from dashboard.menu import MenuEntry, current, visible_entries
 from dashboard.rendering import Templates
 from dashboard.session import Session, Sessions
 from dashboard.store.connections import Store
@@ -29,67 +30,78 @@ from dashboard.store.swift import Account
 from dashboard.urls import address, path_of, redirect, root_of
 
 if TYPE_CHECKING:
-    from compute.console.declaration import Consoles
-    from dashboard.extensions import Extensions
+    from compute.facade import ConsoleService
 
 UNDO_S: Final = 10.0
 PAGES_MAX: Final = 20
-"""How many pages of an API's list are read for one page of ours."""
+"""The most pages of an API listing that are fetched to render one dashboard page."""
 _DONE: Final = "done: "
-"""Tells the messages in addresses from all else that is sealed."""
-Thing: TypeAlias = Mapping[str, Any]
-"""Something as an API shows it."""
+"""Prefix that distinguishes status messages in URLs from other sealed values."""
+Resource: TypeAlias = Mapping[str, Any]
+"""A resource as an API returns it."""
 
 log = get_logger()
 
 
 class View:
-    """A page before it is HTML.
+    """The name of a template and the variables to render it with."""
 
-    Attributes:
-        template: its name.
-        facts: what the template is given.
-    """
-
-    def __init__(self, template: str, /, **facts: object) -> None:
+    def __init__(self, template: str, /, **variables: object) -> None:
         self.template = template
-        self.facts = facts
+        self.variables = variables
+        self.facts = variables  # the released name
+
+
+Show: TypeAlias = Callable[["PageContext"], Awaitable[View]]
+"""A handler that shows a page."""
+Act: TypeAlias = Callable[["PageContext"], Awaitable[View | Response | str]]
+"""A handler of a form. A string result reloads the page with that status message."""
+
+
+class PageExtensions(Protocol):
+    """What installed packages add to pages; `dashboard.extensions` implements it."""
+
+    def actions_on(self, path: str) -> Sequence[object]:
+        """Return the buttons added to the page with this route, for its template."""
+
+    def handlers_on(self, path: str) -> Mapping[str, Act]:
+        """Return the handlers of those buttons by action name."""
+
+    async def panels_on(self, path: str, context: PageContext, /) -> Sequence[Markup]:
+        """Return the HTML of the panels added to the page with this route."""
+
+    async def serve_page(self, context: PageContext) -> Response:
+        """Respond to a request for an added page."""
 
 
 @dataclass(frozen=True, slots=True)
 class Dashboard:
-    """The dashboard while it runs.
+    """The state that all requests to the running dashboard share.
 
     Attributes:
-        operations: of the services beside it.
-        store: the object store.
-        consoles: of servers, where that service runs.
-        sessions: who is signed in.
-        templates: make the pages.
-        extensions: what other packages add.
-        places: the whole menu.
-        world: its clock.
-        config: the settings of the cloud.
-        stopping: set when the cloud stops.
+        operations: the APIs of the services in this process.
+        consoles: None if the console service is not enabled.
+        places: all menu entries.
+        stopping: set when the cloud shuts down.
     """
 
     operations: Operations
     store: Store
-    consoles: Consoles | None
+    consoles: ConsoleService | None
     sessions: Sessions
     templates: Templates
-    extensions: Extensions
-    places: Sequence[Place]
+    extensions: PageExtensions
+    places: Sequence[MenuEntry]
     world: World
     config: Config
     stopping: trio.Event
 
     def frame(self, request: Request, session: Session | None) -> dict[str, Any]:
-        """Return what every template is given."""
+        """Return the variables that every template receives."""
         path, query = path_of(request).lstrip("/"), request.query_params
         has_rights = request.scope["atoll"].get("knows_administrators", True)
         is_operator = bool(session and session.is_admin and has_rights)
-        places = shown_places(self.places, self.operations, is_operator=is_operator)
+        places = visible_entries(self.places, self.operations, is_operator=is_operator)
         done = self.sessions.reveal(request, query["done"]) if "done" in query else ""
         return {
             "root": root_of(request),
@@ -108,15 +120,13 @@ class Dashboard:
 
 
 class PageContext:
-    """A request by somebody who is signed in. Whatever asks a service may raise `HttpError`.
+    """A request of a signed-in user. Methods that call a service may raise `HttpError`.
 
     Attributes:
-        dashboard: that answers.
-        session: who it is.
-        path: the values in the path by name.
-        query: the parameters of the address.
-        typed: the form that was sent, if one was.
-        complaints: why it was not done, or not all of it.
+        path: the route's path parameters.
+        query: the URL's query parameters.
+        form: the submitted form; empty for a GET request.
+        errors: messages about failed actions, shown at the top of the page.
     """
 
     def __init__(self, dashboard: Dashboard, call: Call[Any], session: Session) -> None:
@@ -125,62 +135,62 @@ class PageContext:
         self.session = session
         self.path = call.path
         self.query = call.request.query_params
-        self.typed = QueryParams()
-        self.complaints: list[str] = []
+        self.form = QueryParams()
+        self.errors: list[str] = []
 
     @property
     def objects(self) -> Account:
-        """The objects of the project."""
+        """A Swift client for the project's account."""
         return Account(self.dashboard.store, self.session)
 
     @property
     def bucket(self) -> Bucket:
-        """The bucket in the path, for what only S3 can do."""
+        """An S3 client for the bucket in the path, for features that Swift lacks."""
         return Bucket(self.dashboard.store, self.session, self.path["bucket"])
 
     @property
     def now_s(self) -> float:
-        """Seconds since 1970."""
+        """The current Unix time."""
         return wall_s(self.dashboard.world.clock)
 
     @property
     def is_following(self) -> bool:
-        """Whether the browser has the page already, and asks for what changes on it."""
+        """Whether this is the page's event stream, which carries live updates."""
         return "text/event-stream" in self.request.headers.get("accept", "")
 
     def has(self, service: str) -> bool:
-        """Tell whether a service runs."""
+        """Return whether a service is enabled."""
         return service in self.dashboard.operations
 
     def text(self, field: str) -> str:
-        """Return what was typed into a field."""
-        return self.typed.get(field, "")
+        """Return the value of a form field, or an empty string."""
+        return self.form.get(field, "")
 
     def number(self, field: str, least: int, most: int = 2**31 - 1) -> int:
-        """Return the whole number that was typed into a field."""
+        """Return a form field as an integer; raises `HttpError` if invalid or out of range."""
         return whole_number(self.text(field), least, most)
 
     async def get(self, service: str, *path: str, query: Query | None = None) -> Any:
-        """Return the JSON that a service has at a path of its API."""
-        return await self.ask("GET", service, *path, query=query)
+        """Send a GET request to a service and return the JSON response."""
+        return await self.call("GET", service, *path, query=query)
 
-    async def one(self, service: str, *path: str) -> Any:
-        """Return a thing, without the envelope that most APIs put around it."""
-        found = await self.get(service, *path)
-        return next(iter(found.values())) if len(found) == 1 else found
+    async def get_one(self, service: str, *path: str) -> Any:
+        """Fetch a resource and unwrap it from its envelope, such as `{"server": ...}`."""
+        body = await self.get(service, *path)
+        return next(iter(body.values())) if len(body) == 1 else body
 
-    async def all(self, service: str, *path: str, **query: str | Sequence[str]) -> list[Thing]:
-        """Return the things of a list, from page after page; none if the service does not run."""
-        things: list[Thing] = []
+    async def all(self, service: str, *path: str, **query: str | Sequence[str]) -> list[Resource]:
+        """List resources, following pagination. The list is empty if the service is disabled."""
+        resources: list[Resource] = []
         for _ in range(PAGES_MAX if self.has(service) else 0):
-            some, marker = _unpack(await self.get(service, *path, query=query))
-            things += some
+            entries, marker = _unpack(await self.get(service, *path, query=query))
+            resources += entries
             if not marker or "limit" in query:
                 break
             query["marker"] = marker
-        return things
+        return resources
 
-    async def ask(
+    async def call(
         self,
         method: str,
         service: str,
@@ -189,8 +199,8 @@ class PageContext:
         body: object = None,
         headers: Mapping[str, str] | None = None,
     ) -> Any:
-        """Have a service do something, and return its JSON."""
-        question = Question(
+        """Send a request to a service with the user's token and return the JSON response."""
+        api_request = ApiRequest(
             method=method,
             service=service,
             path=path,
@@ -199,36 +209,56 @@ class PageContext:
             headers=headers or {},
         )
         dashboard, session = self.dashboard, self.session
-        reply = await ask(
-            dashboard.operations, question, self.request, session.token, session.project_id
+        reply = await send(
+            dashboard.operations, api_request, self.request, session.token, session.project_id
         )
         return reply.json
 
-    async def each(self, things: Iterable[str], work: Callable[[str], Awaitable[object]]) -> None:
-        """Do something to each of several things; refusals become complaints."""
-        for thing in things:
+    async def for_each(
+        self, ids: Iterable[str], action: Callable[[str], Awaitable[object]]
+    ) -> None:
+        """Run an action for each id; a failure is added to `errors` and does not stop the rest."""
+        for id_ in ids:
             try:
-                await work(thing)
+                await action(id_)
             except HttpError as error:
-                self.complaints.append(str(error))
+                self.errors.append(str(error))
 
     def seal(self, done: str) -> str:
-        """Return a message for an address. It is sealed, so no link puts words into our mouth."""
+        """Seal a status message for a URL, so that a forged link cannot display its own text."""
         return done and self.dashboard.sessions.hide(self.request, _DONE + done)
 
-    def go(self, *path: str, done: str = "", **query: str) -> Response:
-        """Lead on to another page.
+    def redirect(self, *path: str, done: str = "", **query: str) -> Response:
+        """Redirect to another page.
 
         Args:
-            path: segments below the dashboard's root, not encoded.
-            done: the message that it shows.
-            query: the parameters of its address.
+            path: unencoded segments below the dashboard's root.
+            done: the status message to show there.
         """
         return redirect(self.request, address(*path, **query, done=self.seal(done)))
 
+    # Released names, which extensions may still use.
+    ask = call
+    one = get_one
+    go = redirect
 
-def _unpack(page: Thing) -> tuple[list[Thing], str]:
-    """Return the things on a page of any API's list, and the marker of the next page."""
+    async def each(self, things: Iterable[str], work: Callable[[str], Awaitable[object]]) -> None:
+        """Forward to `for_each`."""
+        await self.for_each(things, work)
+
+    @property
+    def typed(self) -> QueryParams:
+        """The released name of `form`."""
+        return self.form
+
+    @property
+    def complaints(self) -> list[str]:
+        """The released name of `errors`."""
+        return self.errors
+
+
+def _unpack(page: Resource) -> tuple[list[Resource], str]:
+    """Return the entries of one page of an API listing, and the next page's marker."""
     name = next(key for key, one in page.items() if isinstance(one, list) and "links" not in key)
     links = page.get(f"{name}_links") or page.get("links") or page
     if isinstance(links, list):
@@ -237,19 +267,19 @@ def _unpack(page: Thing) -> tuple[list[Thing], str]:
 
 
 def whole_number(text: str, least: int, most: int = 2**31 - 1) -> int:
-    """Return a number that somebody typed.
+    """Parse an integer from user input.
 
     Raises:
-        HttpError: it is none, or out of range.
+        HttpError: the text is not an integer, or is out of range.
     """
     text = text.strip()
     if len(text) < 20 and text.removeprefix("-").isdecimal() and least <= int(text) <= most:
         return int(text)
-    raise HttpError(400, f"{text[:50]!r} won't do. Enter a whole number from {least} to {most:,}.")
+    raise HttpError(400, f"{text[:50]!r} is not valid. Enter an integer from {least} to {most:,}.")
 
 
 async def optional(asking: Awaitable[Any]) -> Any:
-    """Return what a page can do without; None if the user may not see it, or it is not there."""
+    """Await an optional part of a page; None if the request fails. A 401 still propagates."""
     try:
         return await asking
     except HttpError as error:
@@ -261,13 +291,13 @@ async def optional(asking: Awaitable[Any]) -> Any:
 
 @asynccontextmanager
 async def undoing(undo: Callable[[], Awaitable[object]]) -> AsyncIterator[None]:
-    """Undo what was done before, if the block does not succeed."""
+    """Call `undo` to roll back earlier requests if the block fails or is cancelled."""
     try:
         yield
     except BaseException:
         with trio.CancelScope(shield=True, deadline=trio.current_time() + UNDO_S):
             try:
                 await undo()
-            except HttpError as error:  # the reason why it is undone says more
-                log.warning("half of a change stays", reason=str(error))
+            except HttpError as error:  # the original error is more useful to the user
+                log.warning("a partial change could not be rolled back", reason=str(error))
         raise

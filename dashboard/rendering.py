@@ -1,4 +1,4 @@
-"""Makes HTML of templates. Whatever users named stays text there: every value is escaped."""
+"""Renders the Jinja templates, with every value HTML-escaped."""
 
 from __future__ import annotations
 
@@ -35,20 +35,19 @@ MEDIA_TYPES: Final = MappingProxyType(
 
 
 class Templates:
-    """The templates of the pages, and the files that these load.
+    """The page templates and the static files.
 
     Attributes:
-        files: name → content.
+        files: the content of each static file by name.
     """
 
     def __init__(self, clock: Clock, site: Path | None, packages: Mapping[str, Path]) -> None:
-        """Read the files; templates are compiled when they are first used.
+        """Read the static files; templates are compiled on first use.
 
         Args:
-            clock: tells what is today.
-            site: folder of the site, whose files and templates replace ours of the same names.
-                Its templates find ours below `atoll/`.
-            packages: name → folder of templates, of the packages that extend the dashboard.
+            site: the operator's folder, whose files and templates override built-in ones of the
+                same name. The built-in templates remain available under `atoll/`.
+            packages: the template folder of each extension package, by package name.
         """
         own = FileSystemLoader(_FOLDER / "templates")
         others = {name: FileSystemLoader(folder) for name, folder in packages.items()}
@@ -90,22 +89,22 @@ class Templates:
             "version": digest.hexdigest()[:8],
         }
 
-    def render(self, name: str, facts: Mapping[str, Any]) -> str:
+    def render(self, name: str, variables: Mapping[str, Any]) -> str:
         """Return the HTML of a page."""
-        return self._environment.get_template(name).render(facts)
+        return self._environment.get_template(name).render(variables)
 
 
 def _read(folder: Path) -> dict[str, bytes]:
-    """Return the files of a folder that pages can load."""
-    found = (path for path in folder.iterdir() if path.suffix in MEDIA_TYPES)
-    return {path.name: path.read_bytes() for path in found}
+    """Return the contents of a folder's static files by name."""
+    paths = (path for path in folder.iterdir() if path.suffix in MEDIA_TYPES)
+    return {path.name: path.read_bytes() for path in paths}
 
 
 def _time(clock: Clock, text: str) -> Markup:
-    """Return a time of an API; the script tells it in the reader's own zone."""
+    """Render an API timestamp as a `<time>` element, which the script converts to local time."""
     then = formatting.parse_time(text).isoformat()
-    told = formatting.moment(text, wall_s(clock))
-    return Markup('<time datetime="{}">{}</time>').format(then, told)
+    label = formatting.moment(text, wall_s(clock))
+    return Markup('<time datetime="{}">{}</time>').format(then, label)
 
 
 @pass_context

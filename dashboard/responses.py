@@ -1,4 +1,4 @@
-"""What all responses have in common: the headers that guard them, and compression."""
+"""Security headers and compression for all responses."""
 
 from __future__ import annotations
 
@@ -24,9 +24,9 @@ HEADERS: Final = MappingProxyType(
         "x-content-type-options": "nosniff",
     }
 )
-"""Of every page: nothing of another host, nothing inline, and no copy in a cache."""
+"""Sent with every page: no content from other hosts, no inline code, no caching."""
 UNPROCESSABLE: Final = 422
-"""Status of a form that comes back with what was typed, and with what is wrong."""
+"""The status of a form that is shown again with errors."""
 
 
 def respond(
@@ -36,9 +36,9 @@ def respond(
     headers: Mapping[str, str] | None = None,
     media_type: str = "text/html",
 ) -> Response:
-    """Return a page or a file. Answers to forms may have secrets, so they stay uncompressed."""
-    told = {**HEADERS, "vary": "accept-encoding", **(headers or {})}
+    """Return a page or a file. POST responses may contain secrets and are not compressed."""
+    all_headers = {**HEADERS, "vary": "accept-encoding", **(headers or {})}
     data = content.encode(errors="replace") if isinstance(content, str) else content
     if request.method == "GET" and "gzip" in request.headers.get("accept-encoding", ""):
-        data, told["content-encoding"] = gzip.compress(data, 4, mtime=0), "gzip"
-    return Response(data, status, told, media_type)
+        data, all_headers["content-encoding"] = gzip.compress(data, 4, mtime=0), "gzip"
+    return Response(data, status, all_headers, media_type)

@@ -1,11 +1,11 @@
-"""Who is signed in: a cookie that only this cloud can read or write.
+"""Sessions, stored in an encrypted and authenticated cookie.
 
-It ends with its token, and is bound to its browser. The cookie alone is good only with the same
-`User-Agent` and from the same network. To go on from another one, the browser shows a key that it
-made when its user signed in, and keeps apart from its cookies.
+A session expires with its token and is bound to its browser: the cookie alone is valid only with
+the same `User-Agent` and from the same network. To resume from another network, the browser
+presents a key that it generated at sign-in and stores separately from its cookies.
 
-The cookie has no path of its own, so browsers send it to the dashboard alone, wherever a proxy has
-put that.
+The cookie has no `Path` attribute, so browsers send it only to the dashboard, under whatever path a
+proxy serves it.
 """
 
 from __future__ import annotations
@@ -33,17 +33,16 @@ _VERSION = 3
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Session:
-    """Somebody who is signed in.
+    """A signed-in user.
 
     Attributes:
-        token: for the project; each question to a service carries it.
-        expires_s: when the token ends, in seconds since 1970.
-        user: their name.
-        project_id: of the project that they work in.
-        project: its name.
-        roles: that they have there.
-        regions: name → address of its dashboard, for the regions that the catalogue has one of.
-        browser_key: proves the browser in another network; empty if it runs no script.
+        token: the project-scoped token for all API requests.
+        expires_s: the token's expiry, as Unix time.
+        user: the user's name.
+        project: the current project's name.
+        roles: the user's roles in that project.
+        regions: the dashboard URL of each region that has one in the catalog.
+        browser_key: identifies the browser after a network change; empty without JavaScript.
     """
 
     token: str
@@ -59,28 +58,24 @@ class Session:
 
     @property
     def is_admin(self) -> bool:
-        """Whether they are offered the operator's pages."""
+        """Whether the operator pages are shown to this user."""
         return "admin" in self.roles
 
 
 class Sessions:
-    """Reads and writes the cookie.
-
-    Args:
-        world: clock and random numbers.
-    """
+    """Reads and writes the session cookie."""
 
     def __init__(self, secret: bytes, world: World) -> None:
         self._sealer = Sealer(secret, _CONTEXT, world.random)
         self._clock = world.clock
 
     def read(self, request: Request) -> Session | None:
-        """Return who sends a request; None if nobody is signed in there."""
+        """Return the request's session, or None if it has no valid one."""
         session, network = self._open(request)
         return session if network == _network(request) else None
 
     def resume(self, request: Request, browser_key: str) -> Session | None:
-        """Return the session of a browser that shows its key, in whatever network it is."""
+        """Return the session if the browser key matches, regardless of the client's network."""
         session, _ = self._open(request)
         known = session.browser_key if session else ""
         return session if known and compare_digest(known.encode(), browser_key.encode()) else None
@@ -88,27 +83,27 @@ class Sessions:
     def _open(self, request: Request) -> tuple[Session | None, str]:
         try:
             sealed = urlsafe_b64decode(request.cookies.get(COOKIE, ""))
-            facts = from_json(self._sealer.open(sealed, _browser(request)))
+            fields = from_json(self._sealer.open(sealed, _browser(request)))
         except (UnsealError, Base64Error, ValueError):
             return None, ""
-        if facts["version"] != _VERSION or facts["expires_s"] <= wall_s(self._clock):
+        if fields["version"] != _VERSION or fields["expires_s"] <= wall_s(self._clock):
             return None, ""
-        network = facts.pop("network")
-        return Session(**facts), network
+        network = fields.pop("network")
+        return Session(**fields), network
 
     def write(self, request: Request, response: Response, session: Session) -> None:
-        """Have a browser keep a session. The page must stand right below the dashboard's root."""
-        facts = {**asdict(session), "network": _network(request)}
-        sealed = self._sealer.seal(to_json(facts), _browser(request))
+        """Set the session cookie. The request's path must be right below the dashboard's root."""
+        fields = {**asdict(session), "network": _network(request)}
+        sealed = self._sealer.seal(to_json(fields), _browser(request))
         _set(request, response, urlsafe_b64encode(sealed).decode("ascii"))
 
     def hide(self, request: Request, text: str) -> str:
-        """Return a text that a page can carry back to us, and nobody can read or use elsewhere."""
+        """Encrypt a value for a form or URL; it is valid only with the same `User-Agent`."""
         sealed = self._sealer.seal(text.encode(), _HIDDEN + _browser(request))
         return urlsafe_b64encode(sealed).decode("ascii")
 
     def reveal(self, request: Request, hidden: str) -> str:
-        """Return a text that was hidden; empty if it was not, or for another browser."""
+        """Decrypt a value from `hide`; empty if it is forged or from another browser."""
         try:
             sealed = urlsafe_b64decode(hidden)
             return self._sealer.open(sealed, _HIDDEN + _browser(request)).decode()
@@ -116,7 +111,7 @@ class Sessions:
             return ""
 
     def end(self, request: Request, response: Response) -> None:
-        """Have a browser forget its session."""
+        """Delete the session cookie."""
         _set(request, response, "", max_age=0)
 
 
@@ -133,19 +128,19 @@ def _set(request: Request, response: Response, value: str, max_age: int | None =
 
 
 def _browser(request: Request) -> bytes:
-    """Return what tells one browser from another."""
+    """Return the `User-Agent`, to which sealed values are bound."""
     return request.headers.get("user-agent", "").encode("latin-1")
 
 
 def _network(request: Request) -> str:
-    """Return the network of the peer, and of the client that the peer names if it is a proxy.
+    """Return the subnets of the peer and of the last address in `X-Forwarded-For`.
 
-    Both have to stay the same, so a forged header gains nothing.
+    A session requires both to stay the same, so forging the header gains nothing.
     """
-    named = ",".join(request.headers.getlist("x-forwarded-for")).rpartition(",")[2].strip()
-    found = []
-    for one in (request.client.host if request.client else "", named):
-        host = one.removeprefix("::ffff:").partition("%")[0]
-        with suppress(ValueError):  # there is no proxy, or it comes by a Unix socket
-            found.append(str(ip_network((host, 64 if ":" in host else 24), strict=False)))
-    return " ".join(found)
+    forwarded = ",".join(request.headers.getlist("x-forwarded-for")).rpartition(",")[2].strip()
+    subnets = []
+    for peer in (request.client.host if request.client else "", forwarded):
+        host = peer.removeprefix("::ffff:").partition("%")[0]
+        with suppress(ValueError):  # no proxy, or one that connects through a Unix socket
+            subnets.append(str(ip_network((host, 64 if ":" in host else 24), strict=False)))
+    return " ".join(subnets)

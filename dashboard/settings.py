@@ -1,4 +1,4 @@
-"""What an operator can set about the dashboard."""
+"""The dashboard's settings."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from atoll.config import setting
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DashboardSettings:
-    """The pages for browsers."""
+    """The web dashboard."""
 
     site_folder: Path | None = setting(
         None,
-        "Folder with what this site has of its own: `site.css`, `logo.svg` and `templates/` "
+        "Folder with this site's customizations: `site.css`, `logo.svg` and `templates/` "
         "(docs/reference/dashboard.md).",
     )

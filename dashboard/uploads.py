@@ -1,4 +1,4 @@
-"""Reads forms with files, and passes the files on while they arrive."""
+"""Parses multipart forms and streams their files without buffering them."""
 
 from __future__ import annotations
 
@@ -31,12 +31,12 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class File:
-    """A file in a form.
+    """An uploaded file.
 
     Attributes:
-        name: that it has on the user's machine, with its folders if a folder was chosen.
-        content_type: as the browser knows it.
-        pieces: its bytes, until the next file is asked for.
+        name: the file name, with its relative path if a folder was uploaded.
+        content_type: the type that the browser sent.
+        pieces: the content; readable until the next file is requested.
     """
 
     name: str
@@ -45,16 +45,13 @@ class File:
 
 
 class UploadForm:
-    """A form with files, which come after all other fields.
-
-    Args:
-        request: with the form.
+    """A multipart form whose files come after all other fields.
 
     Attributes:
-        fields: name → value, as far as they have arrived.
+        fields: the other fields received so far.
 
     Raises:
-        InvalidError: this is no form with files.
+        InvalidError: the request is not a multipart form.
     """
 
     def __init__(self, request: Request) -> None:
@@ -62,24 +59,24 @@ class UploadForm:
         self._request = request
         self._events: deque[Event] = deque()
         content_type = request.headers.get("content-type", "").encode("latin-1")
-        with _as_refusal():
+        with _as_invalid():
             boundary = form_boundary(content_type)
             if boundary is None:
                 raise FormError("it has no files")
             self._reader = FormReader(boundary)
 
     async def files(self) -> AsyncGenerator[File]:
-        """Yield the files. What was not read of one is passed over.
+        """Yield the files, skipping whatever the caller did not read of the previous one.
 
         Raises:
-            HttpError: there is none.
-            InvalidError: the form is damaged, or ends too early.
-            ClientDisconnect: the browser left before its end.
+            HttpError: the form has no file.
+            InvalidError: the form is malformed or truncated.
+            ClientDisconnect: the browser disconnected during the upload.
         """
         name = ""
         while not isinstance(event := await self._next(), FormEnds):
             if isinstance(event, PartBegins) and event.filename:
-                # Browsers write a quotation mark so (HTML Standard, multipart/form-data encoding).
+                # Browsers escape a quotation mark as %22 (HTML Standard, multipart/form-data).
                 name = event.filename.replace("%22", '"')
                 yield File(name, event.content_type, self._pieces())
             elif isinstance(event, PartBegins):
@@ -102,12 +99,12 @@ class UploadForm:
             yield event.data
 
     async def _next(self) -> Event:
-        """Return what comes next in the form."""
+        """Return the form parser's next event, reading more of the body if needed."""
         while not self._events:
             message = await self._request.receive()
             if message["type"] == "http.disconnect":
                 raise ClientDisconnect
-            with _as_refusal():
+            with _as_invalid():
                 self._events.extend(self._reader.feed(message.get("body", b"")))
                 if not message.get("more_body", False):
                     self._reader.close()
@@ -115,7 +112,7 @@ class UploadForm:
 
 
 @contextmanager
-def _as_refusal() -> Iterator[None]:
+def _as_invalid() -> Iterator[None]:
     try:
         yield
     except FormError as error:
@@ -123,10 +120,10 @@ def _as_refusal() -> Iterator[None]:
 
 
 def read_json(kind: type[T], data: bytes) -> T:
-    """Return what the script says of its files.
+    """Parse the JSON in which the upload script describes its files.
 
     Raises:
-        InvalidError: it has another form.
+        InvalidError: the JSON does not match the type.
     """
     check_json(data, "The upload")
     try:
@@ -136,10 +133,10 @@ def read_json(kind: type[T], data: bytes) -> T:
 
 
 async def exactly(request: Request, size_bytes: int) -> AsyncGenerator[bytes]:
-    """Yield the body of a request, and never more than it was said to have.
+    """Yield the body of a request, never more than `size_bytes`.
 
     Raises:
-        InvalidError: it has another size.
+        InvalidError: the body is longer or shorter.
     """
     left = size_bytes
     async with aclosing(request.stream()) as pieces:

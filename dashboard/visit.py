@@ -4,7 +4,6 @@ from dashboard.page_context import (
     PAGES_MAX,
     UNDO_S,
     Dashboard,
-    Thing,
     View,
     log,
     optional,
@@ -13,6 +12,9 @@ from dashboard.page_context import (
 )
 from dashboard.page_context import (
     PageContext as Visit,
+)
+from dashboard.page_context import (
+    Resource as Thing,
 )
 
 __all__ = [

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
 import trio
+from starlette.requests import Request
 from starlette.responses import Response
 
 from atoll.certificates import Certificates
@@ -18,12 +19,12 @@ from atoll.http import tls_context
 from atoll.node_tls import NodesSettings
 from atoll.web import Call, Route, Service, ServiceContext
 from atoll.web.errors import plain_body
-from atoll.world import Disk, read_file
+from atoll.world import Disk, Stream, read_file
 from compute.console.proxy import Proxy
 from compute.console.viewers import serve_viewer
 from compute.driver.interface import Console
 from compute.driver.streams import serve_streams
-from compute.facade import Compute
+from compute.facade import Compute, ConsoleService
 from compute.settings import ComputeSettings
 
 OWN = Path(__file__).with_name("static")
@@ -42,7 +43,7 @@ _HEADERS = {
 
 
 @dataclass(frozen=True, slots=True)
-class Consoles:
+class Consoles(ConsoleService):
     """The state of the console service.
 
     Attributes:
@@ -53,12 +54,30 @@ class Consoles:
     disk: Disk
     files: Mapping[str, Path]
 
+    @property
+    def has_libraries(self) -> bool:
+        """Whether noVNC and xterm.js are installed."""
+        return "xterm.js" in self.files
+
     def send(self, name: str) -> Response:
         """Return a static file as a response; raises `NotFoundError`."""
         if (path := self.files.get(name)) is None:
             raise NotFoundError("file", name)
         content = read_file(self.disk, path, _FILE_SIZE_BYTES_MAX)
         return Response(content, media_type=_MEDIA_TYPES[path.suffix], headers=_HEADERS)
+
+    def upgrade(self, request: Request, use: Callable[[Stream], Awaitable[None]]) -> Response:
+        """Accept a WebSocket handshake; `use` then runs with the connection's byte stream."""
+        from compute.console.websocket import Upgrade  # imported late: few processes need it
+
+        return Upgrade(request, use)
+
+    async def connect(self, token: str, protocol: str, user: Stream) -> None:
+        """Relay between a stream and the console that a token grants access to."""
+        access = self.proxy.check(token, Console(protocol))
+        if access is None:
+            raise UnavailableError("The console token has expired. Reload the page.")
+        await self.proxy.connect(access, user)
 
 
 async def get_screen(consoles: Consoles, call: Call[None]) -> Response:
@@ -78,15 +97,13 @@ async def get_file(consoles: Consoles, call: Call[None]) -> Response:
 
 def _open(consoles: Consoles, call: Call[None], console: Console) -> Response:
     if call.request.headers.get("upgrade", "").lower() != "websocket":
-        if "xterm.js" not in consoles.files:
+        if not consoles.has_libraries:
             raise UnavailableError("noVNC and xterm.js are missing: tools/servers.sh --console")
         return consoles.send(f"{console}.html")
-    from compute.console.websocket import Upgrade  # imported late: few processes need it
-
     access = consoles.proxy.check(call.request.query_params.get("token", ""), console)
     if access is None:  # no body: Nova's clients would read it as console output
         return Response(status_code=403, headers={"connection": "close"})
-    return Upgrade(call.request, partial(consoles.proxy.connect, access))
+    return consoles.upgrade(call.request, partial(consoles.proxy.connect, access))
 
 
 @asynccontextmanager

@@ -1,6 +1,6 @@
-"""The operations of the administrators' API, and its declaration as a service.
+"""The routes and the service declaration of the administrators' API.
 
-`fleet` is imported where it is used: it brings the store's engine, which a start does without.
+`fleet` is imported late because it loads the storage engine, which would slow down startup.
 """
 
 from __future__ import annotations
@@ -44,20 +44,20 @@ _OF_EVENT: Final = ("time", "operation", "target", "user_id", "status")
 
 
 class Drain(BaseModel, extra="forbid"):
-    """The devices to move everything off."""
+    """The devices to drain."""
 
     devices: set[NonNegativeInt] = Field(min_length=1)
 
 
 class Replace(BaseModel, extra="forbid"):
-    """The device that has a new disk."""
+    """The device whose disk was replaced."""
 
     device: NonNegativeInt
 
 
 @dataclass(frozen=True, slots=True)
 class Admin:
-    """The service while it runs."""
+    """The state of the running service."""
 
     context: ServiceContext
     audit: AuditIndex
@@ -67,7 +67,7 @@ class Admin:
         return await cast("Accounts", self.context.store).running()
 
     async def sample(self) -> Report:
-        """Note how much room each device has."""
+        """Record each device's free space."""
         from dashboard.admin import fleet
 
         devices = (await fleet.status(await self.running()))["devices"]
@@ -85,23 +85,23 @@ def _as_failure() -> Iterator[None]:
         reason = str(error)
         raise ConflictError(f"{reason[:1].upper()}{reason[1:]}.") from error
     except (StoreError, ConnectionError) as error:
-        raise UnavailableError(f"The store does not answer: {error}.") from error
+        raise UnavailableError(f"The store does not respond: {error}.") from error
 
 
 async def get_fleet(admin: Admin, _call: Call[None]) -> ResponseBody:
-    """Show nodes, devices and how fast they fill, repairs, and changes of the rings."""
+    """Show nodes, devices and their growth rates, repairs, and ring changes."""
     from dashboard.admin import fleet
 
     with _as_failure():
-        found = await fleet.status(await admin.running())
+        status = await fleet.status(await admin.running())
     growth = await admin.context.database.read(capacity.growth)
-    for one in found["devices"]:
-        one["growth_bytes_per_day"] = growth.get(one["device"])
-    return {"fleet": found}
+    for device in status["devices"]:
+        device["growth_bytes_per_day"] = growth.get(device["device"])
+    return {"fleet": status}
 
 
 async def get_ledger(admin: Admin, _call: Call[None]) -> ResponseBody:
-    """Show how many copies there are now, as `atoll durability` does."""
+    """Show the current replica counts, as `atoll durability` does."""
     from dashboard.admin import fleet
 
     with _as_failure():
@@ -109,19 +109,21 @@ async def get_ledger(admin: Admin, _call: Call[None]) -> ResponseBody:
 
 
 async def get_safety(admin: Admin, _call: Call[None]) -> ResponseBody:
-    """Show how many failures of devices all data survives; null while that is not known."""
+    """Show how many device failures would lose data; null until that is known."""
     from dashboard.admin import fleet
 
     with _as_failure():
-        found = await fleet.durability(admin.context.world, admin.context.data)
-    distances = [int(one) for one, count in found.get("failures_from_loss", {}).items() if count]
+        durability = await fleet.durability(admin.context.world, admin.context.data)
+    distances = [
+        int(one) for one, count in durability.get("failures_from_loss", {}).items() if count
+    ]
     if not distances:
         return {"safety": None}
-    return {"safety": {"failures_from_loss": min(distances), "is_whole": not found["short"]}}
+    return {"safety": {"failures_from_loss": min(distances), "is_whole": not durability["short"]}}
 
 
 async def drain(admin: Admin, call: Call[Drain], *, is_preview: bool = False) -> ResponseBody:
-    """Begin to move everything off devices."""
+    """Start moving all data off devices."""
     from dashboard.admin import fleet
 
     with _as_failure():
@@ -134,7 +136,7 @@ async def preview_drain(admin: Admin, call: Call[Drain]) -> ResponseBody:
 
 
 async def replace(admin: Admin, call: Call[Replace], *, is_preview: bool = False) -> ResponseBody:
-    """Begin to fill a new disk in the place of a device of this node."""
+    """Start filling a new disk that replaces a device of this node."""
     from dashboard.admin import fleet
 
     with _as_failure():
@@ -187,7 +189,7 @@ ROUTES = (
 
 @asynccontextmanager
 async def open_admin(context: ServiceContext) -> AsyncIterator[Admin]:
-    """Index the audit log, and watch the devices fill."""
+    """Start the service, which indexes the audit log and samples free space."""
     admin = Admin(context, AuditIndex(context.database))
     begins_at = trio.current_time() + FIRST_SAMPLE_S
 
@@ -198,9 +200,9 @@ async def open_admin(context: ServiceContext) -> AsyncIterator[Admin]:
     context.duties.add("admin.index", admin.audit.flush, interval_s=FLUSH_INTERVAL_S)
     context.duties.add("admin.trim", admin.audit.trim, interval_s=capacity.HOUR_S)
     async with trio.open_nursery() as nursery:
-        await nursery.start(context.bus.listen, "admin", "audit.#", admin.audit.hear)
+        await nursery.start(context.bus.listen, "admin", "audit.#", admin.audit.handle_record)
         yield admin
-        with trio.move_on_after(FLUSH_INTERVAL_S), suppress(DatabaseError):  # the log has them
+        with trio.move_on_after(FLUSH_INTERVAL_S), suppress(DatabaseError):  # also in the log
             await admin.audit.flush()
         nursery.cancel_scope.cancel()
 

@@ -27,15 +27,15 @@ LOGIN: Final = "identity:authenticate"
 
 
 class AuditIndex:
-    """Keeps the records that the bus brings."""
+    """Indexes the audit records that arrive on the bus."""
 
     def __init__(self, database: Database) -> None:
         self._database = database
         self._waiting: dict[str, Mapping[str, Any]] = {}
         self._lock = trio.Lock()
 
-    async def hear(self, message: Message) -> None:
-        """Take a record. Logins that succeed are left out: they would crowd out all else."""
+    async def handle_record(self, message: Message) -> None:
+        """Queue a record. Successful logins are skipped because they would crowd out the rest."""
         record: Mapping[str, Any] = message.body
         if record["operation"] == LOGIN and record["status"] < 400:
             return
@@ -45,7 +45,7 @@ class AuditIndex:
         self._waiting[record["request_id"]] = {**record, "target": target}
 
     async def flush(self) -> Report:
-        """Write the records that wait. On cancel: they still wait."""
+        """Write the queued records. On cancel: they stay queued."""
         async with self._lock:
             if batch := dict(self._waiting):
                 await self._database.write(_store, batch)
@@ -54,11 +54,11 @@ class AuditIndex:
         return {"written": len(batch)}
 
     async def trim(self) -> Report:
-        """Forget all but the latest records."""
+        """Delete all but the newest `KEPT_MAX` records."""
         return {"forgotten": await self._database.write(_trim)}
 
     async def find(self, page: Page, project_id: str = "") -> Rows:
-        """Return a page of records, the latest first; with a project, only its own."""
+        """Return a page of records, newest first, optionally limited to one project."""
         await self.flush()
         query = select(records)
         if project_id:
@@ -68,7 +68,7 @@ class AuditIndex:
 
 
 def _store(connection: Connection, batch: Mapping[str, Mapping[str, Any]]) -> None:
-    connection.execute(delete(records).where(records.c.id.in_(batch)))  # the bus may repeat itself
+    connection.execute(delete(records).where(records.c.id.in_(batch)))  # may be redelivered
     rows = [
         {name: one[name] for name in ("time", "project_id", "user_id")}
         | {"id": id_, "refused": one["status"] >= 400, "record": one}

@@ -1,4 +1,4 @@
-"""How fast devices fill, from their free space during the last week."""
+"""Estimates how fast devices fill from a week of free-space samples."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ SAMPLES_MIN: Final = 6
 
 
 def record(connection: Connection, hour: int, free_bytes: Mapping[int, int]) -> None:
-    """Note the free space of each device, and forget what is too old."""
+    """Record each device's free space and delete expired samples."""
     connection.execute(delete(samples).where(~samples.c.hour.between(hour - KEPT_HOURS, hour - 1)))
     for device, free in free_bytes.items():
         connection.execute(insert(samples).values(hour=hour, device=device, free_bytes=free))
 
 
 def growth(connection: Connection) -> dict[int, float]:
-    """Return by how many bytes a day each device fills, for those that are known long enough."""
+    """Return the growth in bytes per day of each device that has enough samples."""
     series: dict[int, dict[int, int]] = defaultdict(dict)
     for hour, device, free in connection.execute(select(samples)):
         series[device][hour] = free

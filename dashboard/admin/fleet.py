@@ -1,4 +1,4 @@
-"""Looks at the nodes of the store and changes its devices, by the same code as the commands."""
+"""Reports on storage nodes, and drains and replaces devices, with the same code as the CLI."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from storage.node.report import ask_nodes, ask_supervisor
 from storage.node.running import Running, find_node
 
 BEGIN_S: Final = 3.0
-"""How long a replacement is accompanied; keepers do the rest."""
+"""How long a request waits for a replacement; the keeper processes finish it afterwards."""
 _OF_PROCESS: Final = ("name", "phase", "reason")
 
 
@@ -31,15 +31,19 @@ async def status(running: Running) -> dict[str, Any]:
     rings, ask = node.follower.rings, ask_supervisor(running.world, DataFolder(running.data))
     reports = await ask_nodes(node.identity, rings, node.peers, ask)
     clocks = {at: known.clock_ahead_s for at, known in node.peers.known.items()}
-    found = fleet_status(rings, reports, {node.identity.address: 0.0, **clocks})
+    result = fleet_status(rings, reports, {node.identity.address: 0.0, **clocks})
     roles = {at: report["roles"] for at, report in reports.items() if report is not None}
-    facts = {one["name"]: one["status"] for some in roles.values() for one in some}
-    for device in found["devices"]:
-        device["total_bytes"] = facts.get(f"disk-{device['device']}", {}).get("total_bytes", 0)
-    for one in found["nodes"]:
-        own = roles.get(one["address"], ())
-        one["processes"] = [{key: role[key] for key in _OF_PROCESS} for role in own]
-    return found
+    statuses = {
+        node_status["name"]: node_status["status"]
+        for some in roles.values()
+        for node_status in some
+    }
+    for device in result["devices"]:
+        device["total_bytes"] = statuses.get(f"disk-{device['device']}", {}).get("total_bytes", 0)
+    for node_status in result["nodes"]:
+        own = roles.get(node_status["address"], ())
+        node_status["processes"] = [{key: role[key] for key in _OF_PROCESS} for role in own]
+    return result
 
 
 async def durability(world: World, data: Path) -> Mapping[str, Any]:
@@ -51,15 +55,15 @@ async def durability(world: World, data: Path) -> Mapping[str, Any]:
 
 
 async def ledger(running: Running) -> Mapping[str, object]:
-    """Return how many copies of everything there are now."""
+    """Return the current replica counts from the ledger."""
     return (await Ledger(running.node.placement, running.node.replicas).read()).facts()
 
 
 async def drain(running: Running, devices: Collection[int], *, is_preview: bool) -> dict[str, Any]:
-    """Begin to move everything off devices, and return what that takes.
+    """Start draining devices, and return the estimated bytes and duration.
 
     Raises:
-        OperatorError: it is impossible.
+        OperatorError: the devices cannot be drained.
     """
     for number in devices:
         known_device(running.node.follower.rings, number)
@@ -70,32 +74,32 @@ async def drain(running: Running, devices: Collection[int], *, is_preview: bool)
 
     change = await running.world.threads.run(Change, running, edit)
     others = [one for one in (await status(running))["devices"] if one["device"] not in devices]
-    found = asdict(await change.preview())
-    found["free_bytes"] = sum(one["free_bytes"] for one in others if one["state"] == UP)
+    preview = asdict(await change.preview())
+    preview["free_bytes"] = sum(one["free_bytes"] for one in others if one["state"] == UP)
     if not is_preview:
         await change.begin()
-    return found
+    return preview
 
 
 async def replace(running: Running, device: int, *, is_preview: bool) -> dict[str, Any]:
-    """Begin to fill a new disk in the place of a device, and return what that takes.
+    """Start filling a device's new disk, and return the estimated bytes and duration.
 
-    A device of another node has only a preview, whose `folder` is None.
+    A device of another node can only be previewed; `folder` is then None.
 
     Raises:
-        OperatorError: the device works, belongs to another node, or its folder is not empty.
+        OperatorError: the device is healthy, belongs to another node, or its folder is not empty.
     """
     rings = running.node.follower.rings
     known_device(rings, device)
     if is_preview and not running.node.identity.owns(rings.devices[device]):
         return {**asdict(await estimate(running, plan_replacement(rings, device))), "folder": None}
     replacement = await running.world.threads.run(Replacement, running, device)
-    found = asdict(await replacement.preview())
+    preview = asdict(await replacement.preview())
     if not is_preview:
-        with trio.CancelScope() as patience:
+        with trio.CancelScope() as scope:
 
             def on_formatted(_line: str) -> None:
-                patience.deadline = trio.current_time() + BEGIN_S
+                scope.deadline = trio.current_time() + BEGIN_S
 
             await replacement.carry_out(on_formatted)
-    return {**found, "folder": str(StorageFolder(running.data).device(device))}
+    return {**preview, "folder": str(StorageFolder(running.data).device(device))}

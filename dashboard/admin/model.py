@@ -18,7 +18,7 @@ records = Table(
     Column("refused", Boolean, nullable=False),
     Column("record", JSON, nullable=False),
 )
-"""The latest records of the audit log, by the id of their request."""
+"""The latest audit records by request id."""
 
 samples = Table(
     "samples",
@@ -27,6 +27,6 @@ samples = Table(
     Column("device", Integer, primary_key=True, autoincrement=False),
     Column("free_bytes", BigInteger, nullable=False),
 )
-"""The free space of each device, by the hour since 1970."""
+"""Each device's free space, by hours since the Unix epoch."""
 
 SCHEMA = Schema("admin", METADATA, "dashboard.admin.migrations")

@@ -1,4 +1,4 @@
-"""Access: the keys with which people and programs get in, and who has which role in the project."""
+"""Access pages: key pairs, S3 keys, application credentials, project members and password."""
 
 from __future__ import annotations
 
@@ -7,159 +7,170 @@ from typing import Final
 from starlette.responses import Response
 
 from atoll.web import HttpError
-from dashboard.confirmations import Deletion, question
+from dashboard.confirmations import Deletion, confirm
 from dashboard.formatting import names
-from dashboard.page_context import PageContext, Thing, View, optional
+from dashboard.page_context import PageContext, Resource, View, optional
 from dashboard.routing import page
 
 KEYS: Final = ("compute", "os-keypairs")
-_ENDS: Final = "Programs that use it are refused from now on. This can't be undone."
+_ENDS: Final = "Programs that use it lose access immediately. This can't be undone."
 _DELETE_KEYS: Final = Deletion(
-    "key", KEYS, "New servers can't have it. Servers that know it already still let it in."
+    "key", KEYS, "Existing servers that have this key still accept it.", noun="key pair"
 )
 
 
-def _mine(visit: PageContext, *path: str) -> tuple[str, ...]:
-    return "identity", "users", visit.session.user_id, *path
+def _mine(context: PageContext, *path: str) -> tuple[str, ...]:
+    return "identity", "users", context.session.user_id, *path
 
 
-def _s3_keys(visit: PageContext) -> tuple[str, ...]:
-    return _mine(visit, "credentials", "OS-EC2")
+def _s3_keys(context: PageContext) -> tuple[str, ...]:
+    return _mine(context, "credentials", "OS-EC2")
 
 
-async def show_keys(visit: PageContext, new: Thing | None = None) -> View:
-    """Show the user's SSH keys and S3 keys; the secret of a new one is shown this once."""
-    s3_keys = await visit.all(*_s3_keys(visit))
+async def show_keys(context: PageContext, new: Resource | None = None) -> View:
+    """Show the user's key pairs and S3 keys. A new key's secret is shown only once."""
+    s3_keys = await context.all(*_s3_keys(context))
     return View(
         "access/keys.html",
-        keys=[one["keypair"] for one in await visit.all(*KEYS)],
+        keys=[one["keypair"] for one in await context.all(*KEYS)],
         new=new,
-        s3_keys=[one["access"] for one in s3_keys if one["tenant_id"] == visit.session.project_id],
+        s3_keys=[
+            one["access"] for one in s3_keys if one["tenant_id"] == context.session.project_id
+        ],
     )
 
 
-async def _add_key(visit: PageContext) -> View | str:
-    key = {"name": visit.text("name")}
-    if public := visit.text("public").strip():
+async def _add_key(context: PageContext) -> View | str:
+    key = {"name": context.text("name")}
+    if public := context.text("public").strip():
         key["public_key"] = public
-    made = (await visit.ask("POST", *KEYS, body={"keypair": key}))["keypair"]
-    return await show_keys(visit, made) if "private_key" in made else "Key added"
+    created = (await context.call("POST", *KEYS, body={"keypair": key}))["keypair"]
+    return await show_keys(context, created) if "private_key" in created else "Key pair imported"
 
 
-async def _make_s3_key(visit: PageContext) -> View:
-    made = await visit.ask("POST", *_s3_keys(visit), body={"tenant_id": visit.session.project_id})
-    return await show_keys(visit, made["credential"])
+async def _make_s3_key(context: PageContext) -> View:
+    created = await context.call(
+        "POST", *_s3_keys(context), body={"tenant_id": context.session.project_id}
+    )
+    return await show_keys(context, created["credential"])
 
 
-async def _delete_s3_keys(visit: PageContext) -> View | str:
-    return await Deletion("key", _s3_keys(visit), _ENDS)(visit)
+async def _delete_s3_keys(context: PageContext) -> View | str:
+    return await Deletion("key", _s3_keys(context), _ENDS)(context)
 
 
-async def show_credentials(visit: PageContext, new: Thing | None = None) -> View:
+async def show_credentials(context: PageContext, new: Resource | None = None) -> View:
     """Show the user's application credentials for this project."""
-    found = await visit.all(*_mine(visit, "application_credentials"))
+    credentials = await context.all(*_mine(context, "application_credentials"))
     return View(
         "access/credentials.html",
-        auth_url=new and (await identity_endpoint(visit))["url"],
-        credentials=[one for one in found if one["project_id"] == visit.session.project_id],
+        auth_url=new and (await identity_endpoint(context))["url"],
+        credentials=[one for one in credentials if one["project_id"] == context.session.project_id],
         new=new,
     )
 
 
-async def identity_endpoint(visit: PageContext) -> Thing:
-    """Return the `url` and the `region` at which clients log in."""
-    found = await public_endpoint(visit, "identity")
-    return {**found, "url": f"{found['url'].rstrip('/').removesuffix('/v3')}/v3"}
+async def identity_endpoint(context: PageContext) -> Resource:
+    """Return the `url` and `region` of the public identity endpoint."""
+    endpoint = await public_endpoint(context, "identity")
+    return {**endpoint, "url": f"{endpoint['url'].rstrip('/').removesuffix('/v3')}/v3"}
 
 
-async def public_endpoint(visit: PageContext, type_: str) -> Thing:
-    """Return where the catalogue has a service."""
-    for service in await visit.all("identity", "auth", "catalog"):
-        for one in service["endpoints"]:
-            if (service["type"], one["interface"]) == (type_, "public"):
-                return dict(one)
-    raise HttpError(404, f"The catalogue has no public address of {type_}.")
+async def public_endpoint(context: PageContext, type_: str) -> Resource:
+    """Return a service's public endpoint from the catalog."""
+    for service in await context.all("identity", "auth", "catalog"):
+        for endpoint in service["endpoints"]:
+            if (service["type"], endpoint["interface"]) == (type_, "public"):
+                return dict(endpoint)
+    raise HttpError(404, f"The service catalog has no public endpoint for {type_}.")
 
 
-async def _create_credential(visit: PageContext) -> View:
-    asked: dict[str, object] = {"name": visit.text("name"), "roles": [{"name": visit.text("role")}]}
-    if until := visit.text("until"):
-        asked["expires_at"] = until
-    made = await visit.ask(
-        "POST", *_mine(visit, "application_credentials"), body={"application_credential": asked}
+async def _create_credential(context: PageContext) -> View:
+    credential: dict[str, object] = {
+        "name": context.text("name"),
+        "roles": [{"name": context.text("role")}],
+    }
+    if until := context.text("until"):
+        credential["expires_at"] = until
+    created = await context.call(
+        "POST",
+        *_mine(context, "application_credentials"),
+        body={"application_credential": credential},
     )
-    return await show_credentials(visit, made["application_credential"])
+    return await show_credentials(context, created["application_credential"])
 
 
-async def _delete_credentials(visit: PageContext) -> View | str:
-    return await Deletion("credential", _mine(visit, "application_credentials"), _ENDS)(visit)
+async def _delete_credentials(context: PageContext) -> View | str:
+    return await Deletion("credential", _mine(context, "application_credentials"), _ENDS)(context)
 
 
-def _project(visit: PageContext) -> str:
-    return visit.path.get("project_id", visit.session.project_id)
+def _project(context: PageContext) -> str:
+    return context.path.get("project_id", context.session.project_id)
 
 
-async def find_members(visit: PageContext) -> Thing:
-    """Return who has which role in the project, as far as the user may know that."""
-    query = {"scope.project.id": _project(visit), "include_names": "true"}
+async def find_members(context: PageContext) -> Resource:
+    """Return the project's role assignments, and the users and roles that the user may list."""
+    query = {"scope.project.id": _project(context), "include_names": "true"}
     return {
-        "grants": await optional(visit.all("identity", "role_assignments", **query)),
-        "roles": names(await optional(visit.all("identity", "roles")) or ()),
-        "users": names(await optional(visit.all("identity", "users")) or ()),
-        "project_id": _project(visit),
+        "grants": await optional(context.all("identity", "role_assignments", **query)),
+        "roles": names(await optional(context.all("identity", "roles")) or ()),
+        "users": names(await optional(context.all("identity", "users")) or ()),
+        "project_id": _project(context),
     }
 
 
-async def show_members(visit: PageContext) -> View:
+async def show_members(context: PageContext) -> View:
     """Show the users of the project and their roles."""
-    return View("access/members.html", **await find_members(visit))
+    return View("access/members.html", **await find_members(context))
 
 
-def _grant(visit: PageContext) -> tuple[str, ...]:
-    kind = "group" if visit.text("group") else "user"
+def _grant(context: PageContext) -> tuple[str, ...]:
+    kind = "group" if context.text("group") else "user"
     return (
         "identity",
         "projects",
-        _project(visit),
+        _project(context),
         f"{kind}s",
-        visit.text(kind),
+        context.text(kind),
         "roles",
-        visit.text("role"),
+        context.text("role"),
     )
 
 
-async def grant(visit: PageContext) -> str:
+async def grant(context: PageContext) -> str:
     """Give a user a role in the project."""
-    await visit.ask("PUT", *_grant(visit))
-    return "Role given"
+    await context.call("PUT", *_grant(context))
+    return "Role assigned"
 
 
-async def revoke(visit: PageContext) -> View | str:
-    """Take a role from a user or a group."""
-    if not visit.text("sure"):
-        whose = "Your own" if visit.text("user") == visit.session.user_id else "Their"
-        text = f"{whose} rights end at once, and so do application credentials with this role."
-        return question(["this role"], "role", text, "Remove")
-    await visit.ask("DELETE", *_grant(visit))
+async def revoke(context: PageContext) -> View | str:
+    """Remove a role assignment of a user or a group, after confirmation."""
+    if not context.text("sure"):
+        whose = "Your own" if context.text("user") == context.session.user_id else "Their"
+        text = f"{whose} permissions and application credentials with this role end immediately."
+        return confirm(["this role"], "role", text, "Remove")
+    await context.call("DELETE", *_grant(context))
     return "Role removed"
 
 
-async def show_password(_visit: PageContext) -> View:
+async def show_password(_context: PageContext) -> View:
     """Show the form for a new password."""
     return View("access/password.html")
 
 
-async def _change_password(visit: PageContext) -> Response:
-    if visit.text("new") != visit.text("again"):
+async def _change_password(context: PageContext) -> Response:
+    if context.text("new") != context.text("again"):
         raise HttpError(400, "The two new passwords differ. Type them again.")
-    user = {"original_password": visit.text("old"), "password": visit.text("new")}
+    user = {"original_password": context.text("old"), "password": context.text("new")}
     try:
-        await visit.ask("POST", *_mine(visit, "password"), body={"user": user})
+        await context.call("POST", *_mine(context, "password"), body={"user": user})
     except HttpError as error:
         if error.status == 401:
-            raise HttpError(400, "That is not your present password.") from error
+            raise HttpError(400, "The current password is incorrect.") from error
         raise
-    return visit.go("sign-in", user=visit.session.user, done="Password changed. Sign in with it.")
+    return context.redirect(
+        "sign-in", user=context.session.user, done="Password changed. Sign in with it."
+    )
 
 
 ROUTES = (

@@ -1,4 +1,4 @@
-"""The style sheet, the script and the pictures that pages load."""
+"""Serves static files: style sheets, scripts and icons."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _HEADERS = {
 
 
 async def get_file(dashboard: Dashboard, call: Call[None]) -> Response:
-    """Return a file that pages load."""
+    """Return a static file."""
     name = call.path["name"]
     if name not in dashboard.templates.files:
         raise NotFoundError("file", name)

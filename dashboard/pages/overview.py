@@ -1,4 +1,4 @@
-"""The first page: what runs, how much is left, and how to connect other clients."""
+"""The overview page: servers, quotas, cost, recent events and client configuration."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pydantic_core import to_json
 from starlette.responses import Response
 
 from dashboard.formatting import SERVER_STATUSES, State, names, server_state
-from dashboard.page_context import PageContext, Thing, View, optional
+from dashboard.page_context import PageContext, Resource, View, optional
 from dashboard.pages.access import identity_endpoint
 from dashboard.pages.usage import find_cost
 from dashboard.responses import HEADERS
@@ -19,7 +19,7 @@ from dashboard.routing import page, route
 
 EVENTS: Final = 6
 LATEST: Final = 20
-"""How many of the servers that changed last are read in full, whatever their status."""
+"""How many of the most recently changed servers are fetched in detail, whatever their status."""
 _AT_REST: Final = ("ACTIVE", "SHUTOFF")
 
 CLOUD: Final = "atoll"
@@ -27,14 +27,7 @@ CLOUD: Final = "atoll"
 
 
 class Quota(NamedTuple):
-    """How much of something a project has.
-
-    Attributes:
-        label: what it is.
-        used: that it has.
-        limit: that it may have; below 0 if there is no limit.
-        unit: of both.
-    """
+    """A project's usage and limit of one resource; a negative limit means unlimited."""
 
     label: str
     used: float
@@ -42,55 +35,55 @@ class Quota(NamedTuple):
     unit: str = ""
 
 
-async def show_overview(visit: PageContext) -> View:
-    """Show what the project has, what it costs, whether it is safe, and how to connect to it."""
-    servers, states, failed = await _servers(visit)
-    account = await optional(visit.objects.about()) or {}
-    events = await optional(visit.all("admin", "events", refused="false", limit="100"))
+async def show_overview(context: PageContext) -> View:
+    """Show the project's servers, quotas, cost, data durability and recent events."""
+    servers, states, failed = await _servers(context)
+    account = await optional(context.objects.about()) or {}
+    events = await optional(context.all("admin", "events", refused="false", limit="100"))
     runs = groupby(events or (), lambda one: one["operation"])  # such as the parts of one upload
     return View(
         "overview.html",
         account=account,
         cloud=CLOUD,
-        cost=await optional(find_cost(visit)),
+        cost=await optional(find_cost(context)),
         events=[next(run) for _, run in runs][:EVENTS],
         failed=failed,
-        quotas=[one async for one in _quotas(visit, account)],
-        safety=await optional(visit.one("admin", "safety")),
+        quotas=[one async for one in _quotas(context, account)],
+        safety=await optional(context.get_one("admin", "safety")),
         servers=servers,
         states=states,
     )
 
 
-async def _servers(visit: PageContext) -> tuple[dict[str, str], Counter[State], list[Thing]]:
-    """Return the names of all servers, their states, and those with a fault.
+async def _servers(context: PageContext) -> tuple[dict[str, str], Counter[State], list[Resource]]:
+    """Return all servers' names, the count in each state, and the servers with a fault.
 
-    Most servers run or are stopped. They are counted by short lists, which cost far less.
+    Most servers are running or stopped; those are counted from the much cheaper short listings.
     """
     path = "compute", "servers"
-    full = await visit.all(*path, "detail", sort_key="updated_at", limit=str(LATEST))
-    short: list[Thing] = []
+    full = await context.all(*path, "detail", sort_key="updated_at", limit=str(LATEST))
+    short: list[Resource] = []
     if len(full) == LATEST:
-        full += await visit.all(*path, "detail", status=sorted(SERVER_STATUSES - {*_AT_REST}))
+        full += await context.all(*path, "detail", status=sorted(SERVER_STATUSES - {*_AT_REST}))
         for status in _AT_REST:
-            short += ({**one, "status": status} for one in await visit.all(*path, status=status))
+            short += ({**one, "status": status} for one in await context.all(*path, status=status))
     servers = {one["id"]: one for one in short + full}.values()
     failed = [one for one in full if one.get("fault")]
     return names(servers), Counter(map(server_state, servers)), failed
 
 
-async def _quotas(visit: PageContext, account: Thing) -> AsyncIterator[Quota]:
-    """Yield the quotas of the services that run."""
-    operations = visit.dashboard.operations
+async def _quotas(context: PageContext, account: Resource) -> AsyncIterator[Quota]:
+    """Yield the quotas of the enabled services."""
+    operations = context.dashboard.operations
     if "compute" in operations:
-        told = (await visit.get("compute", "limits"))["limits"]["absolute"]
-        yield Quota("Servers", told["totalInstancesUsed"], told["maxTotalInstances"])
-        yield Quota("CPUs", told["totalCoresUsed"], told["maxTotalCores"])
-        used, limit = round(told["totalRAMUsed"] / 1024, 1), told["maxTotalRAMSize"] // 1024
+        limits = (await context.get("compute", "limits"))["limits"]["absolute"]
+        yield Quota("Servers", limits["totalInstancesUsed"], limits["maxTotalInstances"])
+        yield Quota("vCPUs", limits["totalCoresUsed"], limits["maxTotalCores"])
+        used, limit = round(limits["totalRAMUsed"] / 1024, 1), limits["maxTotalRAMSize"] // 1024
         yield Quota("Memory", used, limit, "GB")
     if "volume" in operations:
-        told = (await visit.get("volume", "limits"))["limits"]["absolute"]
-        used, limit = told["totalGigabytesUsed"], told["maxTotalVolumeGigabytes"]
+        limits = (await context.get("volume", "limits"))["limits"]["absolute"]
+        used, limit = limits["totalGigabytesUsed"], limits["maxTotalVolumeGigabytes"]
         yield Quota("Volumes", used, limit, "GB")
     if account:
         most = int(
@@ -100,20 +93,20 @@ async def _quotas(visit: PageContext, account: Thing) -> AsyncIterator[Quota]:
             "Objects", round(int(account["x-account-bytes-used"]) / 1e9, 1), most / 1e9, "GB"
         )
     if "network" in operations:
-        path = ("quotas", visit.session.project_id, "details.json")
-        told = (await visit.get("network", *path))["quota"]["floatingip"]
-        yield Quota("Public addresses", told["used"], told["limit"])
+        path = ("quotas", context.session.project_id, "details.json")
+        limits = (await context.get("network", *path))["quota"]["floatingip"]
+        yield Quota("Floating IPs", limits["used"], limits["limit"])
 
 
-async def download_clouds(visit: PageContext) -> Response:
-    """Return the file with which OpenStack's clients find the project; it has no password."""
-    endpoint = await identity_endpoint(visit)
-    me = (await visit.get("identity", "users", visit.session.user_id))["user"]
+async def download_clouds(context: PageContext) -> Response:
+    """Download a `clouds.yaml` for this user and project, without the password."""
+    endpoint = await identity_endpoint(context)
+    me = (await context.get("identity", "users", context.session.user_id))["user"]
     auth = {
         "auth_url": endpoint["url"],
-        "username": visit.session.user,
+        "username": context.session.user,
         "user_domain_id": me["domain_id"],
-        "project_id": visit.session.project_id,
+        "project_id": context.session.project_id,
     }
     cloud = {"auth": auth, "region_name": endpoint["region"], "identity_api_version": "3"}
     headers = {**HEADERS, "content-disposition": "attachment; filename=clouds.yaml"}

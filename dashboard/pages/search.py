@@ -1,4 +1,4 @@
-"""Search: finds things and pages by their names, and takes commands: "delete volume data"."""
+"""Searches resources and pages by name, and runs commands such as "delete volume data"."""
 
 from __future__ import annotations
 
@@ -15,16 +15,15 @@ FOUND_MAX: Final = 30
 VERBS: Final = ("delete", "start", "stop", "restart")
 
 
-class Source(NamedTuple):
-    """A kind of things that can be found.
+class Searchable(NamedTuple):
+    """A searchable resource type.
 
     Attributes:
-        icon: its picture.
-        word: what it is called.
-        path: service and path of its list in the API.
-        place: address of its list here, which also takes what is to be done.
-        has_page: whether each has a page below that.
-        verbs: what can be done to them.
+        word: the type's name in queries, and the form field for its ids.
+        path: the service, then the path of the collection in its API.
+        place: the dashboard path of its list, which also handles the actions.
+        has_page: whether each resource has a page below that path.
+        verbs: the actions that a search command may run.
     """
 
     icon: str
@@ -36,29 +35,35 @@ class Source(NamedTuple):
 
 
 SOURCES: Final = (
-    Source("server", "server", ("compute", "servers"), "servers", has_page=True, verbs=VERBS),
-    Source("volume", "volume", ("volume", "volumes"), "volumes", has_page=True),
-    Source("clock", "snapshot", ("volume", "snapshots"), "volumes/snapshots"),
-    Source("copy", "backup", ("volume", "backups"), "volumes/backups"),
-    Source("image", "image", ("image", "images"), "images"),
-    Source("network", "network", ("network", "networks"), "networks/list"),
-    Source("globe", "address", ("network", "floatingips"), "networks/addresses"),
-    Source("lock", "group", ("network", "security-groups"), "networks/rules", has_page=True),
-    Source(
+    Searchable("server", "server", ("compute", "servers"), "servers", has_page=True, verbs=VERBS),
+    Searchable("volume", "volume", ("volume", "volumes"), "volumes", has_page=True),
+    Searchable("clock", "snapshot", ("volume", "snapshots"), "volumes/snapshots"),
+    Searchable("copy", "backup", ("volume", "backups"), "volumes/backups"),
+    Searchable("image", "image", ("image", "images"), "images"),
+    Searchable("network", "network", ("network", "networks"), "networks/list"),
+    Searchable("globe", "address", ("network", "floatingips"), "networks/addresses"),
+    Searchable("lock", "group", ("network", "security-groups"), "networks/rules", has_page=True),
+    Searchable(
         "network",
         "balancer",
         ("load-balancer", "loadbalancers"),
         "networks/balancers",
         has_page=True,
     ),
-    Source("bucket", "bucket", (), "objects", has_page=True),
-    Source("stack", "stack", ("orchestration", "stacks"), "stacks", has_page=True),
-    Source("key", "key", ("compute", "os-keypairs"), "access"),
+    Searchable("bucket", "bucket", (), "objects", has_page=True),
+    Searchable("stack", "stack", ("orchestration", "stacks"), "stacks", has_page=True),
+    Searchable("key", "key", ("compute", "os-keypairs"), "access"),
 )
+_LABELS: Final = {
+    "address": "floating IP",
+    "balancer": "load balancer",
+    "group": "security group",
+    "key": "key pair",
+}
 
 
-class Found(NamedTuple):
-    """Something that was found, with the address of its page, and of the list that takes its id."""
+class SearchResult(NamedTuple):
+    """A search result; `to` is its page, and `place` the list page that handles its actions."""
 
     icon: str
     word: str
@@ -67,52 +72,62 @@ class Found(NamedTuple):
     place: str = ""
     id: str = ""
 
+    @property
+    def label(self) -> str:
+        """The resource type as users see it."""
+        return _LABELS.get(self.word, self.word)
 
-async def search(visit: PageContext) -> View:
-    """Show what has a name like what was typed."""
-    asked = visit.query.get("q", "").strip()
-    words = asked.casefold().split()
+
+async def search(context: PageContext) -> View:
+    """Show the resources and pages that match the query."""
+    query = context.query.get("q", "").strip()
+    words = query.casefold().split()
     verb = words.pop(0) if words and words[0] in VERBS else ""
-    found = [one async for one in _everything(visit, verb) if _fits(one, words)] if asked else []
-    if "/" in asked and not verb:
-        found += await optional(_objects(visit, *asked.split("/", 1))) or ()
-    return View("search.html", asked=asked, found=found[:FOUND_MAX], total=len(found), verb=verb)
+    results = (
+        [one async for one in _everything(context, verb) if _matches(one, words)] if query else []
+    )
+    if "/" in query and not verb:
+        results += await optional(_objects(context, *query.split("/", 1))) or ()
+    return View(
+        "search.html", asked=query, found=results[:FOUND_MAX], total=len(results), verb=verb
+    )
 
 
-async def _everything(visit: PageContext, verb: str) -> AsyncIterator[Found]:
+async def _everything(context: PageContext, verb: str) -> AsyncIterator[SearchResult]:
     for source in SOURCES:
         if verb and verb not in source.verbs:
             continue
-        listing = visit.all(*source.path) if source.path else visit.objects.entries()
+        listing = context.all(*source.path) if source.path else context.objects.entries()
         for listed in await optional(listing) or ():
             one = listed.get("keypair", listed)
-            if one.get("project_id", visit.session.project_id) != visit.session.project_id:
+            if one.get("project_id", context.session.project_id) != context.session.project_id:
                 continue
             name = called(one)
             ids = {"bucket": quote(name), "stack": f"{name}/{one.get('id')}", "key": name}
             id_ = ids.get(source.word) or one["id"]
             to = f"{source.place}/{id_}" if source.has_page else source.place
-            yield Found(source.icon, source.word, name, to, source.place, id_)
+            yield SearchResult(source.icon, source.word, name, to, source.place, id_)
     if not verb:
-        for place in visit.dashboard.frame(visit.request, visit.session)["places"]:
-            yield Found(place.icon, "page", place.label, place.path)
-        if visit.has("compute"):
-            yield Found("plus", "page", "New server", "servers/new")
+        for place in context.dashboard.frame(context.request, context.session)["places"]:
+            yield SearchResult(place.icon, "page", place.label, place.path)
+        if context.has("compute"):
+            yield SearchResult("plus", "page", "New server", "servers/new")
 
 
-async def _objects(visit: PageContext, bucket: str, prefix: str) -> list[Found]:
-    found = await visit.objects.entries(bucket, prefix=prefix, limit=str(FOUND_MAX))
-    keys = (one["name"] for one in found)
+async def _objects(context: PageContext, bucket: str, prefix: str) -> list[SearchResult]:
+    entries = await context.objects.entries(bucket, prefix=prefix, limit=str(FOUND_MAX))
+    keys = (one["name"] for one in entries)
     return [
-        Found("file", "object", one, address("objects", bucket, "object", name=one)) for one in keys
+        SearchResult("file", "object", one, address("objects", bucket, "object", name=one))
+        for one in keys
     ]
 
 
-def _fits(one: Found, words: Sequence[str]) -> bool:
-    """Tell whether each word is in the name of a thing, is its id, or says what it is."""
-    return all(
-        word in one.name.casefold() or word in (one.word, f"{one.word}s", one.id) for word in words
-    )
+def _matches(result: SearchResult, words: Sequence[str]) -> bool:
+    """Return whether each word is part of the result's name, or is its id or its type."""
+    types = (result.word, *result.label.casefold().split())
+    exact = {result.id, *types, *(f"{name}s" for name in types)}
+    return all(word in result.name.casefold() or word in exact for word in words)
 
 
 ROUTES = page("/search", search)

@@ -1,4 +1,4 @@
-"""Signing in and out, and changing the project."""
+"""Signing in and out, and switching projects."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from starlette.responses import Response
 
 from atoll.web import Call, HttpError, Route
 from atoll.web.operations import Reply
-from dashboard.apis import RECEIPT, Question, ask
+from dashboard.apis import RECEIPT, ApiRequest, send
 from dashboard.csrf import check_origin
 from dashboard.formatting import parse_time
 from dashboard.page_context import Dashboard, PageContext, View
@@ -26,7 +26,7 @@ from dashboard.urls import redirect
 DOMAIN: Final = "Default"
 KEY_LENGTH_MAX: Final = 64
 _NEXT: Final = re.compile(r"[a-z][\w%/.-]*(\?[\w%=&+./~-]*)?", re.ASCII)
-"""An address of a page here, and of no other site."""
+"""Matches only relative URLs of this dashboard, which prevents open redirects."""
 _WEB: Final = ("http://", "https://")
 _LOG_IN: Final = ("auth", "tokens")
 
@@ -37,143 +37,143 @@ async def show_sign_in(dashboard: Dashboard, call: Call[None]) -> Response:
 
 
 async def sign_in(dashboard: Dashboard, call: Call[None]) -> Response:
-    """Sign in, to the user's own project or to the first of those that they can work in."""
+    """Sign in to the user's default project, or else to their first project by name."""
     request = call.request
     check_origin(request)
-    typed = await read_form(request)
-    receipt = dashboard.sessions.reveal(request, typed.get("receipt", ""))
+    form = await read_form(request)
+    receipt = dashboard.sessions.reveal(request, form.get("receipt", ""))
     try:
-        session = await _log_in(dashboard, request, typed, receipt)
+        session = await _log_in(dashboard, request, form, receipt)
     except HttpError as error:
         is_half = RECEIPT in error.headers
         hidden = dashboard.sessions.hide(request, error.headers.get(RECEIPT, receipt))
         return _form(
             dashboard,
             request,
-            typed,
-            "" if is_half else _complaint(error),
+            form,
+            "" if is_half else _sign_in_error(error),
             hidden if is_half or receipt else "",
         )
-    response, key = redirect(request, _next(typed)), typed.get("key", "")[:KEY_LENGTH_MAX]
+    response, key = redirect(request, _next(form)), form.get("key", "")[:KEY_LENGTH_MAX]
     dashboard.sessions.write(request, response, replace(session, browser_key=key))
     return response
 
 
 async def resume_session(dashboard: Dashboard, call: Call[None]) -> Response:
-    """Go on with a session from another network, if the browser shows its key."""
+    """Resume a session from another network, if the browser presents its key."""
     request = call.request
     check_origin(request)
     session = dashboard.sessions.resume(request, (await read_form(request)).get("key", ""))
     if session is None:
         raise HttpError(401, "Your session has ended. Sign in again.")
-    if dashboard.sessions.read(request):  # so its token was revoked, or it has been resumed
+    if dashboard.sessions.read(request):  # the token was revoked, or the session is already resumed
         return Response(status_code=HTTPStatus.NO_CONTENT)
     response = Response(status_code=HTTPStatus.CREATED)
     dashboard.sessions.write(request, response, session)
     return response
 
 
-def _next(typed: QueryParams) -> str:
-    after = typed.get("next", "")
+def _next(form: QueryParams) -> str:
+    after = form.get("next", "")
     return after if _NEXT.fullmatch(after) else ""
 
 
 def _form(
     dashboard: Dashboard,
     request: Request,
-    typed: QueryParams,
-    complaint: str = "",
+    form: QueryParams,
+    message: str = "",
     receipt: str = "",
 ) -> Response:
-    """Return the form: for the password, or with a receipt for it for the second factor."""
-    facts = {
+    """Return the sign-in form; with an auth receipt, it asks for the second factor."""
+    variables = {
         **dashboard.frame(request, None),
-        "user": typed.get("user", ""),
-        "domain": typed.get("domain", "") or DOMAIN,
-        "next": _next(typed),
-        "complaint": complaint,
+        "user": form.get("user", ""),
+        "domain": form.get("domain", "") or DOMAIN,
+        "next": _next(form),
+        "complaint": message,
         "receipt": receipt,
     }
-    html = dashboard.templates.render("sign-in.html", facts)
-    return respond(request, html, UNPROCESSABLE if complaint else 200)
+    html = dashboard.templates.render("sign-in.html", variables)
+    return respond(request, html, UNPROCESSABLE if message else 200)
 
 
-def _complaint(error: HttpError) -> str:
+def _sign_in_error(error: HttpError) -> str:
     if error.status == HTTPStatus.UNAUTHORIZED:
-        return "That doesn't match the user name."
+        return "Incorrect user name, password or one-time code."
     if error.status == HTTPStatus.TOO_MANY_REQUESTS:
         wait_s = error.headers.get("retry-after", "60")
-        return f"These were too many tries. Wait {wait_s} seconds, then try again."
+        return f"Too many failed attempts. Wait {wait_s} seconds, then try again."
     return str(error)
 
 
 async def _log_in(
-    dashboard: Dashboard, request: Request, typed: QueryParams, receipt: str
+    dashboard: Dashboard, request: Request, form: QueryParams, receipt: str
 ) -> Session:
-    """Return the session of somebody who proves who they are; a receipt stands for the password.
+    """Authenticate with a password, or with a receipt and a TOTP code, and return the session.
 
     Raises:
-        HttpError: they don't, or can work in no project.
+        HttpError: authentication failed, or the user has no project.
     """
     user = {
-        "name": typed.get("user", ""),
-        "domain": {"name": typed.get("domain", "") or DOMAIN},
+        "name": form.get("user", ""),
+        "domain": {"name": form.get("domain", "") or DOMAIN},
     }
     if receipt:
-        method, secret = "totp", {"passcode": typed.get("code", "").replace(" ", "")}
+        method, secret = "totp", {"passcode": form.get("code", "").replace(" ", "")}
     else:
-        method, secret = "password", {"password": typed.get("password", "")}
-    proof = {"identity": {"methods": [method], method: {"user": {**user, **secret}}}}
-    answer = await _ask_for_token(dashboard, request, proof, {RECEIPT: receipt})
-    if "project" in answer.json["token"]:
-        return _session(answer)
-    token = answer.headers["x-subject-token"]
-    question = Question(method="GET", service="identity", path=("auth", "projects"))
-    found = (await ask(dashboard.operations, question, request, token)).json["projects"]
-    if not found:
-        raise HttpError(403, "You are in no project yet. Ask the operator of this cloud for one.")
-    first = min(found, key=lambda one: str(one["name"]))
+        method, secret = "password", {"password": form.get("password", "")}
+    auth = {"identity": {"methods": [method], method: {"user": {**user, **secret}}}}
+    response = await _request_token(dashboard, request, auth, {RECEIPT: receipt})
+    if "project" in response.json["token"]:
+        return _session(response)
+    token = response.headers["x-subject-token"]
+    api_request = ApiRequest(method="GET", service="identity", path=("auth", "projects"))
+    projects = (await send(dashboard.operations, api_request, request, token)).json["projects"]
+    if not projects:
+        raise HttpError(403, "You have no role in any project. Ask the cloud's operator for one.")
+    first = min(projects, key=lambda one: str(one["name"]))
     return await _enter(dashboard, request, token, first["id"])
 
 
 async def _enter(dashboard: Dashboard, request: Request, token: str, project_id: str) -> Session:
-    """Return a session for a project, for somebody who has a token already."""
-    proof = {
+    """Rescope a token to a project and return the new session."""
+    auth = {
         "identity": {"methods": ["token"], "token": {"id": token}},
         "scope": {"project": {"id": project_id}},
     }
-    return _session(await _ask_for_token(dashboard, request, proof))
+    return _session(await _request_token(dashboard, request, auth))
 
 
-async def _ask_for_token(
+async def _request_token(
     dashboard: Dashboard,
     request: Request,
-    proof: Mapping[str, object],
+    auth: Mapping[str, object],
     headers: Mapping[str, str] | None = None,
 ) -> Reply:
-    question = Question(
+    api_request = ApiRequest(
         method="POST",
         service="identity",
         path=_LOG_IN,
-        body={"auth": proof},
+        body={"auth": auth},
         headers=headers or {},
     )
-    return await ask(dashboard.operations, question, request)
+    return await send(dashboard.operations, api_request, request)
 
 
-def _session(answer: Reply) -> Session:
-    told: Mapping[str, Any] = answer.json["token"]
+def _session(response: Reply) -> Session:
+    token: Mapping[str, Any] = response.json["token"]
     return Session(
-        token=answer.headers["x-subject-token"],
-        expires_s=parse_time(told["expires_at"]).timestamp(),
-        user_id=told["user"]["id"],
-        user=told["user"]["name"],
-        project_id=told["project"]["id"],
-        project=told["project"]["name"],
-        roles=sorted(one["name"] for one in told["roles"]),
+        token=response.headers["x-subject-token"],
+        expires_s=parse_time(token["expires_at"]).timestamp(),
+        user_id=token["user"]["id"],
+        user=token["user"]["name"],
+        project_id=token["project"]["id"],
+        project=token["project"]["name"],
+        roles=sorted(one["name"] for one in token["roles"]),
         regions={
             one["region"]: one["url"]
-            for service in told["catalog"]
+            for service in token["catalog"]
             if service["type"] == "dashboard"
             for one in service["endpoints"]
             if one["interface"] == "public" and one["region"] and one["url"].startswith(_WEB)
@@ -181,31 +181,36 @@ def _session(answer: Reply) -> Session:
     )
 
 
-async def list_own_projects(visit: PageContext) -> View:
-    """Show the projects that the user can work in; the script puts them into the menu."""
-    return View("projects.html", projects=await visit.all("identity", "auth", "projects"))
+async def list_own_projects(context: PageContext) -> View:
+    """Show the user's projects; the script copies them into the project menu."""
+    return View("projects.html", projects=await context.all("identity", "auth", "projects"))
 
 
-async def change_project(visit: PageContext) -> Response:
-    """Work in another project from now on."""
-    project_id = (await read_form(visit.request)).get("project", "")
+async def change_project(context: PageContext) -> Response:
+    """Switch the session to another project."""
+    project_id = (await read_form(context.request)).get("project", "")
     try:
-        session = await _enter(visit.dashboard, visit.request, visit.session.token, project_id)
+        session = await _enter(
+            context.dashboard, context.request, context.session.token, project_id
+        )
     except HttpError as error:
         if error.status == HTTPStatus.UNAUTHORIZED:
             raise HttpError(403, "You have no role in this project.") from error
         raise
-    response, session = visit.go(), replace(session, browser_key=visit.session.browser_key)
-    visit.dashboard.sessions.write(visit.request, response, session)
+    response, session = (
+        context.redirect(),
+        replace(session, browser_key=context.session.browser_key),
+    )
+    context.dashboard.sessions.write(context.request, response, session)
     return response
 
 
-async def sign_out(visit: PageContext) -> Response:
-    """Sign out: the token is worth nothing any more, wherever it may be."""
-    token = {"x-subject-token": visit.session.token}
-    await visit.ask("DELETE", "identity", "auth", "tokens", headers=token)
-    response = visit.go("sign-in")
-    visit.dashboard.sessions.end(visit.request, response)
+async def sign_out(context: PageContext) -> Response:
+    """Sign out and revoke the session's token."""
+    token = {"x-subject-token": context.session.token}
+    await context.call("DELETE", "identity", "auth", "tokens", headers=token)
+    response = context.redirect("sign-in")
+    context.dashboard.sessions.end(context.request, response)
     return response
 
 

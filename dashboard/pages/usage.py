@@ -1,4 +1,4 @@
-"""Usage: what each thing used in a month, and what it costs where the operator has set prices."""
+"""Monthly usage per resource, with costs if the operator has set prices."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from starlette.responses import Response
 from atoll.spreadsheets import as_text
 from atoll.web import HttpError
 from dashboard.formatting import money, parse_time
-from dashboard.page_context import PageContext, Thing, View
+from dashboard.page_context import PageContext, Resource, View
 from dashboard.responses import HEADERS
 from dashboard.routing import page, route
 from metering.protocol import METERS, Meter
@@ -30,14 +30,13 @@ MONTH_HOURS: Final = 730
 GROUPS: Final = ("original_resource_id", "display_name")
 
 
-class Kind(NamedTuple):
-    """A kind of things that are counted.
+class MeteredType(NamedTuple):
+    """A type of metered resource.
 
     Attributes:
-        label: what people call it.
-        place: path of its pages; the id follows, unless the path ends with a slash.
-        metric: that tells most of what it used.
-        unit: of that metric in an hour.
+        place: the dashboard path of its pages. The id is appended unless it ends with a slash.
+        metric: the metric shown as its usage.
+        unit: the metric's unit multiplied by hours.
     """
 
     label: str
@@ -46,48 +45,47 @@ class Kind(NamedTuple):
     unit: str
 
 
-KINDS: Final[Mapping[str, Kind]] = {
-    "instance": Kind("Server", "servers", "instance", "hours"),
-    "volume": Kind("Volume", "volumes", "volume.size", "GB hours"),
-    "image": Kind("Image", "images/", "image.size", "GB hours"),
-    "floating_ip": Kind("Public address", "networks/addresses/", "ip.floating", "hours"),
-    "swift_account": Kind("Objects", "objects/", "storage.objects.size", "GB hours"),
+KINDS: Final[Mapping[str, MeteredType]] = {
+    "instance": MeteredType("Server", "servers", "instance", "hours"),
+    "volume": MeteredType("Volume", "volumes", "volume.size", "GB hours"),
+    "image": MeteredType("Image", "images/", "image.size", "GB hours"),
+    "floating_ip": MeteredType("Floating IP", "networks/addresses/", "ip.floating", "hours"),
+    "swift_account": MeteredType("Objects", "objects/", "storage.objects.size", "GB hours"),
 }
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Used:
-    """What a thing used in a month.
+    """A resource's usage in one month.
 
     Attributes:
-        amount: in the unit of its kind.
-        cost: of all that it used.
-        days: day of the month → its part of the cost.
+        amount: the usage in `kind.unit`.
+        cost: the total over all its metrics.
+        days: the cost by day of the month.
     """
 
     id: str
     name: str
-    kind: Kind
+    kind: MeteredType
     amount: Decimal = Decimal()
     cost: Decimal = Decimal()
     days: defaultdict[int, Decimal] = field(default_factory=lambda: defaultdict(Decimal))
 
     @property
     def to(self) -> str:
-        """The address of its page."""
+        """The URL of the resource's page."""
         place = self.kind.place
         return place.rstrip("/") if place.endswith("/") else f"{place}/{self.id}"
 
 
 class Cost(NamedTuple):
-    """What a month costs.
+    """The cost of one month.
 
     Attributes:
-        month: its first day.
-        currency: of all amounts.
-        sums: what it had cost at its beginning, and at the end of each day until now.
-        days: of the whole month.
-        expected: by its end, if the rest is like yesterday; None if that can't be told.
+        month: the month's first day.
+        sums: the cumulative cost, starting at zero, after each day so far.
+        days: the number of days in the month.
+        expected: the forecast for the month at yesterday's rate; None if there is no basis for one.
     """
 
     month: datetime
@@ -98,7 +96,7 @@ class Cost(NamedTuple):
 
 
 def cost_of(used: Sequence[Used], month: str, now_s: float, currency: str) -> Cost:
-    """Return what things cost together."""
+    """Add up the cost of resources in a month."""
     first = parse_time(period_of(month)["start"])
     days, passed = monthrange(first.year, first.month)[1], (now_s - first.timestamp()) / DAY_S
     begun = range(1, min(days, int(passed) + 1) + 1)
@@ -109,26 +107,28 @@ def cost_of(used: Sequence[Used], month: str, now_s: float, currency: str) -> Co
     return Cost(first, currency, sums, days, expected)
 
 
-async def find_cost(visit: PageContext) -> Cost | None:
-    """Return what this month costs; None where nothing has a price."""
-    settings, month = visit.dashboard.config[MeteringSettings], _months(visit.now_s)[0]
-    if not visit.has("metering") or not any(settings.prices.values()):
+async def find_cost(context: PageContext) -> Cost | None:
+    """Return the cost of the current month, or None if no prices are set."""
+    settings, month = context.dashboard.config[MeteringSettings], _months(context.now_s)[0]
+    if not context.has("metering") or not any(settings.prices.values()):
         return None
     used = [Used(id=type_, name=kind.label, kind=kind) for type_, kind in KINDS.items()]
-    for one in used:  # each stands for all things of its kind, which metering adds up far faster
+    for one in used:  # one entry per resource type, which is much faster to aggregate
         for metric, meter in METERS[one.id].items():
             if price := Decimal(str(settings.prices.get(metric, 0))):
-                for _, days in await _sums(visit, one.id, metric, period_of(month), ["project_id"]):
+                for _, days in await _sums(
+                    context, one.id, metric, period_of(month), ["project_id"]
+                ):
                     for day, hours in days.items():
                         one.days[day] += _paid(hours, meter) * price
-    return cost_of(used, month, visit.now_s, settings.currency)
+    return cost_of(used, month, context.now_s, settings.currency)
 
 
-def monthly_prices(visit: PageContext, sizes: Sequence[Thing]) -> Mapping[str, str]:
-    """Return what a server of each flavor costs while it runs; nothing where that is free."""
-    settings, meters = visit.dashboard.config[MeteringSettings], METERS["instance"]
+def monthly_prices(context: PageContext, sizes: Sequence[Resource]) -> Mapping[str, str]:
+    """Return the monthly price of a running server by flavor id; empty if all are free."""
+    settings, meters = context.dashboard.config[MeteringSettings], METERS["instance"]
 
-    def hourly(size: Thing) -> float:
+    def hourly(size: Resource) -> float:
         had = {
             "instance": 1,
             "vcpus": size["vcpus"],
@@ -137,20 +137,20 @@ def monthly_prices(visit: PageContext, sizes: Sequence[Thing]) -> Mapping[str, s
         }
         return sum(float(_paid(had[one], meters[one])) * settings.prices.get(one, 0) for one in had)
 
-    if not visit.has("metering") or not any(map(hourly, sizes)):
+    if not context.has("metering") or not any(map(hourly, sizes)):
         return {}
     return {one["id"]: money(settings.currency, hourly(one) * MONTH_HOURS) for one in sizes}
 
 
-async def show_usage(visit: PageContext) -> View:
+async def show_usage(context: PageContext) -> View:
     """Show what the project used in a month."""
-    months, settings = _months(visit.now_s), visit.dashboard.config[MeteringSettings]
-    month = visit.query.get("month", months[0])
-    used = await find_usage(visit, month)
-    there = await visit.all("compute", "servers") + await visit.all("volume", "volumes")
+    months, settings = _months(context.now_s), context.dashboard.config[MeteringSettings]
+    month = context.query.get("month", months[0])
+    used = await find_usage(context, month)
+    there = await context.all("compute", "servers") + await context.all("volume", "volumes")
     return View(
         "usage.html",
-        cost=cost_of(used, month, visit.now_s, settings.currency),
+        cost=cost_of(used, month, context.now_s, settings.currency),
         has_prices=any(settings.prices.values()),
         month=month,
         months={one: f"{parse_time(period_of(one)['start']):%B %Y}" for one in (*months, month)},
@@ -159,10 +159,10 @@ async def show_usage(visit: PageContext) -> View:
     )
 
 
-async def download_usage(visit: PageContext) -> Response:
-    """Return the same as a table for spreadsheets."""
-    month = visit.query.get("month", _months(visit.now_s)[0])
-    used = await find_usage(visit, month)
+async def download_usage(context: PageContext) -> Response:
+    """Download a month's usage as CSV."""
+    month = context.query.get("month", _months(context.now_s)[0])
+    used = await find_usage(context, month)
     file = StringIO()
     rows = csv.writer(file)
     rows.writerow(("month", "kind", "name", "id", "amount", "unit", "cost"))
@@ -174,40 +174,40 @@ async def download_usage(visit: PageContext) -> Response:
 
 
 def _months(now_s: float) -> Sequence[str]:
-    """Return this month and the one before, as far back as single things are known."""
+    """Return the current and the previous month; per-resource usage is kept that long."""
     now = datetime.fromtimestamp(now_s, UTC)
     before = now.replace(day=1) - timedelta(days=1)
     return f"{now:%Y-%m}", f"{before:%Y-%m}"
 
 
-async def find_usage(visit: PageContext, month: str) -> list[Used]:
-    """Return what each thing used in a month, the most expensive first.
+async def find_usage(context: PageContext, month: str) -> list[Used]:
+    """Return each resource's usage in a month, most expensive first.
 
     Raises:
-        HttpError: this is no month.
+        HttpError: the month is invalid.
     """
-    period, prices = period_of(month), visit.dashboard.config[MeteringSettings].prices
-    found: dict[str, Used] = {}
+    period, prices = period_of(month), context.dashboard.config[MeteringSettings].prices
+    by_id: dict[str, Used] = {}
     for type_, kind in KINDS.items():
         for metric, meter in METERS[type_].items():
             price = Decimal(str(prices.get(metric, 0)))
             if not price and metric != kind.metric:
                 continue
-            for group, days in await _sums(visit, type_, metric, period, GROUPS):
+            for group, days in await _sums(context, type_, metric, period, GROUPS):
                 id_, amount = group["original_resource_id"], _paid(sum(days.values()), meter)
                 name = "All buckets" if type_ == "swift_account" else group["display_name"] or id_
-                one = found.get(id_) or Used(id=id_, name=name, kind=kind)
+                used = by_id.get(id_) or Used(id=id_, name=name, kind=kind)
                 for day, hours in days.items():
-                    one.days[day] += _paid(hours, meter) * price
-                told = amount if metric == kind.metric else one.amount
-                found[id_] = replace(one, amount=told, cost=one.cost + amount * price)
-    return sorted(found.values(), key=lambda one: (-one.cost, one.kind.label, one.name))
+                    used.days[day] += _paid(hours, meter) * price
+                total = amount if metric == kind.metric else used.amount
+                by_id[id_] = replace(used, amount=total, cost=used.cost + amount * price)
+    return sorted(by_id.values(), key=lambda used: (-used.cost, used.kind.label, used.name))
 
 
 def period_of(month: str) -> Mapping[str, str]:
     """Return the beginning and the end of a month."""
     if not re.fullmatch(r"2[0-9]{3}-(0[1-9]|1[0-2])", month):
-        raise HttpError(400, f"{month[:20]!r} is no month. One is 2026-12.")
+        raise HttpError(400, f"{month[:20]!r} is not a valid month. Use the form 2026-12.")
     first = parse_time(f"{month}-01")
     after = (first + timedelta(days=31)).replace(day=1)
     return {"start": first.isoformat(), "stop": after.isoformat()}
@@ -218,27 +218,29 @@ def _paid(amount: float, meter: Meter) -> Decimal:
 
 
 async def _sums(
-    visit: PageContext, type_: str, metric: str, period: Mapping[str, str], groups: Sequence[str]
+    context: PageContext, type_: str, metric: str, period: Mapping[str, str], groups: Sequence[str]
 ) -> Iterator[tuple[Mapping[str, Any], Mapping[int, float]]]:
-    """Return what groups of things had of a metric, times hours, by the day of the month."""
+    """Return each group's daily sums of a metric, multiplied by hours."""
     body = {
         "operations": ["aggregate", "sum", ["metric", metric, "sum"]],
         "resource_type": type_,
-        "search": {"=": {"project_id": visit.session.project_id}},
+        "search": {"=": {"project_id": context.session.project_id}},
     }
     query = {**period, "granularity": str(DAY_S), "fill": "0", "groupby": groups}
     try:
-        found = await visit.ask("POST", "metering", "aggregates", query=query, body=body)
+        aggregates = await context.call("POST", "metering", "aggregates", query=query, body=body)
     except HttpError as error:
-        if error.status == 404:  # the operator does not have this type counted
+        if error.status == 404:  # metering of this resource type is disabled
             return iter(())
         raise
-    series = ((one["group"], one["measures"]["measures"].get("aggregated", ())) for one in found)
-    sums = (
-        (thing, {parse_time(at).day: amount for at, _, amount in points})
-        for thing, points in series
+    series = (
+        (one["group"], one["measures"]["measures"].get("aggregated", ())) for one in aggregates
     )
-    return ((thing, days) for thing, days in sums if any(days.values()))
+    sums = (
+        (group, {parse_time(at).day: amount for at, _, amount in points})
+        for group, points in series
+    )
+    return ((group, days) for group, days in sums if any(days.values()))
 
 
 ROUTES = (*page("/usage", show_usage), route("GET", "/usage.csv", download_usage))

@@ -1,19 +1,19 @@
-// What pages do more quickly, or more comfortably, with a script. All of them work without it.
+// Progressive enhancement: faster navigation, live updates and search. Every page works without it.
 
 const ROOT = new URL("..", import.meta.url);
 const ICONS = new URL("icons.svg", import.meta.url);
 const TOAST_MS = 6000;
 const TYPING_MS = 200;
-const PAGES_MAX = 8; // of a list that scrolls; the others leave the document
+const PAGES_MAX = 8; // pages of a scrolling list that stay in the document
 const NEAR_PX = 800;
 const ELEMENTS = { "atoll-upload": "upload.js", "atoll-graph": "graph.js" }; // loaded where they are used
 const CLOCK = new Intl.DateTimeFormat("en-GB", { hour: "2-digit", minute: "2-digit" });
 const DAY = new Intl.DateTimeFormat("en-GB", { day: "numeric", month: "long" });
 
 let shown = location.pathname + location.search;
-let ending = new AbortController(); // ends what belongs to the page that is shown
+let ending = new AbortController(); // aborts the current page's requests and listeners
 
-/** Return the element that some HTML of our own describes. */
+/** Parse trusted HTML into an element. */
 function build(html) {
   const template = document.createElement("template");
   template.innerHTML = html.trim();
@@ -22,20 +22,20 @@ function build(html) {
 
 const icon = (name) => `<svg class="i" aria-hidden="true"><use href="${ICONS}#${name}"/></svg>`;
 
-/** Show this browser's key, so that its session holds in another network too; see session.py. */
+/** Send this browser's key to resume its session from another network; see session.py. */
 function resume() {
   const body = new URLSearchParams({ key: localStorage.getItem("key") });
   return fetch(`${ROOT}resume`, { method: "POST", body, headers: { accept: "application/json" } });
 }
 
-/** Fetch something of the dashboard, also if the browser has moved to another network. */
+/** Fetch a dashboard URL, resuming the session if the browser has changed networks. */
 export async function request(to, options) {
   const response = await fetch(to, options);
   const isUnknown = response.status === 401 || response.url.startsWith(`${ROOT}sign-in?next=`);
   return isUnknown && (await resume()).ok ? fetch(to, options) : response;
 }
 
-/** Sign in with this browser's key. If it has only moved, lead on without asking. */
+/** Add the browser key to the sign-in form, and skip the form if the session can be resumed. */
 async function offerKey(field) {
   const known = localStorage.getItem("key");
   field.value = known ?? crypto.getRandomValues(new Uint32Array(4)).join("-");
@@ -44,7 +44,7 @@ async function offerKey(field) {
   if (answer?.status === 201) location.replace(ROOT + field.form.next.value);
 }
 
-/** Return a page that has arrived, with addresses that hold wherever its parts are put. */
+/** Parse a fetched page and make its URLs absolute, so that its parts can be inserted anywhere. */
 async function read(response) {
   if (!response.headers.get("content-type")?.startsWith("text/html")) throw new Error(response.status);
   const page = new DOMParser().parseFromString(await response.text(), "text/html");
@@ -69,7 +69,7 @@ function whileTyping(form, query, use) {
   });
 }
 
-/** Begin with a page, or with a part that was put into it. */
+/** Initialize a page, or a part that was inserted into it. */
 function begin(part) {
   part.querySelectorAll("time").forEach(tellTime);
   part.querySelectorAll(".code").forEach(addCopyButton);
@@ -103,7 +103,7 @@ function beginPage() {
   shown = location.pathname + location.search;
 }
 
-/** Tell a time in the reader's own zone, by how near it is. */
+/** Format a time in the user's time zone, relative to today. */
 function tellTime(element) {
   const then = new Date(element.dateTime);
   const day = (date) => date.toDateString();
@@ -111,7 +111,7 @@ function tellTime(element) {
   yesterday.setDate(yesterday.getDate() - 1);
   const near = { [day(new Date())]: "Today", [day(yesterday)]: "Yesterday" }[day(then)];
   const year = then.getFullYear() === new Date().getFullYear() ? "" : ` ${then.getFullYear()}`;
-  const hasClock = near || element.closest(".list"); // versions and events of one day differ by it
+  const hasClock = near || element.closest(".list"); // distinguishes versions and events of the same day
   element.textContent = (near ?? DAY.format(then) + year) + (hasClock ? `, ${CLOCK.format(then)}` : "");
   element.title = `${DAY.format(then)}${year}, ${CLOCK.format(then)}`;
 }
@@ -131,7 +131,7 @@ function addCopyButton(figure) {
   figure.append(button);
 }
 
-/** When a menu opens, put a part of the page that its link leads to in the place of the link. */
+/** When a menu opens, replace its link with a part of the linked page. */
 function fillMenu(link) {
   const fill = async () => {
     const part = (await request(link.href).then(read).catch(() => null))?.getElementById(link.dataset.part);
@@ -143,7 +143,7 @@ function fillMenu(link) {
   link.closest("[popover]").addEventListener("toggle", fill, { once: true });
 }
 
-/** Remember whether the menu is narrow. */
+/** Remember whether the menu is collapsed. */
 function keepRail(rail) {
   if (!rail) return;
   rail.checked = localStorage.getItem("rail") === "narrow";
@@ -152,7 +152,7 @@ function keepRail(rail) {
 
 // Live parts
 
-/** Replace parts of the page as the cloud sends them, while somebody looks. */
+/** Apply live updates from the server while the page is visible. */
 function follow(list) {
   if (!list) return;
   const { signal } = ending;
@@ -178,7 +178,7 @@ function follow(list) {
 const controls = (element) => [...element.querySelectorAll("a, button, input, select, summary, [tabindex]")];
 const nameOf = (one) => [one.tagName, one.href, one.value, one.matches("button") && one.textContent].join();
 
-/** Put the new state of a part in the place of the old one; ticks and the focus stay. */
+/** Replace a live part, preserving the selection and the focus. */
 function update(list, { id, html }) {
   const old = document.getElementById(id);
   const now = build(html);
@@ -205,7 +205,7 @@ function update(list, { id, html }) {
   begin(now);
 }
 
-/** Keep those pages of a list in the document that are near the screen, and all ticked rows. */
+/** Infinite scrolling: keep only the pages near the viewport, and all selected rows. */
 function scrollOn(next) {
   const body = document.querySelector("main tbody");
   const back = build('<p hidden><a class="btn" rel="prev">Show the ones before</a></p>').firstChild;
@@ -234,7 +234,7 @@ function scrollOn(next) {
     watcher.disconnect();
     const number = link === next ? last + 1 : first - 1;
     const page = await request(link.href).then(read).catch(() => null);
-    if (!page?.querySelector(".side") || !body.isConnected) return; // the link stays, and leads to the reason
+    if (!page?.querySelector(".side") || !body.isConnected) return; // the link remains and leads to the error page
     begin(page.body);
     if (link === next) addresses[number + 1] = page.querySelector("a[rel=next]")?.href;
     [first, last] = link === next ? [Math.max(first, number - PAGES_MAX + 1), number] : [number, Math.min(last, number + PAGES_MAX - 1)];
@@ -247,7 +247,7 @@ function scrollOn(next) {
     }
     if (anchor?.isConnected) scrollBy(0, anchor.getBoundingClientRect().top - top);
     watcher.observe(link);
-    // Where few rows pass a filter, both ends are near, and would push each other out for ever.
+    // If few rows match a filter, both ends are visible and would evict each other forever.
     if (body.offsetHeight > innerHeight + 2 * NEAR_PX) watcher.observe(link === next ? back : next);
   };
   const watcher = new IntersectionObserver(turn, { rootMargin: `${NEAR_PX}px` });
@@ -257,20 +257,20 @@ function scrollOn(next) {
 
 // Forms
 
-/** Send a form, and show the page that answers it without loading all again. */
+/** Submit a form and show the response without a full page load. */
 async function send(form, submitter) {
-  if (form.hasAttribute("aria-busy")) return; // a double click does it once
+  if (form.hasAttribute("aria-busy")) return; // a double click submits once
   const to = submitter?.hasAttribute("formaction") ? submitter.formAction : form.getAttribute("action");
   form.setAttribute("aria-busy", "true");
   try {
     await show(await request(to, { method: "POST", body: new URLSearchParams(new FormData(form, submitter)) }));
   } catch {
-    complain("The cloud did not answer", "It may have done it all the same: look before you try again.");
+    complain("The cloud did not respond", "The action may have succeeded anyway. Check before you retry.");
   }
   form.removeAttribute("aria-busy");
 }
 
-/** Show a page that has arrived; a question opens above the one that is there. */
+/** Show a fetched page; a confirmation opens as a dialog over the current one. */
 async function show(response) {
   const page = await read(response);
   const question = page.querySelector("[data-question]");
@@ -315,7 +315,7 @@ function complain(title, text) {
   verdict.focus();
 }
 
-/** Keep the summary of a form up to date. Long texts stay here: they may be secrets. */
+/** Keep the summary of a form up to date. Text areas are not sent, since they may hold secrets. */
 function summarize(form) {
   const query = () => {
     const data = new FormData(form);
@@ -333,7 +333,7 @@ function summarize(form) {
 
 const quoted = (text) => (/^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", `'"'"'`)}'`);
 
-/** Put the ticked rows of a form into its commands. Names of the store travel percent-encoded. */
+/** Insert a form's selected rows into its commands. Bucket and object names are percent-encoded. */
 function fillTicked(form) {
   const ticks = [...form.querySelectorAll("tbody :checked")];
   for (const one of form.querySelectorAll("var[data-ticked]")) {
@@ -343,7 +343,7 @@ function fillTicked(form) {
   }
 }
 
-/** Put what a field has into the commands of its form; see commands.py. */
+/** Insert a field's value into the commands of its form; see commands.py. */
 function fillCommands(field) {
   let value = field.value || field.placeholder || "";
   if (field.type === "datetime-local" && value.length === 16) value += ":00";
@@ -356,7 +356,7 @@ function fillCommands(field) {
 
 // Small elements
 
-/** Shows what is found while the user types; the arrow keys go through it. */
+/** Shows search results as the user types; the arrow keys move through them. */
 class Search extends HTMLElement {
   connectedCallback() {
     const form = this.querySelector("form");
@@ -381,7 +381,7 @@ class Search extends HTMLElement {
   }
 }
 
-/** Gives a console the whole screen. */
+/** Shows a console in full-screen mode. */
 class Console extends HTMLElement {
   connectedCallback() {
     const [button, frame] = ["[type=button]", "iframe"].map((one) => this.querySelector(one));
@@ -402,8 +402,8 @@ document.addEventListener("submit", (event) => {
 });
 document.addEventListener("input", ({ target }) => fillCommands(target));
 document.addEventListener("uploaded", async ({ detail: { done, failure } }) => {
-  await showAgain(done).catch(() => {}); // the list is old then, and the failure is still told
-  if (failure) complain("Not all of it was uploaded", failure);
+  await showAgain(done).catch(() => {}); // the list is then stale, but the failure is still shown
+  if (failure) complain("Some files were not uploaded", failure);
 });
 document.addEventListener("change", ({ target }) => {
   if (!target.matches(".tick input")) return;
@@ -421,7 +421,7 @@ document.addEventListener("keydown", (event) => {
 addEventListener("popstate", () => {
   if (shown !== location.pathname + location.search) location.reload();
 });
-// The address changes without a new document: what stands in its head has to stay where it is.
+// The URL changes without a page load, so the relative links in <head> must become absolute.
 document.querySelectorAll("head link").forEach((link) => (link.href = link.href));
 beginPage();
 customElements.define("atoll-search", Search);

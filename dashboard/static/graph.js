@@ -7,7 +7,7 @@ const KEPT_S = 600;
 
 const rate = (key, now, before) => Math.max(0, now[key] - before[key]) / (now.at_s - before.at_s);
 
-/** What each figure shows: its value between two samples, the top of its scale, and its words. */
+/** What each figure shows: its value between two samples, its maximum, and its label. */
 const SERIES = {
   cpu: {
     value: (now, before) => Math.min(now.cpus, rate("cpu_s", now, before)),
@@ -43,7 +43,7 @@ class Graph extends HTMLElement {
 
   /** Return the counters, or show why there are none. */
   async measure(from) {
-    let reason = "The cloud does not answer";
+    let reason = "The cloud does not respond";
     try {
       const response = await request(from, { headers: { accept: "application/json" } });
       if (response.ok) return await response.json();

@@ -1,7 +1,7 @@
 // <atoll-upload>: files and folders, chosen or dropped. pages/objects/transfers.py is the other side.
 //
-// While the network is away, an upload waits. If the page is closed, the browser remembers what was
-// begun, and the same files go on from there.
+// An upload waits while the network is down. If the page is closed, the browser remembers the
+// upload, and selecting the same files resumes it.
 
 const { request } = await import(`./dashboard.js${new URL(import.meta.url).search}`);
 
@@ -44,7 +44,7 @@ function checksumOf(buffer) {
   return btoa(String.fromCharCode(...[24, 16, 8, 0].map((shift) => (crc >>> shift) & 255)));
 }
 
-/** Do something to each of some things, a few at once; nothing more is begun after a failure. */
+/** Run an action for each item with limited concurrency; no more are started after a failure. */
 async function sideBySide(things, work) {
   const left = things.toReversed();
   const failures = [];
@@ -69,7 +69,7 @@ function batchesOf(files, bytesMax) {
   return batches;
 }
 
-/** The upload of some files. `key` is where the browser remembers it, until all have arrived. */
+/** An upload of several files. Its state is in localStorage under `key` until it finishes. */
 class Job {
   stopping = new AbortController();
   failures = [];
@@ -92,14 +92,14 @@ class Job {
     this.tell();
   }
 
-  /** Send a request until the cloud answers, and return its JSON. */
+  /** Retry a request until the cloud responds, and return its JSON. */
   async post(path, body, query = {}) {
     const { signal } = this.stopping;
     const options = { method: "POST", signal, headers: { accept: "application/json" } };
     options.body = body instanceof Blob ? body : JSON.stringify(body);
     for (let tries = 0; ; tries += navigator.onLine) {
       let status = 503;
-      let text = "The cloud does not answer.";
+      let text = "The cloud does not respond.";
       try {
         const response = await request(`${this.to}${path}?${new URLSearchParams(query)}`, options);
         [text, status] = [await response.text(), response.status];
@@ -115,7 +115,7 @@ class Job {
     }
   }
 
-  /** Wait for the work on a file. If it fails, note why, and let the others go on. */
+  /** Wait for one file's upload. If it fails, record the error and continue with the others. */
   async attempt(one, work) {
     try {
       return await work;
@@ -144,7 +144,7 @@ class Job {
     this.advance(sizeOf(files), read.length - refused.length);
   }
 
-  /** Begin the upload of a file in parts, or find the one that was begun. */
+  /** Start or resume a file's multipart upload. */
   async begin(one) {
     const begun = await this.post("begin", { ...one, upload: this.before?.[identityOf(one)] });
     this.note(identityOf(one), begun?.upload);
@@ -193,7 +193,7 @@ const identityOf = (one) => `${one.size} ${one.mtime} ${one.name}`;
 const partsOf = (file, size) =>
   Array.from({ length: Math.ceil(file.size / size) }, (_, at) => [at + 1, file.slice(at * size, (at + 1) * size)]);
 
-/** Return path and file of all that is in something that was dropped. */
+/** Return the path and File of every file in a dropped entry. */
 async function filesOf(entry) {
   if (entry.isFile) return [[entry.fullPath.slice(1), await new Promise((...ends) => entry.file(...ends))]];
   const reader = entry.createReader();
@@ -232,7 +232,7 @@ class Upload extends HTMLElement {
     document.addEventListener("drop", drop, { signal });
     document.addEventListener("dragover", (event) => event.preventDefault(), { signal });
     addEventListener("beforeunload", (event) => this.job && event.preventDefault(), { signal });
-    if (localStorage.getItem(this.key)) this.say("An upload did not finish. Choose the same files again, and it goes on where it stopped.");
+    if (localStorage.getItem(this.key)) this.say("An upload did not finish. Choose the same files again to resume it.");
   }
 
   disconnectedCallback() {
@@ -246,7 +246,7 @@ class Upload extends HTMLElement {
 
   async send(found) {
     if (this.job) return this.say("These files were not added. Drop them again when this upload is done.");
-    if (!found.length) return this.say("There are no files in it.");
+    if (!found.length) return this.say("The selection contains no files.");
     const folder = decodeURIComponent(this.dataset.folder ?? "");
     const files = found.map(([path, file]) => {
       return { file, name: folder + path, size: file.size, type: file.type, mtime: String(file.lastModified / 1000) };
@@ -260,11 +260,11 @@ class Upload extends HTMLElement {
     this.job = undefined;
     const isWhole = job.files === files.length;
     if (isWhole && localStorage.getItem(this.key) === "{}") localStorage.removeItem(this.key);
-    const failure = job.failures.length && `${job.files} of ${files.length} arrived. ${job.failures.slice(0, 5).join(" ")}`;
+    const failure = job.failures.length && `${job.files} of ${files.length} uploaded. ${job.failures.slice(0, 5).join(" ")}`;
     this.dispatchEvent(new CustomEvent("uploaded", { bubbles: true, detail: { done: isWhole && this.dataset.done, failure } }));
   }
 
-  /** Show a card in the place of the form; return what brings it up to date. */
+  /** Replace the form with a progress card, and return the function that updates it. */
   showProgress(files) {
     this.innerHTML = `<section class="card" aria-label="Upload"><div class="row"><h2></h2><button class="btn push" type="button">Stop</button></div><progress value="0" aria-label="Upload"></progress><p class="dim">Beginning</p></section>`;
     const [title, button, bar, told] = ["h2", "button", "progress", "p"].map((name) => this.querySelector(name));

@@ -1,1 +1,1 @@
-"""Asks the object store as any client does: over HTTP, with the user's own token."""
+"""Clients for the object store. They use HTTP and the user's token, like any other client."""

@@ -1,4 +1,4 @@
-"""Connections to the store, of which a few are kept for the next requests."""
+"""A small pool of HTTP connections to the object store."""
 
 from __future__ import annotations
 
@@ -22,12 +22,10 @@ _SENTENCE: Final = re.compile(r"<(?:p|Message)>(.*?)</", re.DOTALL)
 
 
 class Store:
-    """The store.
+    """An HTTP client for the object store that reuses idle connections.
 
     Args:
-        world: provides the network.
-        url: of the store's APIs.
-        certificate: with which the store proves itself, if it speaks TLS.
+        certificate: the certificate to trust if the store uses TLS.
     """
 
     def __init__(self, world: World, url: str, certificate: Path | None) -> None:
@@ -36,7 +34,7 @@ class Store:
         self._trust = trust_in(certificate)
         self._idle: list[HttpClient] = []
 
-    async def ask(
+    async def request(
         self,
         method: str,
         target: str,
@@ -44,27 +42,29 @@ class Store:
         body: Body = b"",
         size_bytes: int | None = None,
     ) -> HttpAnswer:
-        """Send a request. On cancel: the store may have done it or not.
+        """Send a request. On cancel: the store may or may not have carried it out.
 
         Raises:
-            HttpError: the store refuses or does not answer, or a header is no line of text.
+            HttpError: the store returns an error or is unreachable, or a header value is invalid.
         """
         for value in headers.values():
             if not value.isprintable():
                 raise HttpError(400, f"{value[:50]!r} has a line break or a control character.")
-        told = [(name, value.encode().decode("latin-1")) for name, value in headers.items()]
+        encoded = [(name, value.encode().decode("latin-1")) for name, value in headers.items()]
         client = self._idle.pop() if self._idle else self._client()
         try:
-            answer = await client.request(method, target, told, body, size_bytes)
+            response = await client.request(method, target, encoded, body, size_bytes)
         except HttpFailedError as error:
-            raise HttpError(503, f"The object store doesn't answer: {error}.") from error
+            raise HttpError(503, f"The object store does not respond: {error}.") from error
         finally:
             self._idle.append(client)
         while len(self._idle) > IDLE_MAX:
             await self._idle.pop(0).aclose()
-        if answer.status >= 400:
-            raise HttpError(answer.status, reason_of(answer))
-        return answer
+        if response.status >= 400:
+            raise HttpError(response.status, reason_of(response))
+        return response
+
+    ask = request  # the released name
 
     def _client(self) -> HttpClient:
         return HttpClient(
@@ -84,7 +84,7 @@ class Store:
 
 
 def reason_of(answer: HttpAnswer) -> str:
-    """Return the sentence of a refusal, which Swift writes as HTML and S3 as XML."""
+    """Return the message of an error response, which is HTML in Swift and XML in S3."""
     text = answer.body.decode("utf-8", "replace")
     sentence = _SENTENCE.search(text)
-    return unescape(sentence[1]) if sentence else text[:500] or f"The store said {answer.status}."
+    return unescape(sentence[1]) if sentence else text[:500] or f"HTTP status {answer.status}."

@@ -1,4 +1,4 @@
-"""What only S3 can do with a bucket: tags, policy, lifecycle, and uploads in parts."""
+"""An S3 client for the features that Swift lacks: tags, policy, lifecycle, multipart uploads."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _RULES: Final = "LifecycleConfiguration"
 
 
 def checksum_of(data: bytes) -> str:
-    """Return a CRC-32 as S3 writes it."""
+    """Return the CRC-32 of data in S3's base64 form."""
     return b64encode(crc32(data).to_bytes(4)).decode("ascii")
 
 
@@ -31,7 +31,7 @@ class Bucket:
         self._session = session
         self.name = name
 
-    async def ask(
+    async def request(
         self,
         method: str,
         key: str = "",
@@ -44,18 +44,23 @@ class Bucket:
         """Send a request about the bucket, or about an object in it."""
         own = {
             "authorization": f"Keystone {self._session.token}",
-            # A name is one project's in S3, while each may have a container of it in Swift.
+            # S3 bucket names are global, but in Swift each project may have a container of that
+            # name.
             "x-amz-expected-bucket-owner": self._session.project_id,
         }
         if method == "PUT" and body and isinstance(body, bytes):
             own[CHECKSUM] = checksum_of(body)
         target = f"/{quote(self.name, safe='')}/{quote(key)}?{urlencode(query, quote_via=quote)}"
-        return await self._store.ask(method, target, {**own, **(headers or {})}, body, size_bytes)
+        return await self._store.request(
+            method, target, {**own, **(headers or {})}, body, size_bytes
+        )
+
+    ask = request  # the released name
 
     async def is_known(self) -> bool:
-        """Tell whether S3 has the project's bucket under this name."""
+        """Return whether this name refers to the project's bucket in S3's global namespace."""
         try:
-            await self.ask("HEAD")
+            await self.request("HEAD")
         except HttpError as error:
             if error.status >= 500:
                 raise
@@ -63,86 +68,88 @@ class Bucket:
         return True
 
     async def setting(self, name: str) -> bytes:
-        """Return a document of the bucket, such as its policy; empty if it has none."""
+        """Return a bucket subresource, such as `policy`; empty if it is not set."""
         try:
-            return (await self.ask("GET", **{name: ""})).body
+            return (await self.request("GET", **{name: ""})).body
         except HttpError as error:
             if error.status != 404:
                 raise
             return b""
 
     async def set_setting(self, name: str, data: bytes) -> None:
-        """Replace a document of the bucket; an empty one removes it."""
-        await self.ask("PUT" if data else "DELETE", "", data, **{name: ""})
+        """Replace a bucket subresource; empty data deletes it."""
+        await self.request("PUT" if data else "DELETE", "", data, **{name: ""})
 
     async def rules(self) -> list[Element]:
-        """Return the rules of its lifecycle."""
+        """Return the bucket's lifecycle rules."""
         data = await self.setting("lifecycle")
         return parse(data, _RULES).all("Rule") if data else []
 
     async def set_rules(self, rules: Sequence[Content]) -> None:
-        """Replace them."""
+        """Replace the bucket's lifecycle rules."""
         data = document(_RULES, [("Rule", one) for one in rules]) if rules else b""
         await self.set_setting("lifecycle", data)
 
     async def tags(self, key: str) -> dict[str, str]:
         """Return the tags of an object."""
-        found = _read(await self.ask("GET", key, tagging=""), "Tagging").find("TagSet") or ()
-        return {one.value("Key") or "": one.value("Value") or "" for one in found}
+        tags = _read(await self.request("GET", key, tagging=""), "Tagging").find("TagSet") or ()
+        return {one.value("Key") or "": one.value("Value") or "" for one in tags}
 
     async def set_tags(self, key: str, tags: Mapping[str, str]) -> None:
-        """Replace them."""
-        told = [("Tag", [("Key", name), ("Value", value)]) for name, value in tags.items()]
-        await self.ask("PUT", key, document("Tagging", [("TagSet", told)]), tagging="")
+        """Replace the tags of an object."""
+        elements = [("Tag", [("Key", name), ("Value", value)]) for name, value in tags.items()]
+        await self.request("PUT", key, document("Tagging", [("TagSet", elements)]), tagging="")
 
     async def uploads(self) -> list[dict[str, str]]:
-        """Return the first uploads that were begun and not completed; their keys are encoded."""
-        answer = await self.ask("GET", uploads="", **{"encoding-type": "url"})
+        """Return the first page of incomplete multipart uploads, with URL-encoded keys."""
+        answer = await self.request("GET", uploads="", **{"encoding-type": "url"})
         return [leaves(one) for one in _read(answer, "ListMultipartUploadsResult").all("Upload")]
 
     async def begin(self, key: str, headers: Mapping[str, str]) -> str:
-        """Begin an upload in parts, and return its id."""
-        told = {
+        """Start a multipart upload and return its id."""
+        all_headers = {
             **headers,
             "x-amz-checksum-algorithm": "CRC32",
             "x-amz-checksum-type": "FULL_OBJECT",
         }
-        answer = await self.ask("POST", key, b"", told, uploads="")
+        answer = await self.request("POST", key, b"", all_headers, uploads="")
         return _read(answer, "InitiateMultipartUploadResult").value("UploadId") or ""
 
     async def parts(self, key: str, upload: str) -> dict[int, dict[str, str]]:
-        """Return the parts that have arrived, by their numbers."""
-        found: dict[int, dict[str, str]] = {}
+        """Return the uploaded parts by part number."""
+        parts: dict[int, dict[str, str]] = {}
         while True:
-            after = {"part-number-marker": str(max(found, default=0))}
-            listed = _read(await self.ask("GET", key, uploadId=upload, **after), "ListPartsResult")
-            found |= {int(one["PartNumber"]): one for one in map(leaves, listed.all("Part"))}
+            after = {"part-number-marker": str(max(parts, default=0))}
+            listed = _read(
+                await self.request("GET", key, uploadId=upload, **after), "ListPartsResult"
+            )
+            parts |= {int(one["PartNumber"]): one for one in map(leaves, listed.all("Part"))}
             if listed.value("IsTruncated") != "true":
-                return found
+                return parts
 
     async def complete(self, key: str, upload: str, checksums: Sequence[str]) -> None:
-        """Make the object, if the store has exactly the parts with these checksums."""
+        """Complete a multipart upload, if the stored parts have exactly these checksums."""
         parts = await self.parts(key, upload)
         if {at: one["ChecksumCRC32"] for at, one in parts.items()} != dict(enumerate(checksums, 1)):
             raise HttpError(409, "The stored parts differ from the file. Upload it again.")
-        wanted = ("PartNumber", "ETag", "ChecksumCRC32")
-        told = [("Part", [(name, one[name]) for name in wanted]) for one in parts.values()]
-        answer = await self.ask(
-            "POST", key, document("CompleteMultipartUpload", told), uploadId=upload
+        fields = ("PartNumber", "ETag", "ChecksumCRC32")
+        elements = [("Part", [(name, one[name]) for name in fields]) for one in parts.values()]
+        answer = await self.request(
+            "POST", key, document("CompleteMultipartUpload", elements), uploadId=upload
         )
         _read(answer, "CompleteMultipartUploadResult")
 
 
 def leaves(element: Element) -> dict[str, str]:
-    """Return the texts below an element by their names, however deep they are."""
-    found: dict[str, str] = {}
+    """Return the text of all leaf elements below an element, by tag name."""
+    texts: dict[str, str] = {}
     for child in element:
-        found |= leaves(child) if child.children else {child.name: child.text}
-    return found
+        texts |= leaves(child) if child.children else {child.name: child.text}
+    return texts
 
 
 def _read(answer: HttpAnswer, root: str) -> Element:
-    """Return the document of an answer. S3 may send an error after the status 200."""
+    """Parse a response's XML. S3 may send an error document with status 200."""
     try:
         return parse(answer.body.strip(), root)
     except XmlError as error:

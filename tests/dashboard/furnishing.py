@@ -23,30 +23,30 @@ async def furnish(cloud: DashboardCloud, mark: str = "") -> Browser:
     browser = await cloud.signed_in()
     get = browser.get
     await (await get("images")).upload({f"Debian 13{mark}.qcow2": QCOW2})
-    await (await get("access")).press("Add key", name="mira")
-    await (await get("access")).press("Make S3 key")
+    await (await get("access")).press("Add key pair", name="mira")
+    await (await get("access")).press("Create S3 key")
     await (await get("access/credentials")).press("Create credential", name=f"backups{mark}")
-    group = await (await get("networks/rules")).press("Create group", name=f"web{mark}")
+    group = await (await get("networks/rules")).press("Create security group", name=f"web{mark}")
     await group.press("Add rule", ports="80")
     await (await get("networks/list")).press("Create network", name=f"back{mark}")
     form = await (await get("images")).follow("Debian 13")
     for name, network in (("web-1", "private"), ("db-1", f"back{mark}")):
         server = await form.press("Create server", name=name + mark, network=network)
         await server.becomes("Running")
-    await (await get("networks/addresses")).press("Get address", port=f"web-1{mark}")
+    await (await get("networks/addresses")).press("Allocate floating IP", port=f"web-1{mark}")
     balancer = await (await get("networks/balancers")).press(
-        "Create balancer", name=f"door{mark}", network="private"
+        "Create load balancer", name=f"door{mark}", network="private"
     )
-    await balancer.press("Add server", address=f"web-1{mark}")
+    await balancer.press("Add member", address=f"web-1{mark}")
     volume = await (await get("volumes")).press("Create volume", name=f"db-data{mark}", size="20")
-    volume = await volume.becomes("Not attached")
-    await volume.press("Take snapshot", name=f"before-import{mark}")
+    volume = await volume.becomes("Available")
+    await volume.press("Create snapshot", name=f"before-import{mark}")
     await (await volume.press("Back up volume", name=f"nightly{mark}")).becomes("ehearsed")
     stack = await (await get("stacks/new")).press("Create stack", name="shop", template=TEMPLATE)
     stack = await stack.press("Create stack", **{"parameter:note": f"open{mark}"})
     await stack.becomes("shop Created")
     bucket = await (await get("objects")).press("Create bucket", name="photos")
-    await (await bucket.follow("Settings")).press("Keep versions")
+    await (await bucket.follow("Settings")).press("Enable versioning")
     await bucket.upload(
         {"dawn.svg": PICTURE + b"\n", f"2026/notes{mark}.txt": f"Harbour{mark}".encode()}
     )
@@ -54,5 +54,5 @@ async def furnish(cloud: DashboardCloud, mark: str = "") -> Browser:
         "dawn"
     )
     await picture.press("Add tag", tag="place", value="harbour")
-    await picture.press("Make link")
+    await picture.press("Create temporary URL")
     return browser

@@ -53,7 +53,7 @@ def of_nodes(walk: Walk) -> None:
     walk.upload("Upload folder", Path(__file__).parents[2] / "dashboard/templates")
     walk.sees("Uploaded")
     walk.go("Nodes and devices")
-    walk.sees("Everything has all its copies")
+    walk.sees("All data is fully replicated")
     walk.sees("Safe even if")
     take(walk, "nodes")
 

@@ -20,7 +20,9 @@ async def test_records_are_kept_once_and_only_the_latest(
     for at in (1, 2, 3, 4, 4):
         record = {"time": f"2099-01-0{at}", "request_id": str(at), "status": 200, "address": "here"}
         record |= dict.fromkeys(("operation", "target", "user_id"), f"t{at}")
-        await index.hear(Message("", "audit", {**record, "project_id": "demo" if at % 2 else "x"}))
+        await index.handle_record(
+            Message("", "audit", {**record, "project_id": "demo" if at % 2 else "x"})
+        )
         await index.flush()
     await index.trim()
     for query, wanted in (("", "432"), ("limit=1&marker=4", "3"), ("project_id=x", "42")):
@@ -55,7 +57,7 @@ def test_the_nodes_of_a_real_cloud(tmp_path: Path) -> None:
             ("/ledger", "All 1"),
             ("/drain?devices=1", "Yes, you can drain device 1"),
             ("/drain?devices=1&begun=yes", "Not done yet"),
-            ("/drain?devices=0,1", "No, not from here"),
+            ("/drain?devices=0,1", "not possible now"),
             ("/drain?devices=7", "no device 7"),
             ("/replace?devices=1", "Device 1 works"),
         ):

@@ -54,7 +54,7 @@ async def store(bucket: Page, files: dict[str, bytes], **told: object) -> Any:
 
 async def test_versions_are_restored_and_go_with_their_bucket(bucket: Page) -> None:
     await bucket.upload({"a.txt": b"first words"})
-    await (await bucket.follow("Settings")).press("Keep versions")
+    await (await bucket.follow("Settings")).press("Enable versioning")
     await bucket.upload({"a.txt": b"second words", "d/b.txt": b""})
     page = await (await bucket.upload({"a.txt": b"third words"})).follow("a.txt")
     page = (await page.says("third words").press("Restore version 2")).says("second words")
@@ -69,13 +69,15 @@ async def test_versions_are_restored_and_go_with_their_bucket(bucket: Page) -> N
 async def test_links_end_and_buckets_are_published(small: DashboardCloud, bucket: Page) -> None:
     page = await (await bucket.upload({"ä ?.txt": b"hello"})).follow("ä")
     links = [
-        re.findall(r"Link (http\S+)", (await page.press("Make link", seconds=one)).text)[0]
+        re.findall(r"Link (http\S+)", (await page.press("Create temporary URL", seconds=one)).text)[
+            0
+        ]
         for one in ("60", "1 day")
     ]
     assert [await status_of(small, one) for one in links] == [200, 200]
     small.identity.clock.ahead_s = 120
     assert [await status_of(small, one) for one in links] == [401, 200]
-    settings = await (await bucket.follow("Settings")).press("End all links")
+    settings = await (await bucket.follow("Settings")).press("Revoke temporary URLs")
     assert await status_of(small, links[1]) == 401
     settings = await (await settings.press("Publish bucket")).press("Publish photos")
     assert await status_of(small, links[1].partition("?")[0]) == 200
@@ -140,7 +142,7 @@ async def test_a_namesake_in_s3_is_left_alone(small: DashboardCloud, bucket: Pag
         small, f"/v1/AUTH_{project['id']}/photos", "PUT", **{"x-auth-token": admin.token}
     )
     page = (await (await small.signed_in("admin")).get("objects/photos/settings")).says(
-        "S3 doesn't know"
+        "not available through S3"
     )
     assert await post(page, "begin", {"name": "a", "size": 5}) is None
     await post(page, "whole", b"hello", name="a", size=5)
@@ -151,7 +153,7 @@ async def test_a_namesake_in_s3_is_left_alone(small: DashboardCloud, bucket: Pag
 
 async def test_nothing_is_stored_that_differs_from_the_file(bucket: Page) -> None:
     refused = await store(bucket, {"a": b"good", "b": b"g00d"}, checksums=[checksum_of(b"good")])
-    assert refused == [["b", "It was damaged on the way."]]
+    assert refused == [["b", "It was corrupted in transit."]]
     assert "line break" in (await store(bucket, {"b": b""}, type="a\r\nx-delete-after: 1"))[0][1]
     asked = [{"name": name, "size": 4, "mtime": at} for name, at in ("a5", "a6", "b5")]
     assert await post(bucket, "stored", asked) == ["a"]
@@ -173,7 +175,7 @@ async def test_nothing_is_stored_that_differs_from_the_file(bucket: Page) -> Non
         "bytes 1-3/4",
     )
     await post(bucket, "begin", file)
-    assert "big one" not in (await (await bucket.follow("Settings")).press("Discard big one+")).text
+    assert "big one" not in (await (await bucket.follow("Settings")).press("Abort big one+")).text
 
 
 async def test_odd_names_are_listed_once_and_deleted_alone(
@@ -185,8 +187,8 @@ async def test_odd_names_are_listed_once_and_deleted_alone(
 
     async def keys() -> list[str]:
         pages = [await bucket.browser.get(bucket.url)]
-        while "Show the next" in pages[-1].text:
-            pages.append(await pages[-1].follow("Show the next"))
+        while "Show more" in pages[-1].text:
+            pages.append(await pages[-1].follow("Show more"))
         return [key for one in pages for key in one.tree.xpath("//input[@name='key']/@value")]
 
     left = await keys()

@@ -30,7 +30,7 @@ async def test_signing_in_and_out(small: DashboardCloud) -> None:
     assert page.title == "Sign in to Atoll"
     page = await browser.submit("sign-in", user="demo", password="wrong", next="objects")
     assert page.status == 422
-    assert "That doesn't match the user name." in page.text
+    assert "Incorrect user name, password or one-time code." in page.text
     assert 'value="demo"' in page.html
     assert "wrong" not in page.html
     page = await browser.submit("sign-in", user="demo", password=small.password, next="objects")
@@ -54,9 +54,9 @@ async def test_a_server_from_the_form_to_its_end(cloud: DashboardCloud) -> None:
     page.says("Server created", "Debian 13", "2 GB")
     (await get("")).says("1 of 1 running", "Servers 1 of 10", "Memory 2 of 50", "€ 0.00")
     assert json.loads((await get(page.url.partition("?")[0] + "/load")).html)["memory_mib"] == 2048
-    page = await (await page.press("Resize server")).becomes("Keep new size")
-    page = await (await page.press("Keep new size")).becomes("Running")
-    page = await page.says("Size 2 CPUs, 4 GB").press("Rename server", name="www")
+    page = await (await page.press("Resize server")).becomes("Confirm resize")
+    page = await (await page.press("Confirm resize")).becomes("Running")
+    page = await page.says("Flavor 2 vCPUs, 4 GB").press("Rename server", name="www")
     page = await (await (await get("search?q=stop+server+ww")).press("Stop www")).becomes(
         "Debian 13 Stopped"
     )
@@ -81,7 +81,7 @@ async def test_a_failed_server_is_found_among_many_and_started_again(
         "POST", f"/v2.1/servers/{failed}/action", {"os-resetState": {"state": "error"}}, 202
     )
     (await get("")).says("1 of 2 running", "1 failed")
-    page = await (await (await get(f"servers/{failed}")).press("Start again")).becomes("db Running")
+    page = await (await (await get(f"servers/{failed}")).press("Hard reboot")).becomes("db Running")
     await (await page.press("Stop")).becomes("db Stopped")
     (await get("")).says("1 of 2 running", "1 stopped")
     statuses = {*STATUS_OF_STATE.values(), *STATUS_OF_TASK.values()}
@@ -93,31 +93,29 @@ async def test_an_image_gets_the_size_that_it_needs(cloud: DashboardCloud) -> No
     hungry = await cloud.new_image("hungry", min_ram=3000)
     form = await (await cloud.signed_in()).get("servers/new")
     await form.press("Create server", image=hungry, size="1", status=422)
-    (await form.press("Create server", image=hungry)).says("Size 2 CPUs, 4 GB")
+    (await form.press("Create server", image=hungry)).says("Flavor 2 vCPUs, 4 GB")
 
 
 async def test_volumes_snapshots_and_backups(cloud: DashboardCloud) -> None:
     server_id = await cloud.new_server("web")
     get = (await cloud.signed_in()).get
     page = await (await get("volumes")).press("Create volume", name="data", size="0", status=422)
-    page = await (await page.press("Create volume", size="5")).becomes("data Not attached")
-    page = await (await page.press("Take snapshot", name="first")).becomes("Go back to first")
-    page = await (await page.press("Go back")).says("is lost").press("Go back to first")
-    page = await page.becomes("data Not attached")
+    page = await (await page.press("Create volume", size="5")).becomes("data Available")
+    page = await (await page.press("Create snapshot", name="first")).becomes("Revert to first")
+    page = await (await page.press("Revert")).says("is lost").press("Revert to first")
+    page = await page.becomes("data Available")
     page = await (await page.press("Back up volume", name="nightly")).becomes("ehearsed")
     page = await (await page.press("Attach volume")).becomes("In use")
     await (await get(f"servers/{server_id}/disks")).press("Detach data")
-    page = await page.becomes("Not attached")
-    page = await (await page.press("Grow volume", size="9")).becomes("9 GB")
+    page = await page.becomes("Available")
+    page = await (await page.press("Extend volume", size="9")).becomes("9 GB")
     (await (await page.press("Delete")).press("Delete data", status=422)).says("snapshot")
     await (await (await get("volumes/snapshots")).delete("first")).becomes("No snapshots yet")
     await (await page.delete()).becomes("No volumes yet")
     page = await (await (await get("volumes/backups")).press("Rehearse now", "nightly")).becomes(
         "Rehearsed"
     )
-    (await (await page.press("Restore backup", name="back")).becomes("back Not attached")).says(
-        "5 GB"
-    )
+    (await (await page.press("Restore backup", name="back")).becomes("back Available")).says("5 GB")
 
 
 async def test_images(cloud: DashboardCloud) -> None:
@@ -144,54 +142,77 @@ async def test_networks_addresses_and_rules(cloud: DashboardCloud) -> None:
     (await page.press("Delete", "private", 422)).says("private can't be deleted yet")
     assert "10.9.0.0/24" not in (await page.delete("office")).text
 
-    page = await (await get("networks/rules")).press("Create group", name="www")
-    (await page.press("Add rule")).says("HTTPS (port 443) IPv4 In Anybody")
+    page = await (await get("networks/rules")).press("Create security group", name="www")
+    (await page.press("Add rule")).says("HTTPS (port 443) IPv4 Ingress Any")
     (await page.press("Add rule", ports="8000-8080", range="10.0.0.0/8")).says(
-        "8000 to 8080 IPv4 In 10.0.0.0/8"
+        "8000 to 8080 IPv4 Ingress 10.0.0.0/8"
     )
     for ports in ("many", "", "70000"):
         (await page.press("Add rule", ports=ports, status=422)).says("from 1 to 65,535")
-    page = await (await get(f"servers/{server_id}/network")).press("Add group", group="www")
-    page.says("Lets in: HTTPS (port 443); TCP, ports 8000 to 8080 from 10.0.0.0/8")
+    page = await (await get(f"servers/{server_id}/network")).press(
+        "Add security group", group="www"
+    )
+    page.says("Ingress: HTTPS (port 443); TCP, ports 8000 to 8080 from 10.0.0.0/8")
 
-    page = await (await get("networks/addresses")).press("Get address", port="web")
-    (address,) = re.findall(r"(\S+) is yours", page.text)
+    page = await (await get("networks/addresses")).press("Allocate floating IP", port="web")
+    (address,) = re.findall(r"Allocated (\S+)", page.text)
     (await get("servers")).says(address)
     answer = await (await (await get("networks?port=5432")).press("Internet")).press("web")
-    answer.says("No. Internet can't reach web on port 5432", "Stopped here")
-    await answer.press("Make this change", remedy="what it once said", status=422)
-    (await answer.press("Make this change")).says("web may receive it, but no network agent")
+    answer.says("No. Internet can't reach web on port 5432", "Blocked here")
+    await answer.press("Apply this change", remedy="what it once said", status=422)
+    (await answer.press("Apply this change")).says("web may receive it, but no network agent")
     assert re.search(r"PostgreSQL \(port 5432\)(?! from)", (await get("networks/rules")).text)
     (await (await answer.press("web")).press("Internet")).says("Yes. web reaches Internet")
-    page = (await page.press("Lead there", address, port="No server")).says(f"{address} No server")
+    page = (await page.press("Associate", address, port="No server")).says(f"{address} No server")
     assert address not in (await page.delete(address)).text
+
+
+async def test_the_network_tab_ignores_ports_that_only_claim_the_server(
+    cloud: DashboardCloud,
+) -> None:
+    server_id, neutron = await cloud.new_server("web"), cloud.api("network")
+    (own,) = (await neutron.get(f"/v2.0/ports?device_id={server_id}"))["ports"]
+    group = await neutron.make("/v2.0/security-groups", "security_group", name="impostors")
+    forged = await neutron.make(
+        "/v2.0/ports",
+        "port",
+        network_id=own["network_id"],
+        device_id=server_id,
+        security_groups=[group["id"]],
+    )
+    page = await (await cloud.signed_in()).get(f"servers/{server_id}/network")
+    assert page.says("Remove default").tree.xpath("//input[@name='port']/@value") == [own["id"]]
+    assert "Remove impostors" not in page.text
+    assert forged["id"] not in page.html
 
 
 async def test_balancers(cloud: DashboardCloud) -> None:
     await cloud.new_server("web")
     get = (await cloud.signed_in()).get
-    page = await (await get("networks")).follow("Balancers")
-    page = await page.press("Create balancer", name="front", port="0", status=422)
-    page = await page.says("No balancers yet").press("Create balancer", port="8080")
-    page.says("HTTP on port 8080", "No servers behind it", "not scheduled on a host")
-    page = await (await page.press("Add server")).says(", port 8080").press("Get address")
+    page = await (await get("networks")).follow("Load balancers")
+    page = await page.press("Create load balancer", name="front", port="0", status=422)
+    page = await page.says("No load balancers yet").press("Create load balancer", port="8080")
+    page.says("HTTP on port 8080", "No members", "not scheduled on a host")
+    page = await (await page.press("Add member")).says(", port 8080").press("Allocate floating IP")
     (await get("networks/addresses")).says("front")
-    page = (await page.press("Remove web")).says("No servers behind it")
-    (await page.delete()).says("No balancers yet")
+    assert "faultstring" not in (await page.press("Add member", status=422)).text
+    (await get("search?q=load+balancer")).says("front load balancer")
+    page = (await page.press("Remove web")).says("No members")
+    (await page.delete()).says("No load balancers yet")
 
 
 async def test_keys_and_stacks(cloud: DashboardCloud) -> None:
     get = (await cloud.signed_in()).get
-    (await (await get("access")).press("Add key", name="laptop")).says("PRIVATE KEY")
+    (await (await get("access")).press("Add key pair", name="laptop")).says("PRIVATE KEY")
     page = await get("access")
     assert "PRIVATE KEY" not in page.text
-    (await page.press("Add key", name="bad", public="nonsense", status=422)).says("nonsense")
+    (await page.press("Add key pair", name="bad", public="nonsense", status=422)).says("nonsense")
     assert "Select laptop" not in (await page.delete("laptop")).html
 
     page = await (await get("stacks/new")).press(
         "Create stack", name="site", template="nonsense", status=422
     )
-    page = (await page.press("Create stack", template=TEMPLATE)).says("What the template asks for")
+    page = (await page.press("Create stack", template=TEMPLATE)).says("Template parameters")
     page = await (await page.press("Create stack", **{"parameter:size": "3"})).becomes(
         "site Created"
     )
@@ -203,7 +224,7 @@ async def test_credentials_and_passwords(small: DashboardCloud) -> None:
     get = (await small.signed_in()).get
     found = json.loads((await get("clouds.yaml")).html)["clouds"]["atoll"]["auth"]
     assert (found["username"], found["auth_url"].endswith("/identity/v3")) == ("demo", True)
-    page = await (await get("access")).press("Make S3 key")
+    page = await (await get("access")).press("Create S3 key")
     ((key, secret),) = re.findall(r"KEY_ID=(\S+) .*ACCESS_KEY=(\S+)", page.text)
     assert (await small.identity.workers.find(key)).secret == secret
     await page.delete(key)
@@ -216,7 +237,7 @@ async def test_credentials_and_passwords(small: DashboardCloud) -> None:
     page = await (await get("access/password")).press(
         "Change password", old="wrong", new="s3cret", again="s3cret", status=422
     )
-    assert "s3cret" not in page.says("not your present password").html
+    assert "s3cret" not in page.says("current password is incorrect").html
     page = await page.press("Change password", old=small.password, new="s3cret", again="s3cret")
     assert (await page.press("Sign in", password="s3cret")).title == "Overview"
 
@@ -227,22 +248,22 @@ async def test_users_quotas_hosts_and_audit(cloud: DashboardCloud) -> None:
     users = await (await get("operator/users")).press(
         "Create user", name="mira", password="s3cret", project="pier"
     )
-    (field,) = project.tree.xpath("//label[.='CPUs']/../input/@name")
+    (field,) = project.tree.xpath("//label[.='vCPUs']/../input/@name")
     mira = cloud.browser()
     await mira.submit("sign-in", user="mira", password="s3cret")
     for typed, limit in (("7", 7), ("0", 0), ("", 20)):
         project = await project.press("Save quotas", **{field: typed})
-        (await mira.get("")).says(f"CPUs 0 of {limit} ")
+        (await mira.get("")).says(f"vCPUs 0 of {limit} ")
     assert "Operator" not in (await mira.get("")).text
     for path in ("nodes", "nodes/ledger", "nodes/drain?devices=0", "hosts", "users", "audit"):
         assert (await mira.get(f"operator/{path}")).status == 403, path
     assert (await mira.submit("operator/users/projects", do="create", name="mine")).status == 403
     await (await get("operator/audit?refused=true")).becomes("Create project: refused, 403")
-    (await mira.get("")).says("Nothing was changed yet")
+    (await mira.get("")).says("No changes yet")
     await (await mira.get("images")).upload({"own.qcow2": QCOW2})
     server = await (await mira.get("servers/new")).says("A new one").press("Create server")
-    await server.becomes("give it a public address")
-    project = (await project.press("Give role", user="demo", role="reader")).says("demo reader")
+    await server.becomes("associate a floating IP")
+    project = (await project.press("Assign role", user="demo", role="reader")).says("demo reader")
     assert "demo reader" not in (await (await project.press("Remove reader")).press("Remove")).text
     await users.press("Disable", "admin", 422)
     await users.press("Disable", "mira")

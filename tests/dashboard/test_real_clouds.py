@@ -42,8 +42,8 @@ def test_from_the_start_screen_to_a_server_that_serves(cloud: RunningCloud, walk
 
 def create_server(walk: Walk) -> None:
     walk.go("New server")
-    walk.unfold("First boot and volumes")
-    walk.fill("Script for the first boot", BOOT)
+    walk.unfold("User data and volumes")
+    walk.fill("User data", BOOT)
     walk.press("Create server")
     for text in ("of 1 busy", "of 2048 MB", "user data ended with 3"):
         walk.sees(text)
@@ -83,22 +83,22 @@ def paste_into_both_consoles(walk: Walk) -> None:
 
 
 def serve_behind_a_balancer(walk: Walk) -> None:
-    walk.go("Addresses and rules")
-    walk.press("Get address")
+    walk.go("Network")
+    walk.press("Allocate floating IP")
     walk.go("Summary")
     walk.sees("ssh -l root")
     walk.examine()
-    walk.go("Networks", "Access rules", "default")
+    walk.go("Networks", "Security groups", "default")
     walk.fill("Port", "80")
     walk.press("Add rule")
-    walk.go("Networks", "Balancers")
+    walk.go("Networks", "Load balancers")
     walk.fill("Name", "front")
-    walk.press("Create balancer", "Add server", "Get address")
+    walk.press("Create load balancer", "Add member", "Allocate floating IP")
     walk.page.wait_for_selector("#members .state.ok")
     walk.examine()
     with requests.Session() as client:
         client.trust_env = False
-        address = walk.page.inner_text("dt:text('Public address') + dd")
+        address = walk.page.inner_text("dt:text('Floating IP') + dd")
         assert client.get(f"http://{address}", timeout=120).text == "hello\n"
 
 

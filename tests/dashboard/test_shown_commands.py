@@ -39,13 +39,13 @@ DAWN = "objects/photos > dawn"
 BUTTONS = (
     ("servers", "Stop", "web-1", "+Stopped"),
     ("servers", "Start", "web-1", "-Stopped"),
-    ("servers", "Restart", "web-1", ""),
+    ("servers", "Reboot", "web-1", ""),
     ("servers > web-1", "Stop", "", "+Stopped"),
-    ("servers > db-1 > Disks", "Detach shop-data", "", "-Detach"),
-    ("servers > db-1 > Addresses", "Remove default", "", "-Lets in"),
-    ("networks/addresses", "Lead there", "web-1", "+db-1"),
+    ("servers > db-1 > Volumes", "Detach shop-data", "", "-Detach"),
+    ("servers > db-1 > Network", "Remove default", "", "-Ingress"),
+    ("networks/addresses", "Associate", "web-1", "+db-1"),
     ("networks/addresses", "Delete", "db-1", "-db-1"),
-    ("networks/balancers > door", "Remove web-1", "", "+No servers"),
+    ("networks/balancers > door", "Remove web-1", "", "+No members"),
     ("networks/balancers", "Delete", "door", "-door"),
     ("servers", "Delete", "db-1", "-db-1"),
     ("networks/list", "Delete", "back", "-back"),
@@ -53,7 +53,7 @@ BUTTONS = (
     ("networks/rules > web", "Delete", "port 80", "-port 80"),
     ("networks/rules", "Delete", "web", "-web"),
     ("volumes/backups", "Rehearse now", "nightly", ""),
-    ("volumes > db-data", "Go back to before-import", "", ""),
+    ("volumes > db-data", "Revert to before-import", "", ""),
     ("volumes/snapshots", "Delete", "before-import", "-Ready"),
     ("volumes/backups", "Delete", "nightly", ""),
     ("volumes", "Delete", "db-data", "-db-data"),
@@ -66,14 +66,14 @@ BUTTONS = (
     ("objects/photos", "Delete folders", "2026", "-2026"),
     ("objects/photos/settings", "Remove rule 2", "", "-second"),
     ("objects/photos/settings", "Remove rule 1", "", "-first"),
-    ("objects/photos/settings", "Discard half", "", "-half"),
+    ("objects/photos/settings", "Abort half", "", "-half"),
     ("objects/spare", "Upload folder", "", "+site.yaml"),
     ("objects", "Delete", "spare", "-spare"),
     ("access", "Delete", "mira", "-mira"),
     ("access/credentials", "Delete", "backups", "-backups"),
     ("operator/users", "Disable", "mira", "+Disabled"),
     ("operator/users", "Enable", "mira", "-Disabled"),
-    ("operator/users/projects > pier", "Remove member from mira", "", "+Nobody"),
+    ("operator/users/projects > pier", "Remove member from mira", "", "+No role assignments"),
     ("operator/users", "Delete", "mira", "-Enabled"),
     ("operator/users/projects", "Delete", "pier", "-Enabled"),
     ("operator/hosts", "Disable nova-compute on host1", "", "+Disabled"),
@@ -85,7 +85,7 @@ BUTTONS = (
 async def environment(
     cloud: DashboardCloud, browser: Browser, user: str, home: Path
 ) -> dict[str, str]:
-    keys = await (await browser.get("access")).press("Make S3 key")
+    keys = await (await browser.get("access")).press("Create S3 key")
     programs = (f"{CLIENTS}/{one}/bin" for one in ("openstack", "aws", "gnocchi"))
     return {
         **dict(re.findall(r"export (\w+)=(\S+)", keys.text)),
@@ -105,8 +105,8 @@ async def settle(browser: Browser) -> None:
     """Wait until what a command began is over, as its user would."""
     with trio.fail_after(PATIENCE_S):
         for path in ("stacks", "servers", "volumes", "volumes/snapshots"):
-            while re.search("state busy|Resized", (page := await browser.get(path)).html):
-                for id_ in page.tree.xpath("//tr[contains(., 'Resized')]/@id"):
+            while re.search("state busy|Verify resize", (page := await browser.get(path)).html):
+                for id_ in page.tree.xpath("//tr[contains(., 'Verify resize')]/@id"):
                     await browser.submit("servers", do="keep", server=id_)
                 await trio.sleep(0.2)
             assert "state bad" not in page.html, page

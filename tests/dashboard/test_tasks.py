@@ -42,8 +42,8 @@ def test_servers(walk: Walk) -> None:
     walk.use(walk.page.get_by_role("radio", name="Debian 13"), "Space")
     walk.press("Create server")
     walk.sees("of 1 busy")
-    walk.unfold("Size")
-    walk.press("Resize server", "Keep new size")
+    walk.unfold("Resize")
+    walk.press("Resize server", "Confirm resize")
     walk.sees("Running")
     walk.go("Console")
     frame, text = walk.page.frame_locator("iframe"), "zy|@{ü}€"
@@ -54,8 +54,8 @@ def test_servers(walk: Walk) -> None:
         walk.page.keyboard.press(key)
     frame.get_by_text(text).first.wait_for()
     assert frame.locator("span + .xterm-cursor").count(), "the cursor is behind the text"
-    walk.go("Addresses and rules")
-    walk.press("Add group", "Remove web")
+    walk.go("Network")
+    walk.press("Add security group", "Remove web")
     walk.go("Events", "First boot", "Servers")
     for button, state in (("Stop", "off"), ("Start", "ok")):
         walk.tick("all")
@@ -73,17 +73,17 @@ def test_servers(walk: Walk) -> None:
 def test_volumes(walk: Walk) -> None:
     walk.go("Volumes")
     walk.fill("Name", "it's")
-    walk.unfold("The same as a command", "#form-create")
+    walk.unfold("Equivalent command", "#form-create")
     walk.use(walk.page.get_by_role("button", name="Copy").first)
     assert (
         walk.page.evaluate("navigator.clipboard.readText()")
         == """openstack volume create 'it'"'"'s' \\\n  --size 10"""
     )
     walk.press("Create volume")
-    for kind, button in (("snapshot", "Take snapshot"), ("backup", "Back up volume")):
-        walk.sees("Not attached")
+    for kind, button in (("snapshot", "Create snapshot"), ("backup", "Back up volume")):
+        walk.sees("Available")
         walk.unfold(f"New {kind}")
-        walk.fill(f"Name of the {kind}", "first")
+        walk.fill(f"{kind.capitalize()} name", "first")
         walk.press(button)
     walk.sees("ehearsed")
     walk.press("Attach volume")
@@ -93,9 +93,9 @@ def test_volumes(walk: Walk) -> None:
     walk.tick("first")
     walk.press("Rehearse now")
     walk.page.wait_for_selector("tr:has-text('first') .state.ok")
-    walk.fill("Name of the volume", "again")
+    walk.fill("Volume name", "again")
     walk.press("Restore backup")
-    walk.sees("Not attached")
+    walk.sees("Available")
 
 
 def test_images(walk: Walk, mirror: Any) -> None:
@@ -104,8 +104,8 @@ def test_images(walk: Walk, mirror: Any) -> None:
     walk.sees("Image uploaded")
     walk.press("Import Harbour Linux")
     for name, checksum in (("fetched", ""), ("forged", "0" * 64)):
-        walk.unfold("Import from an address")
-        for label, text in (("Name", name), ("Address", mirror.url), ("SHA-256", checksum)):
+        walk.unfold("Import from a URL")
+        for label, text in (("Name", name), ("URL", mirror.url), ("SHA-256", checksum)):
             walk.fill(label, text)
         walk.press("Import image")
     for name, state in (("own", "ok"), ("harbour", "ok"), ("fetched", "ok"), ("forged", "bad")):
@@ -113,9 +113,9 @@ def test_images(walk: Walk, mirror: Any) -> None:
 
 
 def test_networks(walk: Walk) -> None:
-    walk.go("Networks", "Public addresses")
-    walk.choose("Leads to", "db-1")
-    walk.press("Get address")
+    walk.go("Networks", "Floating IPs")
+    walk.choose("Associated with", "db-1")
+    walk.press("Allocate floating IP")
     walk.go("Map")
     walk.fill("on port", "5432")
     walk.press("Check", "web-1", "Internet")
@@ -123,21 +123,21 @@ def test_networks(walk: Walk) -> None:
     walk.press("Internet To", "db-1")
     walk.sees("No. Internet can't reach db-1 on port 5432")
     walk.examine()
-    walk.press("Make this change")
+    walk.press("Apply this change")
     walk.sees("db-1 may receive it")  # no network agent runs here that could ask the guest
     walk.go("Networks")
     walk.fill("Name", "office")
     walk.press("Create network")
     walk.tick("office")
     walk.press("Delete", "Delete office")
-    walk.go("Balancers")
+    walk.go("Load balancers")
     walk.fill("Name", "front")
-    walk.press("Create balancer", "Add server", "Remove db-1", "Delete", "Delete front")
-    walk.go("Access rules", "web")
+    walk.press("Create load balancer", "Add member", "Remove db-1", "Delete", "Delete front")
+    walk.go("Security groups", "web")
     walk.press("Add rule")
     walk.sees("HTTPS (port 443)")
     walk.press("Add rule")
-    walk.sees("This was not done")
+    walk.sees("The action failed")
     walk.examine()
 
 
@@ -148,7 +148,7 @@ def test_objects(walk: Walk, tmp_path: Path) -> None:
     walk.upload("Upload folder", tmp_path / "boats")
     walk.sees("Uploaded")
     walk.press("New folder")
-    walk.fill("Name of the folder", "raw")
+    walk.fill("Folder name", "raw")
     walk.examine()
     walk.press("Create folder")
     walk.go("boats", "a.svg")
@@ -161,11 +161,11 @@ def test_objects(walk: Walk, tmp_path: Path) -> None:
     walk.press("Restore version 1")
     walk.unfold("New tag")
     walk.fill("Tag", "sail")
-    walk.press("Add tag", "Remove sail", "Make link")
+    walk.press("Add tag", "Remove sail", "Create temporary URL")
     walk.sees("temp_url_sig")
     walk.examine()
     walk.go("photos", "Settings")
-    walk.press("Add rule", "Add this rule", "Remove rule 1", "End all links")
+    walk.press("Add rule", "Add this rule", "Remove rule 1", "Revoke temporary URLs")
     walk.press("Publish bucket", "Publish photos", "Make bucket private")
 
 
@@ -181,13 +181,13 @@ def test_stacks_usage_and_access(walk: Walk) -> None:
     assert "web-1" in download.value.path().read_text()
     walk.go("Access")
     walk.fill("Name", "laptop")
-    walk.press("Add key")
+    walk.press("Add key pair")
     walk.sees("PRIVATE KEY")
-    walk.press("Make S3 key")
+    walk.press("Create S3 key")
     walk.go("Application credentials")
     walk.fill("Name", "ci")
     walk.press("Create credential")
-    walk.sees("only this once")
+    walk.sees("only once")
     walk.press("Project: demo", "demo", "Account", "Sign out demo")
     walk.examine()
 
@@ -202,8 +202,8 @@ def test_users_and_quotas(there: CloudApart, walks: Begin, manner: dict[str, Any
     walk.fill("Name", "pier")
     walk.press("Create project")
     walk.choose("User", "mira")
-    walk.press("Give role")
-    walk.fill("CPUs", "7")
+    walk.press("Assign role")
+    walk.fill("vCPUs", "7")
     walk.press("Save quotas")
     walk.go("Hosts and services")
     walk.press("Disable nova-compute on host1", "Enable nova-compute on host1")
@@ -239,7 +239,7 @@ def test_replace_and_drain(walks: Begin, manner: dict[str, Any], tmp_path: Path)
             walk.go("Nodes and devices")
         assert [one["device"] for one in cloud.fleet()["devices"]] == [0, 2, 3]
         walk.go("Drain device 0")
-        walk.sees("No, not from here and now")
+        walk.sees("No, this is not possible now")
         walk.go("Nodes and devices", "Ledger")
         walk.examine()
         walk.page.close()

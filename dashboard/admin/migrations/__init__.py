@@ -1,1 +1,1 @@
-"""How the tables of the administrators' API are created and changed."""
+"""Schema migrations of the administrators' API."""

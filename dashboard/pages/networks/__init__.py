@@ -1,1 +1,1 @@
-"""Networks: their map, their list, public addresses, access rules, and balancers."""
+"""Network pages: map, networks, floating IPs, security groups and load balancers."""

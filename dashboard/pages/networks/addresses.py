@@ -1,4 +1,4 @@
-"""The public addresses by which servers are reached, which OpenStack calls floating IPs."""
+"""The floating IP page."""
 
 from __future__ import annotations
 
@@ -13,38 +13,47 @@ from dashboard.routing import page
 
 ADDRESSES: Final = ("network", "floatingips")
 _DELETE: Final = Deletion(
-    "address", ADDRESSES, "Somebody else may get it. Servers that it leads to stay."
+    "address",
+    ADDRESSES,
+    "The address may be allocated to another project. The associated server is not deleted.",
+    noun="floating IP",
 )
 
 
-async def list_addresses(visit: PageContext) -> View:
-    """Show the project's public addresses."""
-    found = await own(visit, "floatingips")
+async def list_addresses(context: PageContext) -> View:
+    """Show the project's floating IPs."""
+    addresses = await own(context, "floatingips")
     return View(
         "networks/addresses.html",
-        addresses=sorted(found, key=lambda one: int(ip_address(one["floating_ip_address"]))),
+        addresses=sorted(addresses, key=lambda one: int(ip_address(one["floating_ip_address"]))),
         balancers={
             one["vip_port_id"]: called(one)
-            for one in await visit.all("load-balancer", "loadbalancers")
+            for one in await context.all("load-balancer", "loadbalancers")
         },
-        outside=names(await visit.all("network", "networks", **{"router:external": "true"})),
-        ports=names(await server_ports(visit)),
+        outside=names(await context.all("network", "networks", **{"router:external": "true"})),
+        ports=names(await server_ports(context)),
     )
 
 
-async def get_address(visit: PageContext) -> str:
-    """Get a public address that leads to the port of a form."""
-    new = {"floating_network_id": visit.text("outside"), "port_id": visit.text("port") or None}
-    made = await visit.ask("POST", *ADDRESSES, body={"floatingip": new})
-    return f"{made['floatingip']['floating_ip_address']} is yours"
+async def allocate_floating_ip(context: PageContext) -> str:
+    """Allocate a floating IP and associate it with the form's port, if any."""
+    new = {"floating_network_id": context.text("outside"), "port_id": context.text("port") or None}
+    created = await context.call("POST", *ADDRESSES, body={"floatingip": new})
+    return f"Allocated {created['floatingip']['floating_ip_address']}"
 
 
-async def _lead(visit: PageContext) -> str:
-    body = {"floatingip": {"port_id": visit.text("port") or None}}
-    await visit.each(
-        visit.typed.getlist("address"), lambda one: visit.ask("PUT", *ADDRESSES, one, body=body)
+async def _associate(context: PageContext) -> str:
+    body = {"floatingip": {"port_id": context.text("port") or None}}
+    await context.for_each(
+        context.form.getlist("address"), lambda one: context.call("PUT", *ADDRESSES, one, body=body)
     )
-    return "Address changed"
+    return "Association changed"
 
 
-ROUTES = page("/networks/addresses", list_addresses, create=get_address, lead=_lead, delete=_DELETE)
+ROUTES = page(
+    "/networks/addresses",
+    list_addresses,
+    create=allocate_floating_ip,
+    lead=_associate,
+    delete=_DELETE,
+)

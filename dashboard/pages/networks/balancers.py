@@ -1,4 +1,4 @@
-"""Load balancers: one address whose connections are shared among servers."""
+"""The load balancer pages."""
 
 from __future__ import annotations
 
@@ -8,101 +8,109 @@ from starlette.responses import Response
 
 from dashboard.confirmations import Deletion
 from dashboard.formatting import State, called, names, words
-from dashboard.page_context import PageContext, Thing, View
-from dashboard.pages.networks.addresses import get_address
+from dashboard.page_context import PageContext, Resource, View
+from dashboard.pages.networks.addresses import allocate_floating_ip
 from dashboard.pages.networks.networks import find_networks, own, server_ports
 from dashboard.routing import page
 
 SERVICE: Final = "load-balancer"
 BALANCERS: Final = (SERVICE, "loadbalancers")
 CHECK: Final = {"type": "TCP", "delay": 5, "timeout": 3, "max_retries": 2}
-"""How a new balancer finds out which of its servers answer."""
+"""The health monitor of a new load balancer."""
 _HEALTH: Final = {
-    "ONLINE": State("ok", "Working"),
-    "DEGRADED": State("warn", "Not all servers answer"),
-    "ERROR": State("bad", "No answer"),
-    "NO_MONITOR": State("off", "Not checked"),
-    "OFFLINE": State("off", "Not in use"),
+    "ONLINE": State("ok", "Online"),
+    "DEGRADED": State("warn", "Degraded"),
+    "ERROR": State("bad", "Not responding"),
+    "NO_MONITOR": State("off", "No monitor"),
+    "OFFLINE": State("off", "Offline"),
 }
 _DELETE: Final = Deletion(
     "balancer",
     BALANCERS,
-    "Its connections end. Its servers and its public address stay. This can't be undone.",
+    "Open connections are closed. Its servers and floating IP are kept. This can't be undone.",
+    noun="load balancer",
     query={"cascade": "true"},
 )
 
 
-def health(part: Thing) -> State:
-    """Return the state of a balancer, or of a server behind it."""
+def health(part: Resource) -> State:
+    """Return the displayed state of a load balancer or a pool member."""
     if part.get("fault") or part["provisioning_status"] == "ERROR":
         return State("bad", "Failed")
     if part["provisioning_status"].startswith("PENDING"):
-        return State("busy", "Being set up")
+        return State("busy", "Provisioning")
     status = part["operating_status"]
     return _HEALTH.get(status) or State("warn", words(status))
 
 
-async def _public(visit: PageContext) -> dict[str, str]:
-    """Return the project's public addresses by the ports that they lead to."""
-    return {one["port_id"]: one["floating_ip_address"] for one in await own(visit, "floatingips")}
+async def _public(context: PageContext) -> dict[str, str]:
+    """Return the project's floating IPs by the id of the associated port."""
+    return {one["port_id"]: one["floating_ip_address"] for one in await own(context, "floatingips")}
 
 
-async def list_balancers(visit: PageContext) -> View:
+async def list_balancers(context: PageContext) -> View:
     """Show the project's load balancers."""
-    found = await visit.all(*BALANCERS, project_id=visit.session.project_id)
-    networks = await find_networks(visit)
+    balancers = await context.all(*BALANCERS, project_id=context.session.project_id)
+    networks = await find_networks(context)
     return View(
         "networks/balancers.html",
-        balancers=sorted(found, key=called),
+        balancers=sorted(balancers, key=called),
         check=CHECK,
         health=health,
         networks=names(one for one in networks if one["ranges"] and not one["router:external"]),
-        public=await _public(visit),
+        public=await _public(context),
     )
 
 
-async def _create(visit: PageContext) -> Response:
-    """Create a balancer with a listener, its pool and a health monitor, in one request."""
-    both = {"name": visit.text("name"), "protocol": visit.text("protocol")}
+async def _create(context: PageContext) -> Response:
+    """Create a load balancer with a listener, a pool and a health monitor in one request."""
+    both = {"name": context.text("name"), "protocol": context.text("protocol")}
     pool = {**both, "lb_algorithm": "ROUND_ROBIN", "healthmonitor": CHECK}
-    listener = {**both, "protocol_port": visit.number("port", 1, 65_535), "default_pool": pool}
-    new = {"name": both["name"], "vip_network_id": visit.text("network"), "listeners": [listener]}
-    made = await visit.ask("POST", *BALANCERS, body={"loadbalancer": new})
-    return visit.go("networks", "balancers", made["loadbalancer"]["id"], done="Balancer created")
+    listener = {**both, "protocol_port": context.number("port", 1, 65_535), "default_pool": pool}
+    new = {"name": both["name"], "vip_network_id": context.text("network"), "listeners": [listener]}
+    created = await context.call("POST", *BALANCERS, body={"loadbalancer": new})
+    return context.redirect(
+        "networks", "balancers", created["loadbalancer"]["id"], done="Load balancer created"
+    )
 
 
-async def show_balancer(visit: PageContext) -> View:
-    """Show where a balancer listens, and which of its servers answer."""
-    balancer = await visit.one(*BALANCERS, visit.path["balancer_id"])
-    pools = await visit.all(SERVICE, "pools", loadbalancer_id=balancer["id"])
+async def show_balancer(context: PageContext) -> View:
+    """Show a load balancer's listeners and the health of its members."""
+    balancer = await context.get_one(*BALANCERS, context.path["balancer_id"])
+    pools = await context.all(SERVICE, "pools", loadbalancer_id=balancer["id"])
     return View(
         "networks/balancer.html",
         balancer=balancer,
         health=health,
-        listeners=await visit.all(SERVICE, "listeners", loadbalancer_id=balancer["id"]),
-        outside=names(await visit.all("network", "networks", **{"router:external": "true"})),
+        listeners=await context.all(SERVICE, "listeners", loadbalancer_id=balancer["id"]),
+        outside=names(await context.all("network", "networks", **{"router:external": "true"})),
         pools=[
-            {**one, "members": await visit.all(SERVICE, "pools", one["id"], "members")}
+            {**one, "members": await context.all(SERVICE, "pools", one["id"], "members")}
             for one in pools
         ],
-        public=(await _public(visit)).get(balancer["vip_port_id"]),
+        public=(await _public(context)).get(balancer["vip_port_id"]),
         servers={
-            one["fixed_ips"][0]["ip_address"]: one["name"] for one in await server_ports(visit)
+            one["fixed_ips"][0]["ip_address"]: one["name"] for one in await server_ports(context)
         },
     )
 
 
-async def _add(visit: PageContext) -> str:
-    member = {"address": visit.text("address"), "protocol_port": visit.number("port", 1, 65_535)}
-    await visit.ask(
-        "POST", SERVICE, "pools", visit.text("pool"), "members", body={"member": member}
+async def _add(context: PageContext) -> str:
+    member = {
+        "address": context.text("address"),
+        "protocol_port": context.number("port", 1, 65_535),
+    }
+    await context.call(
+        "POST", SERVICE, "pools", context.text("pool"), "members", body={"member": member}
     )
-    return "Server added"
+    return "Member added"
 
 
-async def _remove(visit: PageContext) -> str:
-    await visit.ask("DELETE", SERVICE, "pools", visit.text("pool"), "members", visit.text("member"))
-    return "Server removed"
+async def _remove(context: PageContext) -> str:
+    await context.call(
+        "DELETE", SERVICE, "pools", context.text("pool"), "members", context.text("member")
+    )
+    return "Member removed"
 
 
 ROUTES = (
@@ -112,6 +120,6 @@ ROUTES = (
         show_balancer,
         create=_add,
         remove=_remove,
-        address=get_address,
+        address=allocate_floating_ip,
     ),
 )

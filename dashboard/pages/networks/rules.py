@@ -1,4 +1,4 @@
-"""Access rules, which OpenStack calls security groups: what may connect to servers."""
+"""The security group pages."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from starlette.responses import Response
 from atoll.web import HttpError
 from dashboard.confirmations import Deletion
 from dashboard.formatting import called, names
-from dashboard.page_context import PageContext, Thing, View, whole_number
+from dashboard.page_context import PageContext, Resource, View, whole_number
 from dashboard.pages.networks.networks import own
 from dashboard.routing import page
 
@@ -22,91 +22,103 @@ SERVICES: Final = {
     3389: "Remote Desktop",
     5432: "PostgreSQL",
 }
-"""Port of TCP → what people know."""
+"""Well-known TCP ports and their service names."""
 GROUPS: Final = ("network", "security-groups")
 RULES: Final = ("network", "security-group-rules")
 _DELETE: Final = Deletion(
-    "group", GROUPS, "Its rules go with it. Servers that use it have to leave it first."
+    "group",
+    GROUPS,
+    "Its rules are deleted too. Remove it from all servers first.",
+    noun="security group",
 )
 
 
-def told(rule: Mapping[str, Any]) -> str:
-    """Return what a rule lets through: "SSH (port 22)", "TCP, ports 8000 to 8080"."""
+def describe_rule(rule: Mapping[str, Any]) -> str:
+    """Describe a rule's protocol and ports: "SSH (port 22)", "TCP, ports 8000 to 8080"."""
     protocol, first = rule["protocol"], rule["port_range_min"]
     last = rule["port_range_max"]
     if not protocol:
-        return "Everything"
+        return "Any protocol"
     if protocol == "icmp" or first is None:
-        return "Ping" if protocol == "icmp" else str(protocol).upper()
+        return "ICMP" if protocol == "icmp" else str(protocol).upper()
     if first == last:
         known = protocol == "tcp" and SERVICES.get(first)
         return f"{known} (port {first})" if known else f"{str(protocol).upper()}, port {first}"
     return f"{str(protocol).upper()}, ports {first} to {last}"
 
 
-def lets_in(group: Thing) -> str:
-    """Return what the rules of a group let in, and from whom if not from anybody."""
-    found = set()
+def lets_in(group: Resource) -> str:
+    """Summarize a security group's ingress rules, naming the source where it is restricted."""
+    summaries = set()
     for rule in group["security_group_rules"]:
-        whom, other = rule["remote_ip_prefix"], rule["remote_group_id"]
+        remote, other = rule["remote_ip_prefix"], rule["remote_group_id"]
         if other or rule.get("remote_address_group_id"):
-            whom = "this group" if other == group["id"] else "another group"
+            remote = "this group" if other == group["id"] else "another group"
         if rule["direction"] == "ingress":
-            found.add(
-                f"{told(rule)} from {whom}" if whom and not whom.endswith("/0") else told(rule)
+            summaries.add(
+                f"{describe_rule(rule)} from {remote}"
+                if remote and not remote.endswith("/0")
+                else describe_rule(rule)
             )
-    return "; ".join(sorted(found)) or "Nothing"
+    return "; ".join(sorted(summaries)) or "Nothing"
 
 
-async def list_groups(visit: PageContext) -> View:
-    """Show the groups of access rules."""
-    groups = sorted(await own(visit, "security-groups"), key=called)
+async def list_groups(context: PageContext) -> View:
+    """Show the project's security groups."""
+    groups = sorted(await own(context, "security-groups"), key=called)
     return View("networks/groups.html", groups=groups, lets_in=lets_in)
 
 
-async def _create(visit: PageContext) -> Response:
-    made = await visit.ask("POST", *GROUPS, body={"security_group": {"name": visit.text("name")}})
-    return visit.go("networks", "rules", made["security_group"]["id"], done="Group created")
+async def _create(context: PageContext) -> Response:
+    created = await context.call(
+        "POST", *GROUPS, body={"security_group": {"name": context.text("name")}}
+    )
+    return context.redirect(
+        "networks", "rules", created["security_group"]["id"], done="Security group created"
+    )
 
 
-async def show_group(visit: PageContext) -> View:
-    """Show the rules of a group."""
-    group = await visit.one(*GROUPS, visit.path["group_id"])
+async def show_group(context: PageContext) -> View:
+    """Show the rules of a security group."""
+    group = await context.get_one(*GROUPS, context.path["group_id"])
     rules = group["security_group_rules"]
     return View(
         "networks/group.html",
         group=group,
-        groups=names(await own(visit, "security-groups")),
+        groups=names(await own(context, "security-groups")),
         known=SERVICES,
         rules=sorted(
-            rules, key=lambda one: (one["direction"] == "egress", told(one), one["ethertype"])
+            rules,
+            key=lambda one: (one["direction"] == "egress", describe_rule(one), one["ethertype"]),
         ),
-        told=told,
+        describe_rule=describe_rule,
     )
 
 
-async def _add(visit: PageContext) -> str:
-    protocol, whom = visit.text("protocol"), visit.text("range").strip()
+async def _add(context: PageContext) -> str:
+    protocol, cidr = context.text("protocol"), context.text("range").strip()
     rule: dict[str, object] = {
-        "direction": visit.text("direction") or "ingress",
-        "ethertype": "IPv6" if ":" in whom else "IPv4",
+        "direction": context.text("direction") or "ingress",
+        "ethertype": "IPv6" if ":" in cidr else "IPv4",
         "protocol": None if protocol == "any" else protocol,
-        "remote_group_id": visit.text("other") or None,
-        "remote_ip_prefix": whom or None,
-        "security_group_id": visit.path["group_id"],
+        "remote_group_id": context.text("other") or None,
+        "remote_ip_prefix": cidr or None,
+        "security_group_id": context.path["group_id"],
     }
     if protocol in ("tcp", "udp"):  # an empty field must not open all ports
-        first, _, last = visit.text("ports").replace("-", ":").partition(":")
+        first, _, last = context.text("ports").replace("-", ":").partition(":")
         rule["port_range_min"] = whole_number(first, 1, 65_535)
         rule["port_range_max"] = whole_number(last or first, 1, 65_535)
-    elif visit.text("ports"):
+    elif context.text("ports"):
         raise HttpError(400, "Only TCP and UDP have ports. Choose one of them, or enter no port.")
-    await visit.ask("POST", *RULES, body={"security_group_rule": rule})
+    await context.call("POST", *RULES, body={"security_group_rule": rule})
     return "Rule added"
 
 
-async def _remove(visit: PageContext) -> str:
-    await visit.each(visit.typed.getlist("rule"), lambda one: visit.ask("DELETE", *RULES, one))
+async def _remove(context: PageContext) -> str:
+    await context.for_each(
+        context.form.getlist("rule"), lambda one: context.call("DELETE", *RULES, one)
+    )
     return "Deleted"
 
 

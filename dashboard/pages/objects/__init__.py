@@ -1,1 +1,1 @@
-"""Objects: buckets, their folders, single objects, and the way of bytes in and out."""
+"""Object storage pages: buckets, folders, object details, uploads and downloads."""

@@ -1,4 +1,4 @@
-"""Buckets: their list, and the settings of one: versions, access, lifecycle."""
+"""The bucket list, and a bucket's settings: versioning, access and lifecycle."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from starlette.responses import Response
 
 from atoll.aws.xml import Content, content_of
 from atoll.web import HttpError
-from dashboard.confirmations import question
+from dashboard.confirmations import confirm
 from dashboard.page_context import PageContext, View
 from dashboard.pages.objects.folders import BUCKET, ROWS, next_page
 from dashboard.routing import TRANSFER, page
@@ -23,38 +23,40 @@ EXPIRIES: Final[Mapping[str, tuple[str, str]]] = {
     "NoncurrentDays": ("NoncurrentVersionExpiration", "Older versions"),
     "DaysAfterInitiation": ("AbortIncompleteMultipartUpload", "Unfinished uploads"),
 }
-"""Element of a lifecycle rule that has days → the element around it, and what it deletes."""
+"""For each lifecycle element that counts days: its parent element, and a label for what expires."""
 
 
-async def list_buckets(visit: PageContext) -> View:
+async def list_buckets(context: PageContext) -> View:
     """Show the project's buckets."""
-    found = await visit.objects.entries(marker=visit.query.get("after", ""), limit=str(ROWS))
-    return View("objects/buckets.html", buckets=found, next=next_page(visit, found))
+    buckets = await context.objects.entries(marker=context.query.get("after", ""), limit=str(ROWS))
+    return View("objects/buckets.html", buckets=buckets, next=next_page(context, buckets))
 
 
-async def _create(visit: PageContext) -> Response:
-    from storage.s3.names import is_bucket_name  # which brings the engine
+async def _create(context: PageContext) -> Response:
+    from storage.s3.names import is_bucket_name  # imported late: it loads the storage engine
 
-    name = visit.text("name").strip()
+    name = context.text("name").strip()
     if not is_bucket_name(name):
-        raise HttpError(400, "A bucket's name has 3 to 63 small letters, digits, dots and hyphens.")
-    await Bucket(visit.dashboard.store, visit.session, name).ask("PUT")
-    return visit.go("objects", name, done="Bucket created")
+        raise HttpError(
+            400, "A bucket name needs 3 to 63 lowercase letters, digits, dots or hyphens."
+        )
+    await Bucket(context.dashboard.store, context.session, name).request("PUT")
+    return context.redirect("objects", name, done="Bucket created")
 
 
-async def _delete(visit: PageContext) -> View | str:
-    buckets = [unquote(one) for one in visit.typed.getlist("bucket")]
-    if buckets and not visit.text("sure"):
-        text = "All objects in it go with it, and all their versions. This can't be undone."
-        return question(buckets, "bucket", text)
-    await visit.each(buckets, visit.objects.delete_bucket)
+async def _delete(context: PageContext) -> View | str:
+    buckets = [unquote(one) for one in context.form.getlist("bucket")]
+    if buckets and not context.text("sure"):
+        text = "All its objects and their versions are deleted too. This can't be undone."
+        return confirm(buckets, "bucket", text)
+    await context.for_each(buckets, context.objects.delete_bucket)
     return "Deleted" if buckets else ""
 
 
-async def show_settings(visit: PageContext) -> View:
-    """Show what a bucket uses, who may read it, and what it keeps for how long."""
-    bucket = visit.bucket
-    about, has_s3 = await visit.objects.about(bucket.name), await bucket.is_known()
+async def show_settings(context: PageContext) -> View:
+    """Show a bucket's usage, access settings and lifecycle rules."""
+    bucket = context.bucket
+    about, has_s3 = await context.objects.about(bucket.name), await bucket.is_known()
     uploads = await bucket.uploads() if has_s3 else ()
     return View(
         "objects/settings.html",
@@ -68,7 +70,7 @@ async def show_settings(visit: PageContext) -> View:
         policy=(await bucket.setting("policy")).decode(errors="replace") if has_s3 else "",
         rules=[leaves(one) for one in await bucket.rules()] if has_s3 else (),
         uploads=[{**one, "name": unquote_plus(one["Key"])} for one in uploads],
-        url=visit.objects.url(bucket.name),
+        url=context.objects.url(bucket.name),
     )
 
 
@@ -76,65 +78,73 @@ def _readers(about: Mapping[str, str]) -> list[str]:
     return [one for one in about.get("x-container-read", "").split(",") if one]
 
 
-async def _set(visit: PageContext, header: str, value: str) -> None:
-    await visit.objects.ask("POST", visit.bucket.name, headers={header: value})
+async def _set(context: PageContext, header: str, value: str) -> None:
+    await context.objects.request("POST", context.bucket.name, headers={header: value})
 
 
-async def _keep_versions(visit: PageContext) -> str:
-    is_on = bool(visit.text("on"))
-    await _set(visit, "x-versions-enabled", str(is_on).lower())
-    return "Versions are kept" if is_on else "No more versions are kept"
+async def _keep_versions(context: PageContext) -> str:
+    is_on = bool(context.text("on"))
+    await _set(context, "x-versions-enabled", str(is_on).lower())
+    return "Versioning enabled" if is_on else "Versioning suspended"
 
 
-async def _publish(visit: PageContext) -> View | str:
-    name, is_on = visit.bucket.name, bool(visit.text("on"))
-    if is_on and not visit.text("sure"):
+async def _publish(context: PageContext) -> View | str:
+    name, is_on = context.bucket.name, bool(context.text("on"))
+    if is_on and not context.text("sure"):
         text = "Anybody who knows or guesses the name of an object can read it, without signing in."
-        return question([name], "bucket", text, "Publish")
-    others = [one for one in _readers(await visit.objects.about(name)) if one != ANYBODY]
-    await _set(visit, "x-container-read", ",".join([ANYBODY, *others] if is_on else others))
+        return confirm([name], "bucket", text, "Publish")
+    others = [one for one in _readers(await context.objects.about(name)) if one != ANYBODY]
+    await _set(context, "x-container-read", ",".join([ANYBODY, *others] if is_on else others))
     return "Bucket published" if is_on else "Bucket made private"
 
 
-async def _end_links(visit: PageContext) -> str:
-    await _set(visit, LINK_KEY, "")
-    return "Links ended"
+async def _end_links(context: PageContext) -> str:
+    await _set(context, LINK_KEY, "")
+    return "Temporary URLs revoked"
 
 
-async def _set_policy(visit: PageContext) -> str:
-    await visit.bucket.set_setting("policy", visit.text("policy").strip().encode())
+async def _set_policy(context: PageContext) -> str:
+    await context.bucket.set_setting("policy", context.text("policy").strip().encode())
     return "Policy saved"
 
 
-async def _add_rule(visit: PageContext) -> View | str:
-    what, prefix, days = visit.text("what"), visit.text("prefix"), visit.number("days", 1, 36_500)
+async def _add_rule(context: PageContext) -> View | str:
+    what, prefix, days = (
+        context.text("what"),
+        context.text("prefix"),
+        context.number("days", 1, 36_500),
+    )
     if what not in EXPIRIES:
         raise HttpError(400, "Choose what the rule deletes.")
     around, label = EXPIRIES[what]
-    if not visit.text("sure"):
+    if not context.text("sure"):
         where = f"whose names begin with {prefix}" if prefix else "in the whole bucket"
-        text = f"{label} {where} are deleted after {days} days, also those that are there now."
-        return question(["this rule"], "rule", text, "Add")
+        text = f"{label} {where} are deleted after {days} days, including existing ones."
+        return confirm(["this rule"], "rule", text, "Add")
     rule: Content = [
         ("Filter", [("Prefix", prefix)]),
         ("Status", "Enabled"),
         (around, [(what, days)]),
     ]
-    await visit.bucket.set_rules([*map(content_of, await visit.bucket.rules()), rule])
+    await context.bucket.set_rules([*map(content_of, await context.bucket.rules()), rule])
     return "Rule added"
 
 
-async def _remove_rule(visit: PageContext) -> str:
-    others = (one for one in await visit.bucket.rules() if one.value("ID") != visit.text("rule"))
-    await visit.bucket.set_rules([content_of(one) for one in others])
+async def _remove_rule(context: PageContext) -> str:
+    others = (
+        one for one in await context.bucket.rules() if one.value("ID") != context.text("rule")
+    )
+    await context.bucket.set_rules([content_of(one) for one in others])
     return "Rule removed"
 
 
-async def _discard(visit: PageContext) -> str:
-    for one in await visit.bucket.uploads():
-        if one["UploadId"] == visit.text("upload"):
-            await visit.bucket.ask("DELETE", unquote_plus(one["Key"]), uploadId=one["UploadId"])
-    return "Upload discarded"
+async def _discard(context: PageContext) -> str:
+    for one in await context.bucket.uploads():
+        if one["UploadId"] == context.text("upload"):
+            await context.bucket.request(
+                "DELETE", unquote_plus(one["Key"]), uploadId=one["UploadId"]
+            )
+    return "Upload aborted"
 
 
 ROUTES = (

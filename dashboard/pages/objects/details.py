@@ -1,4 +1,4 @@
-"""One object: its preview, versions, tags, and links that expire."""
+"""An object's page: preview, versions, tags and temporary URLs."""
 
 from __future__ import annotations
 
@@ -22,21 +22,23 @@ LIFETIMES: Final = {3600: "1 hour", 86_400: "1 day", 604_800: "7 days"}
 _META: Final = "x-object-meta-"
 
 
-def _named(visit: PageContext) -> tuple[str, str]:
-    if not visit.query.get("name"):
-        raise HttpError(404, "The address names no object.")
-    return visit.path["bucket"], visit.query["name"]
+def _named(context: PageContext) -> tuple[str, str]:
+    if not context.query.get("name"):
+        raise HttpError(404, "The URL has no object name.")
+    return context.path["bucket"], context.query["name"]
 
 
-async def show_object(visit: PageContext, link: str = "", until: str = "") -> View:
-    """Show an object, or the versions of one that was deleted."""
-    bucket, name = _named(visit)
-    listed = await visit.objects.entries(bucket, prefix=name, versions="1", limit=str(VERSIONS_MAX))
+async def show_object(context: PageContext, link: str = "", until: str = "") -> View:
+    """Show an object, or the remaining versions of a deleted object."""
+    bucket, name = _named(context)
+    listed = await context.objects.entries(
+        bucket, prefix=name, versions="1", limit=str(VERSIONS_MAX)
+    )
     versions = [{**one, "is_deletion": is_deletion(one)} for one in listed if one["name"] == name]
     if not versions:
         raise HttpError(404, f"The bucket {bucket} has no object {name}.")
     is_deleted = any(one["is_latest"] and one["is_deletion"] for one in versions)
-    about = {} if is_deleted else await visit.objects.about(bucket, name)
+    about = {} if is_deleted else await context.objects.about(bucket, name)
     medium = medium_of(about.get("content-type", ""))
     title = name.rpartition("/")[2] or name
     return View(
@@ -53,8 +55,8 @@ async def show_object(visit: PageContext, link: str = "", until: str = "") -> Vi
             key.removeprefix(_META): one for key, one in about.items() if key.startswith(_META)
         },
         name=name,
-        tags=await optional(visit.bucket.tags(name)) if about else None,
-        text=await _beginning(visit, about) if about and not medium else "",
+        tags=await optional(context.bucket.tags(name)) if about else None,
+        text=await _beginning(context, about) if about and not medium else "",
         text_bytes_max=TEXT_BYTES_MAX,
         title=title,
         until=until,
@@ -62,14 +64,14 @@ async def show_object(visit: PageContext, link: str = "", until: str = "") -> Vi
     )
 
 
-async def _beginning(visit: PageContext, about: Mapping[str, str]) -> str:
+async def _beginning(context: PageContext, about: Mapping[str, str]) -> str:
     span = range(min(int(about["content-length"]), TEXT_BYTES_MAX))
-    pieces = [one async for one in visit.objects.read(*_named(visit), about["etag"], span)]
+    pieces = [one async for one in context.objects.read(*_named(context), about["etag"], span)]
     return as_text(b"".join(pieces))
 
 
 def as_text(data: bytes) -> str:
-    """Return the beginning of a file as text; empty if it is none."""
+    """Decode the beginning of a file as text; empty if it is binary."""
     is_wide = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
     try:  # the last character may be cut
         text = codecs.getincrementaldecoder("utf-16" if is_wide else "utf-8-sig")().decode(data)
@@ -78,37 +80,37 @@ def as_text(data: bytes) -> str:
     return "" if min(text, default="") < "\a" else text
 
 
-async def _restore(visit: PageContext) -> str:
-    if not (version := visit.text("version")):  # the same request without one empties the object
+async def _restore(context: PageContext) -> str:
+    if not (version := context.text("version")):  # the same request without one empties the object
         raise HttpError(400, "Choose the version to restore.")
     query = {"version-id": version}
-    if version == "null":  # from before versions were kept; Swift restores only the others
-        onto_itself = {"destination": quote("/".join(_named(visit)))}
-        await visit.objects.ask("COPY", *_named(visit), query=query, headers=onto_itself)
+    if version == "null":  # written before versioning was enabled; Swift's PUT cannot restore it
+        onto_itself = {"destination": quote("/".join(_named(context)))}
+        await context.objects.request("COPY", *_named(context), query=query, headers=onto_itself)
     else:
-        await visit.objects.ask("PUT", *_named(visit), query=query)
+        await context.objects.request("PUT", *_named(context), query=query)
     return "Version restored"
 
 
-async def _link(visit: PageContext) -> View:
-    until_s = int(visit.now_s) + visit.number("seconds", 1, max(LIFETIMES))
-    key = visit.dashboard.world.random.randbytes(32).hex()
-    link = await visit.objects.link(*_named(visit), until_s, key)
-    return await show_object(visit, link, datetime.fromtimestamp(until_s, UTC).isoformat())
+async def _link(context: PageContext) -> View:
+    until_s = int(context.now_s) + context.number("seconds", 1, max(LIFETIMES))
+    key = context.dashboard.world.random.randbytes(32).hex()
+    link = await context.objects.link(*_named(context), until_s, key)
+    return await show_object(context, link, datetime.fromtimestamp(until_s, UTC).isoformat())
 
 
-async def _tag(visit: PageContext) -> str:
-    _, name = _named(visit)
-    tags = await visit.bucket.tags(name)
-    await visit.bucket.set_tags(name, {**tags, visit.text("tag"): visit.text("value")})
+async def _tag(context: PageContext) -> str:
+    _, name = _named(context)
+    tags = await context.bucket.tags(name)
+    await context.bucket.set_tags(name, {**tags, context.text("tag"): context.text("value")})
     return "Tag added"
 
 
-async def _untag(visit: PageContext) -> str:
-    _, name = _named(visit)
-    tags = await visit.bucket.tags(name)
-    tags.pop(visit.text("tag"), None)
-    await visit.bucket.set_tags(name, tags)
+async def _untag(context: PageContext) -> str:
+    _, name = _named(context)
+    tags = await context.bucket.tags(name)
+    tags.pop(context.text("tag"), None)
+    await context.bucket.set_tags(name, tags)
     return "Tag removed"
 
 

@@ -1,7 +1,7 @@
-"""What is in a bucket, folder by folder.
+"""Browses a bucket's objects by folder.
 
-Forms carry keys percent-encoded: browsers change line breaks in fields, and another key would be
-another object.
+Forms carry keys percent-encoded, because browsers normalize line breaks in fields and the changed
+key would name a different object.
 """
 
 from __future__ import annotations
@@ -12,8 +12,8 @@ from typing import Final
 from urllib.parse import quote, unquote
 
 from atoll.web import HttpError
-from dashboard.confirmations import question
-from dashboard.page_context import PageContext, Thing, View
+from dashboard.confirmations import confirm
+from dashboard.page_context import PageContext, Resource, View
 from dashboard.routing import TRANSFER, page
 from dashboard.store.swift import is_deletion
 from dashboard.uploads import UploadForm
@@ -21,20 +21,20 @@ from dashboard.urls import address
 
 BUCKET: Final = "/objects/{bucket}"
 ROWS: Final = 100
-"""Of one page. The script fetches the next ones while the user scrolls."""
+"""Rows per page. The script fetches further pages as the user scrolls."""
 FOLDER_TYPE: Final = "application/directory"
 
 
-def next_page(visit: PageContext, found: Sequence[Thing]) -> str:
-    """Return the query of a list's next page, if there may be one."""
-    if len(found) < ROWS:
+def next_page(context: PageContext, entries: Sequence[Resource]) -> str:
+    """Return the query string of a listing's next page; empty on the last page."""
+    if len(entries) < ROWS:
         return ""
-    last = found[-1].get("name") or found[-1]["subdir"]
-    return address(**{**visit.query, "done": "", "after": last})
+    last = entries[-1].get("name") or entries[-1]["subdir"]
+    return address(**{**context.query, "done": "", "after": last})
 
 
 def crumbs(bucket: str, key: str) -> Iterator[tuple[str, str]]:
-    """Yield name and address of what a folder or an object is in."""
+    """Yield the label and URL of each breadcrumb above a folder or an object."""
     yield "Objects", "objects"
     above = key.removesuffix("/").split("/")
     for depth in range(len(above) if key else 0):
@@ -42,21 +42,23 @@ def crumbs(bucket: str, key: str) -> Iterator[tuple[str, str]]:
         yield above[depth - 1] or "/" if depth else bucket, address("objects", bucket, folder=path)
 
 
-async def list_objects(visit: PageContext) -> View:
-    """Show what is in a bucket or in a folder of it, or what was deleted there."""
-    bucket, folder = visit.path["bucket"], visit.query.get("folder", "")
-    deleted = visit.query.get("deleted", "")
-    found = await visit.objects.entries(
+async def list_objects(context: PageContext) -> View:
+    """List the objects in a bucket or folder, or the deleted objects there."""
+    bucket, folder = context.path["bucket"], context.query.get("folder", "")
+    deleted = context.query.get("deleted", "")
+    entries = await context.objects.entries(
         bucket,
-        prefix=folder + visit.query.get("begins", ""),
+        prefix=folder + context.query.get("begins", ""),
         delimiter="/",
-        marker=visit.query.get("after", ""),
+        marker=context.query.get("after", ""),
         limit=str(ROWS),
         versions=deleted,
     )
-    shown = [one for one in found if one.get("name") != folder]
+    visible = [one for one in entries if one.get("name") != folder]
     if deleted:
-        shown = [one for one in shown if "subdir" in one or (one["is_latest"] and is_deletion(one))]
+        visible = [
+            one for one in visible if "subdir" in one or (one["is_latest"] and is_deletion(one))
+        ]
     base = address("objects", bucket)
     return View(
         "objects/folder.html",
@@ -64,53 +66,55 @@ async def list_objects(visit: PageContext) -> View:
         bucket=bucket,
         crumbs=list(crumbs(bucket, folder)),
         deleted=deleted,
-        entries=[_row(one, base, folder, "&deleted=yes" if deleted else "") for one in shown],
+        entries=[_row(one, base, folder, "&deleted=yes" if deleted else "") for one in visible],
         folder=folder,
-        next=next_page(visit, found),
+        next=next_page(context, entries),
         title=folder.rstrip("/").rpartition("/")[2] or bucket,
-        uploaded=visit.seal("Uploaded"),
+        uploaded=context.seal("Uploaded"),
     )
 
 
-def _row(one: Thing, base: str, folder: str, more: str) -> tuple[str, str, str, str, Thing]:
-    """Return name, encoded key, address and icon of an object or a folder, and itself."""
-    key = one.get("subdir") or one["name"]
+def _row(entry: Resource, base: str, folder: str, more: str) -> tuple[str, str, str, str, Resource]:
+    """Return a table row: name, encoded key, URL, icon and the listing entry."""
+    key = entry.get("subdir") or entry["name"]
     name, encoded = key[len(folder) :].removesuffix("/") or "/", quote(key)
-    if "subdir" in one:
-        return name, encoded, f"{base}?folder={encoded}{more}", "folder", one
-    icon = "picture" if one["content_type"].startswith("image/") else "file"
-    return name, encoded, f"{base}/object?name={encoded}", icon, one
+    if "subdir" in entry:
+        return name, encoded, f"{base}?folder={encoded}{more}", "folder", entry
+    icon = "picture" if entry["content_type"].startswith("image/") else "file"
+    return name, encoded, f"{base}/object?name={encoded}", icon, entry
 
 
-async def _create(visit: PageContext) -> str:
-    name = visit.text("name")
+async def _create(context: PageContext) -> str:
+    name = context.text("name")
     if not name.strip() or "/" in name:
         raise HttpError(400, "Enter a name for the folder, without a slash.")
-    key = f"{visit.query.get('folder', '')}{name}/"
-    await visit.objects.write(visit.path["bucket"], key, b"", FOLDER_TYPE)
+    key = f"{context.query.get('folder', '')}{name}/"
+    await context.objects.write(context.path["bucket"], key, b"", FOLDER_TYPE)
     return "Folder created"
 
 
-async def _delete(visit: PageContext) -> View | str:
-    bucket, keys = visit.path["bucket"], [unquote(one) for one in visit.typed.getlist("key")]
+async def _delete(context: PageContext) -> View | str:
+    bucket, keys = context.path["bucket"], [unquote(one) for one in context.form.getlist("key")]
     folders = [one for one in keys if one.endswith("/")]
-    if keys and not visit.text("sure"):
-        is_kept = (await visit.objects.about(bucket)).get("x-versions-enabled") == "True"
-        text = "Folders go with all that is in them. " if folders else ""
+    if keys and not context.text("sure"):
+        is_kept = (await context.objects.about(bucket)).get("x-versions-enabled") == "True"
+        text = "Folders are deleted with all their contents. " if folders else ""
         text += "You can restore it under Deleted." if is_kept else "This can't be undone."
-        names = [one.removeprefix(visit.query.get("folder", "")) for one in keys]
-        return question(names, "object", text)
-    await visit.each(folders, lambda one: visit.objects.delete_folder(bucket, one))
-    await visit.objects.delete(bucket, [one for one in keys if not one.endswith("/")])
+        names = [one.removeprefix(context.query.get("folder", "")) for one in keys]
+        return confirm(names, "object", text)
+    await context.for_each(folders, lambda one: context.objects.delete_folder(bucket, one))
+    await context.objects.delete(bucket, [one for one in keys if not one.endswith("/")])
     return "Deleted" if keys else ""
 
 
-async def _upload(visit: PageContext) -> str:
-    """Store the files of a form that was sent without script."""
-    async with aclosing(UploadForm(visit.request).files()) as files:
+async def _upload(context: PageContext) -> str:
+    """Store the files of a form that was submitted without JavaScript."""
+    async with aclosing(UploadForm(context.request).files()) as files:
         async for file in files:
-            name = visit.query.get("folder", "") + file.name.lstrip("/")
-            await visit.objects.write(visit.path["bucket"], name, file.pieces, file.content_type)
+            name = context.query.get("folder", "") + file.name.lstrip("/")
+            await context.objects.write(
+                context.path["bucket"], name, file.pieces, file.content_type
+            )
     return "Uploaded"
 
 

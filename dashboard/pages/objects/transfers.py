@@ -1,7 +1,7 @@
-"""Downloads, and the uploader's side of the cloud (`static/upload.js`).
+"""Downloads, and the endpoints that `static/upload.js` uploads to.
 
-Small files come many in a request, large ones in parts. Each has the CRC-32 that the browser
-computed from the file, and nothing is stored that differs from it.
+Small files arrive in batches, large ones in parts. Each carries a CRC-32 computed by the browser,
+and data that does not match it is not stored.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from dashboard.uploads import exactly, read_json
 BATCH_BYTES_MAX: Final = 9 * 2**20
 AT_ONCE: Final = 8
 MTIME: Final = "x-object-meta-mtime"
-"""When the file was changed, as rclone and swift note it, too."""
+"""The file's modification time, in the header that rclone and the swift client use."""
 _MEDIUM: Final = re.compile(
     r"image/(png|jpeg|gif|webp|avif|svg\+xml)|video/(mp4|webm)|audio/(mpeg|ogg|wav|flac|mp4)"
 )
@@ -39,8 +39,8 @@ _SANDBOX: Final = {**HEADERS, "content-security-policy": "sandbox; default-src '
 T = TypeVar("T")
 
 
-class Announced(BaseModel):
-    """A file as the browser describes it."""
+class FileInfo(BaseModel):
+    """The upload script's description of a file."""
 
     name: str = Field(min_length=1)
     size: NonNegativeInt
@@ -51,20 +51,20 @@ class Announced(BaseModel):
 
 
 def medium_of(content_type: str) -> str:
-    """Return "image", "video" or "audio" for what a page can show as such; else nothing."""
+    """Return "image", "video" or "audio" if browsers can preview the type, else an empty string."""
     return content_type.partition("/")[0] if _MEDIUM.fullmatch(content_type) else ""
 
 
-async def download(visit: PageContext) -> Response:
-    """Download an object. Browsers keep it as a file or show it as a medium, and never run it."""
-    bucket, name = visit.path["bucket"], visit.query.get("name", "")
-    version = visit.query.get("version", "")
-    about = await visit.objects.about(bucket, name, version=version)
+async def download(context: PageContext) -> Response:
+    """Download an object. Browsers may save it or display it as media, but never execute it."""
+    bucket, name = context.path["bucket"], context.query.get("name", "")
+    version = context.query.get("version", "")
+    about = await context.objects.about(bucket, name, version=version)
     whole, etag = range(int(about["content-length"])), '"' + about["etag"].strip('"') + '"'
-    asked = _RANGE.fullmatch(visit.request.headers.get("range", ""))
+    requested = _RANGE.fullmatch(context.request.headers.get("range", ""))
     span = whole
-    if asked and visit.request.headers.get("if-range", etag) == etag:
-        span = whole[int(asked[1]) : int(asked[2]) + 1 if asked[2] else None] or whole
+    if requested and context.request.headers.get("if-range", etag) == etag:
+        span = whole[int(requested[1]) : int(requested[2]) + 1 if requested[2] else None] or whole
     file = quote(name.rpartition("/")[2] or "object", safe="")
     headers = {
         **_SANDBOX,
@@ -73,11 +73,11 @@ async def download(visit: PageContext) -> Response:
         "content-length": str(len(span)),
         "etag": etag,
     }
-    kind = about.get("content-type", "")
+    content_type = about.get("content-type", "")
     response = Stream(
-        visit.objects.read(bucket, name, etag, span, version),
+        context.objects.read(bucket, name, etag, span, version),
         headers=headers,
-        media_type=kind if medium_of(kind) else "application/octet-stream",
+        media_type=content_type if medium_of(content_type) else "application/octet-stream",
     )
     if span is not whole:
         response.status_code = 206
@@ -85,64 +85,64 @@ async def download(visit: PageContext) -> Response:
     return response
 
 
-async def _side_by_side(things: Iterable[T], work: Callable[[T], Awaitable[None]]) -> None:
-    left = iter(things)
+async def _run_concurrently(items: Iterable[T], action: Callable[[T], Awaitable[None]]) -> None:
+    remaining = iter(items)
 
     async def worker() -> None:
-        for one in left:
-            await work(one)
+        for item in remaining:
+            await action(item)
 
     async with trio.open_nursery() as nursery:
         for _ in range(AT_ONCE):
             nursery.start_soon(worker)
 
 
-async def store_batch(visit: PageContext) -> Response:
-    """Store small files: a line of JSON describes them, their bytes follow. Returns the refused."""
-    line, _, data = (await read_body(visit.request, BATCH_BYTES_MAX)).partition(b"\n")
-    files = read_json(list[Announced], line)
+async def store_batch(context: PageContext) -> Response:
+    """Store small files, sent as a JSON line followed by their contents; return the failures."""
+    line, _, data = (await read_body(context.request, BATCH_BYTES_MAX)).partition(b"\n")
+    files = read_json(list[FileInfo], line)
     refused: list[tuple[str, str]] = []
 
-    async def store(place: tuple[Announced, int]) -> None:
-        file, end = place
+    async def store(file_and_end: tuple[FileInfo, int]) -> None:
+        file, end = file_and_end
         content = data[end - file.size : end]
         if [checksum_of(content)] != file.checksums or len(content) != file.size:
-            refused.append((file.name, "It was damaged on the way."))
+            refused.append((file.name, "It was corrupted in transit."))
             return
         headers = {"etag": md5(content, usedforsecurity=False).hexdigest(), MTIME: file.mtime}
         try:
-            await visit.objects.write(
-                visit.path["bucket"], file.name, content, file.type, **headers
+            await context.objects.write(
+                context.path["bucket"], file.name, content, file.type, **headers
             )
         except HttpError as error:
             refused.append((file.name, str(error)))
 
-    await _side_by_side(zip(files, accumulate(one.size for one in files), strict=True), store)
+    await _run_concurrently(zip(files, accumulate(one.size for one in files), strict=True), store)
     return JSONResponse(refused)
 
 
-async def find_stored(visit: PageContext) -> Response:
-    """Return the names of those files that are stored already, with their size and time."""
+async def find_stored(context: PageContext) -> Response:
+    """Return the names of the files that are already stored with the same size and mtime."""
     stored: list[str] = []
 
-    async def look(file: Announced) -> None:
+    async def check(file: FileInfo) -> None:
         try:
-            about = await visit.objects.about(visit.path["bucket"], file.name)
-        except HttpError:  # it is sent then, and a refusal of that is told
+            about = await context.objects.about(context.path["bucket"], file.name)
+        except HttpError:  # the script then uploads the file, and shows any error from that
             return
         if (about["content-length"], about.get(MTIME)) == (str(file.size), file.mtime):
             stored.append(file.name)
 
-    files = read_json(list[Announced], await read_body(visit.request, FORM_BYTES_MAX))
-    await _side_by_side(files, look)
+    files = read_json(list[FileInfo], await read_body(context.request, FORM_BYTES_MAX))
+    await _run_concurrently(files, check)
     return JSONResponse(stored)
 
 
-async def begin_parts(visit: PageContext) -> Response:
-    """Begin or resume an upload in parts; return its id and the checksums of what has arrived."""
+async def begin_parts(context: PageContext) -> Response:
+    """Start or resume a multipart upload; return its id and the stored parts' checksums."""
     file, bucket = (
-        read_json(Announced, await read_body(visit.request, FORM_BYTES_MAX)),
-        visit.bucket,
+        read_json(FileInfo, await read_body(context.request, FORM_BYTES_MAX)),
+        context.bucket,
     )
     if not await bucket.is_known():
         return JSONResponse(None)
@@ -157,16 +157,16 @@ async def begin_parts(visit: PageContext) -> Response:
     return JSONResponse({"upload": file.upload, "parts": checksums})
 
 
-async def store_part(visit: PageContext) -> Response:
-    """Pass on a part while it arrives; the store compares it with its checksum."""
-    request = visit.request
-    name, upload, number, checksum = told = [
-        visit.query.get(one, "") for one in ("name", "upload", "number", "checksum")
+async def store_part(context: PageContext) -> Response:
+    """Stream a part to the store, which verifies its checksum."""
+    request = context.request
+    name, upload, number, checksum = values = [
+        context.query.get(one, "") for one in ("name", "upload", "number", "checksum")
     ]
-    if not all(told):
+    if not all(values):
         raise HttpError(400, "A part needs a name, an upload, a number and a checksum.")
-    size = whole_number(visit.query.get("size", ""), 1, 2**33)
-    await visit.bucket.ask(
+    size = whole_number(context.query.get("size", ""), 1, 2**33)
+    await context.bucket.request(
         "PUT",
         name,
         exactly(request, size),
@@ -178,18 +178,18 @@ async def store_part(visit: PageContext) -> Response:
     return JSONResponse(None)
 
 
-async def complete_parts(visit: PageContext) -> Response:
-    """Make the object of its parts."""
-    file = read_json(Announced, await read_body(visit.request, FORM_BYTES_MAX))
-    await visit.bucket.complete(file.name, file.upload, file.checksums)
+async def complete_parts(context: PageContext) -> Response:
+    """Complete a multipart upload."""
+    file = read_json(FileInfo, await read_body(context.request, FORM_BYTES_MAX))
+    await context.bucket.complete(file.name, file.upload, file.checksums)
     return JSONResponse(None)
 
 
-async def store_whole(visit: PageContext) -> Response:
-    """Store a large file in one piece, in a bucket that S3 does not know."""
-    name, kind, mtime = (visit.query.get(one, "") for one in ("name", "type", "mtime"))
-    pieces = exactly(visit.request, whole_number(visit.query.get("size", ""), 1, 2**50))
-    await visit.objects.write(visit.path["bucket"], name, pieces, kind, **{MTIME: mtime})
+async def store_whole(context: PageContext) -> Response:
+    """Store a large file in one request, for a bucket that S3 cannot address."""
+    name, kind, mtime = (context.query.get(one, "") for one in ("name", "type", "mtime"))
+    pieces = exactly(context.request, whole_number(context.query.get("size", ""), 1, 2**50))
+    await context.objects.write(context.path["bucket"], name, pieces, kind, **{MTIME: mtime})
     return JSONResponse(None)
 
 

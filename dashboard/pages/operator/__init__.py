@@ -1,1 +1,1 @@
-"""The pages of administrators. The APIs behind them refuse all others."""
+"""Pages for administrators. The APIs behind them enforce the authorization."""

@@ -1,4 +1,4 @@
-"""Who changed what, from where, and what was refused."""
+"""The audit log page."""
 
 from __future__ import annotations
 
@@ -13,17 +13,17 @@ ROWS: Final = 100
 _FILTERS: Final = ("user_id", "project_id", "refused", "marker")
 
 
-async def show_audit(visit: PageContext) -> View:
+async def show_audit(context: PageContext) -> View:
     """Show the latest records of the audit log."""
-    query = {name: visit.query[name] for name in _FILTERS if visit.query.get(name)}
-    found = await visit.get("admin", "audit", query={**query, "limit": str(ROWS)})
-    records = found["records"]
+    query = {name: context.query[name] for name in _FILTERS if context.query.get(name)}
+    body = await context.get("admin", "audit", query={**query, "limit": str(ROWS)})
+    records = body["records"]
     return View(
         "operator/audit.html",
-        homes=names(await visit.all("identity", "projects")),
-        next=found["next"] and address(**{**query, "marker": records[-1]["request_id"]}),
+        homes=names(await context.all("identity", "projects")),
+        next=body["next"] and address(**{**query, "marker": records[-1]["request_id"]}),
         records=records,
-        users=names(await visit.all("identity", "users")),
+        users=names(await context.all("identity", "users")),
     )
 
 

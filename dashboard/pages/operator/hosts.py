@@ -1,4 +1,4 @@
-"""The hosts that run servers, their agents, and the services of the catalogue."""
+"""The page of compute hosts, agents and catalog services."""
 
 from __future__ import annotations
 
@@ -6,9 +6,9 @@ from dashboard.page_context import PageContext, View, optional
 from dashboard.routing import page
 
 
-async def show_hosts(visit: PageContext) -> View:
-    """Show how full each host is, and which agents and processes work."""
-    known = await visit.all("identity", "services")
+async def show_hosts(context: PageContext) -> View:
+    """Show each host's allocated capacity and the state of agents and processes."""
+    known = await context.all("identity", "services")
     agents = [
         {
             **one,
@@ -17,24 +17,24 @@ async def show_hosts(visit: PageContext) -> View:
             "is_on": one["status"] == "enabled",
         }
         for service in ("compute", "volume")
-        for one in await visit.all(service, "os-services")
+        for one in await context.all(service, "os-services")
     ] + [
         {**one, "service": "network", "is_up": one["alive"], "is_on": one["admin_state_up"]}
-        for one in await visit.all("network", "agents")
+        for one in await context.all("network", "agents")
     ]
     return View(
         "operator/hosts.html",
         agents=agents,
-        fleet=await optional(visit.one("admin", "fleet")),
-        hosts=await visit.all("compute", "os-hypervisors", "detail"),
+        fleet=await optional(context.get_one("admin", "fleet")),
+        hosts=await context.all("compute", "os-hypervisors", "detail"),
         known=known,
-        endpoints=await visit.all("identity", "endpoints", interface="public"),
+        endpoints=await context.all("identity", "endpoints", interface="public"),
     )
 
 
-async def _switch(visit: PageContext) -> str:
-    body, verb = {name: visit.text(name) for name in ("host", "binary")}, visit.text("do")
-    await visit.ask("PUT", visit.text("service"), "os-services", verb, body=body)
+async def _switch(context: PageContext) -> str:
+    body, verb = {name: context.text(name) for name in ("host", "binary")}, context.text("do")
+    await context.call("PUT", context.text("service"), "os-services", verb, body=body)
     return f"{verb.capitalize()}d"
 
 

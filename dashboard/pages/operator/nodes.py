@@ -1,4 +1,4 @@
-"""Nodes and devices: whether the data is safe, when room ends, and how to drain and replace."""
+"""Storage nodes and devices: durability, capacity forecast, drain and replace."""
 
 from __future__ import annotations
 
@@ -7,16 +7,16 @@ from typing import Final
 from starlette.responses import Response
 
 from atoll.web import HttpError
-from dashboard.page_context import PageContext, Thing, View, whole_number
+from dashboard.page_context import PageContext, Resource, View, whole_number
 from dashboard.routing import page
 
 NODES: Final = "/operator/nodes"
 DAY_S: Final = 86_400
 
 
-async def show_nodes(visit: PageContext) -> View:
-    """Show the store's nodes and devices, its copies, and the repairs under way."""
-    fleet = await visit.one("admin", "fleet")
+async def show_nodes(context: PageContext) -> View:
+    """Show the storage nodes and devices, replica counts and running repairs."""
+    fleet = await context.get_one("admin", "fleet")
     sized = [one for one in fleet["devices"] if one["total_bytes"]]
     watched = [one for one in sized if one["growth_bytes_per_day"] is not None]
     ends = (
@@ -33,20 +33,20 @@ async def show_nodes(visit: PageContext) -> View:
     )
 
 
-async def show_ledger(visit: PageContext) -> View:
-    """Show how many copies the partitions of each ring have, and when that was proven."""
+async def show_ledger(context: PageContext) -> View:
+    """Show the replica counts of each ring's partitions, and when they were last verified."""
     return View(
-        "operator/ledger.html", ledger=await visit.one("admin", "ledger"), now_s=visit.now_s
+        "operator/ledger.html", ledger=await context.get_one("admin", "ledger"), now_s=context.now_s
     )
 
 
-def _devices(visit: PageContext) -> list[int]:
-    return [whole_number(one, 0) for one in visit.query.get("devices", "").split(",")]
+def _devices(context: PageContext) -> list[int]:
+    return [whole_number(one, 0) for one in context.query.get("devices", "").split(",")]
 
 
-def _change(visit: PageContext) -> tuple[str, Thing]:
-    """Return the operation that the address asks for, and its body."""
-    match visit.path["change"], _devices(visit):
+def _change(context: PageContext) -> tuple[str, Resource]:
+    """Return the operation named in the URL, "drain" or "replace", and its request body."""
+    match context.path["change"], _devices(context):
         case "drain", devices:
             return "drain", {"devices": devices}
         case "replace", [device]:
@@ -54,27 +54,29 @@ def _change(visit: PageContext) -> tuple[str, Thing]:
     raise HttpError(404, "Devices can be drained, and one at a time can be replaced.")
 
 
-async def show_change(visit: PageContext) -> View:
-    """Show what draining or replacing would do, or how far it is."""
-    (change, body), fleet = _change(visit), await visit.one("admin", "fleet")
-    facts = {"change": change, "fleet": fleet, "numbers": _devices(visit)}
-    if visit.query.get("begun"):
-        left = [one for one in fleet["devices"] if one["device"] in _devices(visit)]
+async def show_change(context: PageContext) -> View:
+    """Show the preview of a drain or replacement, or its progress once started."""
+    (change, body), fleet = _change(context), await context.get_one("admin", "fleet")
+    variables = {"change": change, "fleet": fleet, "numbers": _devices(context)}
+    if context.query.get("begun"):
+        left = [one for one in fleet["devices"] if one["device"] in _devices(context)]
         is_moved = not left if change == "drain" else all(one["state"] == "up" for one in left)
         is_over = is_moved and fleet["rings"]["stage"] == "rest"
-        ledger = await visit.one("admin", "ledger") if is_over else None  # it alone is proof
-        return View("operator/progress.html", ledger=ledger, left=left, **facts)
+        ledger = await context.get_one("admin", "ledger") if is_over else None  # proves completion
+        return View("operator/progress.html", ledger=ledger, left=left, **variables)
     try:
-        preview = await visit.ask("POST", "admin", change, "preview", body=body)
+        preview = await context.call("POST", "admin", change, "preview", body=body)
     except HttpError as error:
-        return View("operator/preview.html", preview=None, refusal=str(error), **facts)
-    return View("operator/preview.html", preview=preview, refusal="", **facts)
+        return View("operator/preview.html", preview=None, refusal=str(error), **variables)
+    return View("operator/preview.html", preview=preview, refusal="", **variables)
 
 
-async def _begin(visit: PageContext) -> Response:
-    change, body = _change(visit)
-    await visit.ask("POST", "admin", change, body=body)
-    return visit.go("operator", "nodes", change, devices=visit.query["devices"], begun="yes")
+async def _begin(context: PageContext) -> Response:
+    change, body = _change(context)
+    await context.call("POST", "admin", change, body=body)
+    return context.redirect(
+        "operator", "nodes", change, devices=context.query["devices"], begun="yes"
+    )
 
 
 ROUTES = (

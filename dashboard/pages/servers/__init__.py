@@ -1,1 +1,1 @@
-"""Servers: their list, the form for a new one, and the tabs of one."""
+"""Server pages: the list, the creation form, and a server's tabs."""

@@ -1,4 +1,4 @@
-"""The live list of servers, and what is done to many at once."""
+"""The live list of servers, with bulk actions."""
 
 from __future__ import annotations
 
@@ -9,42 +9,41 @@ from typing import Final
 
 from dashboard.confirmations import Deletion
 from dashboard.formatting import SERVER_STATES, names
-from dashboard.page_context import PageContext, Thing, View
+from dashboard.page_context import PageContext, Resource, View
 from dashboard.routing import page
 from dashboard.urls import address
 
 ROWS: Final = 30
-"""Of one page, which fills two screens. The script fetches the next ones while the user scrolls."""
-POWER: Final[Mapping[str, tuple[Thing, str]]] = {
+"""Rows per page, about two screens. The script fetches further pages as the user scrolls."""
+POWER: Final[Mapping[str, tuple[Resource, str]]] = {
     "start": ({"os-start": None}, "Starting"),
     "stop": ({"os-stop": None}, "Stopping"),
-    "restart": ({"reboot": {"type": "SOFT"}}, "Restarting"),
-    "reset": ({"reboot": {"type": "HARD"}}, "Starting"),
+    "restart": ({"reboot": {"type": "SOFT"}}, "Rebooting"),
+    "reset": ({"reboot": {"type": "HARD"}}, "Rebooting"),
     "unpause": ({"unpause": None}, "Resuming"),
     "resume": ({"resume": None}, "Resuming"),
-    "keep": ({"confirmResize": None}, "New size kept"),
-    "revert": ({"revertResize": None}, "Going back"),
+    "keep": ({"confirmResize": None}, "Resize confirmed"),
+    "revert": ({"revertResize": None}, "Reverting the resize"),
 }
-"""A button → the body of Nova's action, and the message afterwards."""
+"""For each button: the body of Nova's action, and the status message."""
 _DELETE: Final = Deletion(
     "server",
     ("compute", "servers"),
-    "The disk that was made with a server goes with it. Volumes that you attached stay. This "
-    "can't be undone.",
+    "Its root disk is deleted too. Volumes that you attached are kept. This can't be undone.",
     "Deleting",
 )
 
 
-async def list_servers(visit: PageContext) -> View:
-    """Show the project's servers; to a browser that has them, only those that changed since."""
+async def list_servers(context: PageContext) -> View:
+    """Show the project's servers; the event stream sends only those that changed."""
     name, state, sort, after, since = (
-        visit.query.get(one, "") for one in ("name", "state", "sort", "after", "since")
+        context.query.get(one, "") for one in ("name", "state", "sort", "after", "since")
     )
-    if visit.is_following:
-        changed = await visit.all("compute", "servers", "detail", **{"changes-since": since})
-        return View("servers/rows.html", servers=await with_names(visit, changed))
-    since = f"{datetime.fromtimestamp(visit.now_s, UTC):%FT%TZ}"
-    wanted = {
+    if context.is_following:
+        changed = await context.all("compute", "servers", "detail", **{"changes-since": since})
+        return View("servers/rows.html", servers=await with_names(context, changed))
+    since = f"{datetime.fromtimestamp(context.now_s, UTC):%FT%TZ}"
+    filters = {
         "limit": str(ROWS),
         "marker": after,
         "name": re.escape(name),
@@ -52,15 +51,15 @@ async def list_servers(visit: PageContext) -> View:
         "sort_key": "display_name",
         "status": state if state in SERVER_STATES else "",
     }
-    found = await visit.all(
-        "compute", "servers", "detail", **{key: one for key, one in wanted.items() if one}
+    servers = await context.all(
+        "compute", "servers", "detail", **{key: one for key, one in filters.items() if one}
     )
     return View(
         "servers/list.html",
         name=name,
-        next=len(found) == ROWS
-        and address(name=name, state=state, sort=sort, after=found[-1]["id"]),
-        servers=await with_names(visit, found),
+        next=len(servers) == ROWS
+        and address(name=name, state=state, sort=sort, after=servers[-1]["id"]),
+        servers=await with_names(context, servers),
         since=since,
         sort=sort,
         state=state,
@@ -68,21 +67,21 @@ async def list_servers(visit: PageContext) -> View:
     )
 
 
-async def with_names(visit: PageContext, servers: Sequence[Thing]) -> list[Thing]:
-    """Return servers with the names of their images as `system`."""
+async def with_names(context: PageContext, servers: Sequence[Resource]) -> list[Resource]:
+    """Return the servers, each with its image's name added as `system`."""
     used = {one["image"]["id"] for one in servers if one["image"]}
     only = {"id": f"in:{','.join(used)}"} if len(used) <= ROWS else {}  # filters are bounded
-    images = names(await visit.all("image", "images", **only)) if used else {}
+    images = names(await context.all("image", "images", **only)) if used else {}
     return [
         {"fault": None, **one, "system": one["image"] and images.get(one["image"]["id"])}
         for one in servers
     ]
 
 
-async def _power(visit: PageContext) -> str:
-    (body, done), ids = POWER[visit.text("do")], visit.typed.getlist("server")
-    await visit.each(
-        ids, lambda one: visit.ask("POST", "compute", "servers", one, "action", body=body)
+async def _power(context: PageContext) -> str:
+    (body, done), ids = POWER[context.text("do")], context.form.getlist("server")
+    await context.for_each(
+        ids, lambda one: context.call("POST", "compute", "servers", one, "action", body=body)
     )
     return done if ids else ""
 

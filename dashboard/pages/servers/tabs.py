@@ -1,4 +1,4 @@
-"""One server: summary, console, disks, addresses and rules, events, first boot."""
+"""A server's tabs: summary, console, volumes, network, events and first boot."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from starlette.responses import JSONResponse, Response
 
 from compute.defaults.names import FIRST_KEY_PAIR
 from dashboard.formatting import plain
-from dashboard.page_context import PageContext, Thing, View, optional
-from dashboard.pages.networks.addresses import get_address
+from dashboard.page_context import PageContext, Resource, View, optional
+from dashboard.pages.networks.addresses import allocate_floating_ip
 from dashboard.pages.networks.rules import lets_in
 from dashboard.pages.servers.listing import POWER_ACTIONS
 from dashboard.responses import HEADERS
@@ -20,46 +20,48 @@ LAST_LINES: Final = 15
 BOOT_LINES: Final = 2000
 
 
-def _path(visit: PageContext) -> tuple[str, ...]:
-    return "compute", "servers", visit.path["server_id"]
+def _path(context: PageContext) -> tuple[str, ...]:
+    return "compute", "servers", context.path["server_id"]
 
 
-async def _find(visit: PageContext) -> Thing:
-    found = await visit.get(*_path(visit), query={"with_first_boot": "true"})
-    server = {"fault": None, "security_groups": (), **found["server"]}
-    image = server["image"] and await optional(visit.get("image", "images", server["image"]["id"]))
+async def _find(context: PageContext) -> Resource:
+    body = await context.get(*_path(context), query={"with_first_boot": "true"})
+    server = {"fault": None, "security_groups": (), **body["server"]}
+    image = server["image"] and await optional(
+        context.get("image", "images", server["image"]["id"])
+    )
     return {**server, "system": image}
 
 
-async def _action(visit: PageContext, name: str, /, **arguments: object) -> Any:
-    return await visit.ask("POST", *_path(visit), "action", body={name: arguments})
+async def _action(context: PageContext, name: str, /, **arguments: object) -> Any:
+    return await context.call("POST", *_path(context), "action", body={name: arguments})
 
 
-async def _output(visit: PageContext, lines: int) -> str:
-    """Return what a server last wrote to its console. If there is nothing, its state says why."""
-    found = await optional(_action(visit, "os-getConsoleOutput", length=lines))
-    return plain(found["output"]) if found else ""
+async def _output(context: PageContext, lines: int) -> str:
+    """Return the last lines of a server's console log; empty if it is unavailable."""
+    body = await optional(_action(context, "os-getConsoleOutput", length=lines))
+    return plain(body["output"]) if body else ""
 
 
-async def show_server(visit: PageContext) -> View:
-    """Show a server, with its load and the end of its console."""
+async def show_server(context: PageContext) -> View:
+    """Show a server with its load and the end of its console log."""
     return View(
         "servers/summary.html",
-        server=await _find(visit),
+        server=await _find(context),
         first_key=FIRST_KEY_PAIR,
-        output=await _output(visit, LAST_LINES),
-        sizes=await visit.all("compute", "flavors", "detail"),
+        output=await _output(context, LAST_LINES),
+        sizes=await context.all("compute", "flavors", "detail"),
     )
 
 
-async def get_load(visit: PageContext) -> Response:
-    """Return a running server's counters, of which the script draws graphs."""
-    found = await visit.get(*_path(visit), "os-load")
-    memory, disks = found["memory_details"], found["disk_details"]
+async def get_load(context: PageContext) -> Response:
+    """Return a running server's usage counters for the graphs."""
+    body = await context.get(*_path(context), "os-load")
+    memory, disks = body["memory_details"], body["disk_details"]
     counters = {
-        "at_s": visit.now_s,
-        "cpus": found["num_cpus"],
-        "cpu_s": sum(one["time"] or 0 for one in found["cpu_details"]) / 1e9,
+        "at_s": context.now_s,
+        "cpus": body["num_cpus"],
+        "cpu_s": sum(one["time"] or 0 for one in body["cpu_details"]) / 1e9,
         "memory_mib": memory["maximum"],
         "used_mib": memory["used"],
         "disk_bytes": sum((one["read_bytes"] or 0) + (one["write_bytes"] or 0) for one in disks),
@@ -67,70 +69,72 @@ async def get_load(visit: PageContext) -> Response:
     return JSONResponse(counters, headers=HEADERS)
 
 
-async def _resize(visit: PageContext) -> str:
-    await _action(visit, "resize", flavorRef=visit.text("size"))
+async def _resize(context: PageContext) -> str:
+    await _action(context, "resize", flavorRef=context.text("size"))
     return "Resizing"
 
 
-async def _rename(visit: PageContext) -> str:
-    await visit.ask("PUT", *_path(visit), body={"server": {"name": visit.text("name")}})
+async def _rename(context: PageContext) -> str:
+    await context.call("PUT", *_path(context), body={"server": {"name": context.text("name")}})
     return "Server renamed"
 
 
-async def _make_image(visit: PageContext) -> Response:
-    await _action(visit, "createImage", name=visit.text("name"))
-    return visit.go("images", done="Making the image")
+async def _make_image(context: PageContext) -> Response:
+    await _action(context, "createImage", name=context.text("name"))
+    return context.redirect("images", done="Creating the image")
 
 
-async def show_console(visit: PageContext) -> View:
+async def show_console(context: PageContext) -> View:
     """Show a server's serial terminal or its screen in a frame, which `consoles.py` serves."""
-    kind = "screen" if visit.query.get("kind") == "screen" else "terminal"
-    consoles, lack = visit.dashboard.consoles, ""
+    kind = "screen" if context.query.get("kind") == "screen" else "terminal"
+    consoles, reason = context.dashboard.consoles, ""
     if consoles is None:
-        lack = "This cloud does not run the service console."
-    elif "xterm.js" not in consoles.files:
-        lack = "noVNC and xterm.js are missing. The operator runs tools/servers.sh --console."
-    return View("servers/console.html", server=await _find(visit), kind=kind, lack=lack)
+        reason = "The console service is not enabled in this cloud."
+    elif not consoles.has_libraries:
+        reason = "noVNC and xterm.js are missing. The operator must run tools/servers.sh --console."
+    return View("servers/console.html", server=await _find(context), kind=kind, lack=reason)
 
 
-async def show_disks(visit: PageContext) -> View:
+async def show_disks(context: PageContext) -> View:
     """Show the volumes of a server."""
-    server = await _find(visit)
+    server = await _find(context)
     return View(
-        "servers/disks.html", server=server, volumes=await visit.all("volume", "volumes", "detail")
+        "servers/disks.html",
+        server=server,
+        volumes=await context.all("volume", "volumes", "detail"),
     )
 
 
-async def attach(visit: PageContext) -> str:
-    """Attach the volume of a form to its server."""
-    body = {"volumeAttachment": {"volumeId": visit.text("volume")}}
-    await visit.ask(
-        "POST", "compute", "servers", visit.text("server"), "os-volume_attachments", body=body
+async def attach(context: PageContext) -> str:
+    """Attach the form's volume to the form's server."""
+    body = {"volumeAttachment": {"volumeId": context.text("volume")}}
+    await context.call(
+        "POST", "compute", "servers", context.text("server"), "os-volume_attachments", body=body
     )
     return "Attaching"
 
 
-async def detach(visit: PageContext) -> str:
-    """Detach the volume of a form from its server."""
-    await visit.ask(
+async def detach(context: PageContext) -> str:
+    """Detach the form's volume from the form's server."""
+    await context.call(
         "DELETE",
         "compute",
         "servers",
-        visit.text("server"),
+        context.text("server"),
         "os-volume_attachments",
-        visit.text("volume"),
+        context.text("volume"),
     )
     return "Detaching"
 
 
-async def show_network(visit: PageContext) -> View:
-    """Show the addresses of a server, and the rules that guard it."""
-    server = await _find(visit)
-    # Not by `device_id`, which any project can set to this server.
-    attached = await visit.get("compute", "servers", server["id"], "os-interface")
+async def show_network(context: PageContext) -> View:
+    """Show a server's IP addresses and security groups."""
+    server = await _find(context)
+    # Ask Nova for the ports: any project can set a port's `device_id` to this server.
+    attached = await context.get("compute", "servers", server["id"], "os-interface")
     ids = [one["port_id"] for one in attached["interfaceAttachments"]]
-    ports = await visit.all("network", "ports", id=ids) if ids else []
-    groups = await visit.all("network", "security-groups", project_id=visit.session.project_id)
+    ports = await context.all("network", "ports", id=ids) if ids else []
+    groups = await context.all("network", "security-groups", project_id=context.session.project_id)
     used = {group for port in ports for group in port["security_groups"]}
     return View(
         "servers/network.html",
@@ -138,35 +142,35 @@ async def show_network(visit: PageContext) -> View:
         groups=[one for one in groups if one["id"] in used],
         lets_in=lets_in,
         others=[one for one in groups if one["id"] not in used],
-        outside=await visit.all("network", "networks", **{"router:external": "true"}),
+        outside=await context.all("network", "networks", **{"router:external": "true"}),
         ports=ports,
     )
 
 
-async def _join(visit: PageContext) -> str:
-    await _action(visit, "addSecurityGroup", name=visit.text("group"))
-    return "Group added"
+async def _join(context: PageContext) -> str:
+    await _action(context, "addSecurityGroup", name=context.text("group"))
+    return "Security group added"
 
 
-async def _leave(visit: PageContext) -> str:
-    await _action(visit, "removeSecurityGroup", name=visit.text("group"))
-    return "Group removed"
+async def _leave(context: PageContext) -> str:
+    await _action(context, "removeSecurityGroup", name=context.text("group"))
+    return "Security group removed"
 
 
-async def show_events(visit: PageContext) -> View:
-    """Show what was done to a server, and what failed."""
-    server = await _find(visit)
+async def show_events(context: PageContext) -> View:
+    """Show a server's instance actions and their errors."""
+    server = await _find(context)
     return View(
         "servers/events.html",
         server=server,
-        events=await visit.all(*_path(visit), "os-instance-actions"),
+        events=await context.all(*_path(context), "os-instance-actions"),
     )
 
 
-async def show_boot(visit: PageContext) -> View:
-    """Show how the first boot went, and the console's log."""
+async def show_boot(context: PageContext) -> View:
+    """Show the result of the first boot, and the console log."""
     return View(
-        "servers/boot.html", server=await _find(visit), output=await _output(visit, BOOT_LINES)
+        "servers/boot.html", server=await _find(context), output=await _output(context, BOOT_LINES)
     )
 
 
@@ -177,7 +181,7 @@ ROUTES = (
     *page(
         f"{SERVER}/network",
         show_network,
-        address=get_address,
+        address=allocate_floating_ip,
         join=_join,
         leave=_leave,
         **POWER_ACTIONS,

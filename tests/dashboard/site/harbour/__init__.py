@@ -5,20 +5,20 @@ from dashboard.formatting import next_name
 from dashboard.page_context import PageContext, View
 
 
-async def find_berths(visit: PageContext) -> list[str]:
-    return [one["name"] for one in await visit.objects.entries(prefix="berth-")]
+async def find_berths(context: PageContext) -> list[str]:
+    return [one["name"] for one in await context.objects.entries(prefix="berth-")]
 
 
-async def show_page(visit: PageContext) -> View:
-    return View("harbour/page.html", berths=await find_berths(visit))
+async def show_page(context: PageContext) -> View:
+    return View("harbour/page.html", berths=await find_berths(context))
 
 
-async def show_panel(visit: PageContext) -> View:
-    return View("harbour/panel.html", berths=await find_berths(visit))
+async def show_panel(context: PageContext) -> View:
+    return View("harbour/panel.html", berths=await find_berths(context))
 
 
-async def create_berth(visit: PageContext) -> str:
-    await visit.objects.ask("PUT", next_name("berth", await find_berths(visit)))
+async def create_berth(context: PageContext) -> str:
+    await context.objects.request("PUT", next_name("berth", await find_berths(context)))
     return "Berth created"
 
 
