@@ -62,7 +62,7 @@ def test_the_nodes_of_a_real_cloud(tmp_path: Path) -> None:
             ("/replace?devices=1", "Device 1 works"),
         ):
             assert text in browser.get(f"{url}operator/nodes{path}").text, path
-        wait_for(lambda: "only one copy" in browser.get(url).text or None)
+        wait_for(lambda: "only one replica" in browser.get(url).text or None)
         assert "disk-1" in browser.get(f"{url}operator/hosts").text
         assert cloud.fleet()["rings"]["stage"] == "rest", "a preview changes nothing"
     assert cloud.surprises() == []

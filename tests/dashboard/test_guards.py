@@ -174,7 +174,7 @@ async def test_refusals_are_pages_that_say_why(cloud: DashboardCloud) -> None:
     await cloud.new_image()
     browser = await cloud.signed_in()
     page = await browser.get("servers/nothing")
-    assert (page.status, page.title) == (404, "There is no such page or thing")
+    assert (page.status, page.title) == (404, "Not found")
     assert "req-" in page.text
     assert 'href="../static/atoll.css' in page.html
     assert (await browser.get("nowhere/at/all")).status == 404
