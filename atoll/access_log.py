@@ -75,7 +75,7 @@ class AccessLog:
 
         Args:
             target: path and query as the client sent them; secrets in the query are hidden.
-            status: of the response; 499 if the client disconnected before it.
+            status: the response status; 499 if the client disconnected before it.
             received_bytes: size of the request's body.
             sent_bytes: size of the response's body.
             duration_s: from the request's first byte to the response's last.
@@ -126,7 +126,7 @@ class AccessLog:
         """Log the response to an ASGI request.
 
         Args:
-            scope: of the request; ``scope["atoll"]`` may contain its id and the user.
+            scope: the request's ASGI scope; ``scope["atoll"]`` may contain its id and the user.
             sent_bytes: size of the response's body.
             received_bytes: size of the request's body.
             duration_s: from the request's first byte to the response's last.

@@ -43,7 +43,7 @@ class Record:
         project_id: the project that the caller's token is for, if any.
         domain_id: the domain that the caller's token is for, if any.
         address: where the request came from.
-        status: of the answer; below 400 the change was made. 0 if the process died before it
+        status: the response status; below 400 the change was made. 0 if the process died before it
             answered: the change was begun then, and may be complete.
         request_id: the id that the request's other log lines carry, too.
     """
@@ -150,15 +150,15 @@ class Audit:
 
     async def _release(self, place: Writer) -> None:
         """Have the outbox of a database send what went with changes there."""
-        told = [one for _, one in self._waiting if one is not None and one.place is place]
+        companions = [one for _, one in self._waiting if one is not None and one.place is place]
         try:
-            await place.write(release, told)
+            await place.write(release, companions)
             place.on_notify()
         except ClosedError:
             log.info("the audit of the last changes comes with the next start")
         except DatabaseError as error:
             log.error("the audit of changes comes late, without their status", error)
-        done = frozenset(told)  # there may be thousands
+        done = frozenset(companions)  # there may be thousands
         self._waiting = deque(one for one in self._waiting if one[1] not in done)
 
     async def _keep(self) -> None:

@@ -35,7 +35,7 @@ class CatalogEntry:
 
     Attributes:
         type: such as "block-storage" (https://service-types.openstack.org).
-        name: of the program that clients expect, such as "cinder".
+        name: the service name that clients expect, such as "cinder".
         path: below the service's address, such as "/v3/$(project_id)s"; it has no version if
             clients add the version themselves, as clients of image and network do.
         aliases: older types, such as "volumev3", under which it is also listed.

@@ -47,7 +47,7 @@ class Certificates:
         try:
             self._context = make()
         except (OSError, ValueError) as error:
-            raise RefusedError(self._complaint(error)) from error
+            raise RefusedError(self._describe_error(error)) from error
 
     def __call__(self) -> ssl.SSLContext:
         """Return the context for the next connection."""
@@ -63,7 +63,7 @@ class Certificates:
         try:
             self._context = self._make()
         except (OSError, ValueError) as error:
-            log.error("the old certificate stays in use", reason=self._complaint(error))
+            log.error("the old certificate stays in use", reason=self._describe_error(error))
         else:
             log.info("the certificate was renewed", files=[str(path) for path in self._files])
 
@@ -71,7 +71,7 @@ class Certificates:
         """Return values that change when one of the files is written or replaced."""
         return [_state_of(path) for path in self._files]
 
-    def _complaint(self, error: Exception) -> str:
+    def _describe_error(self, error: Exception) -> str:
         return explain(error) or f"TLS: {', '.join(map(str, self._files))}: {error}"
 
 

@@ -27,7 +27,7 @@ class Filter:
 
     Attributes:
         operator: "eq", or one of `OPERATORS` or `COMPARISONS`.
-        values: of which at least one must match.
+        values: at least one of them must match.
     """
 
     name: str

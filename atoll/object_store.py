@@ -35,7 +35,7 @@ class StoredObject:
 
     Attributes:
         name: within its container.
-        size_bytes: of the whole object.
+        size_bytes: the size of the whole object.
         etag: MD5 in hexadecimal, except for objects made of parts.
         content_type: as it was written.
         modified_s: when, in seconds since 1970.

@@ -23,7 +23,7 @@ class Pattern:
 
     Attributes:
         text: as the user wrote it.
-        size_bytes_max: of a text that it can be matched against.
+        size_bytes_max: the longest text that it can be matched against.
     """
 
     def __init__(self, text: str) -> None:

@@ -134,7 +134,7 @@ class RoleProcess:
         """Take over the sockets that the supervisor passed on."""
         self._channel_socket = socket.socket(fileno=order.channel_fd)
         self._enter = trio.Event()
-        self._work = trio.CancelScope()
+        self._run_scope = trio.CancelScope()
         self._context = RoleContext(
             config=config,
             data=order.data,
@@ -160,7 +160,7 @@ class RoleProcess:
             await self._enter.wait()
             if not self._context.stopping.is_set():
                 try:
-                    with self._work:
+                    with self._run_scope:
                         await role_main(self._context)
                 except* RefusedError as refusal:
                     reason = str(_first(refusal))
@@ -174,7 +174,7 @@ class RoleProcess:
         """Ask the role to finish; cancel it when the deadline has passed."""
         if not self._context.stopping.is_set():
             self._context.stopping.set()
-            self._work.deadline = trio.current_time() + self._context.stop_deadline_s
+            self._run_scope.deadline = trio.current_time() + self._context.stop_deadline_s
         self._enter.set()
 
     async def _obey_supervisor(self, channel: Channel, nursery: trio.Nursery) -> None:
@@ -214,13 +214,13 @@ class RoleProcess:
     async def _report(self, channel: Channel) -> None:
         """Report the role's status to the supervisor every second, and at once when it is ready."""
         ready = self._context.is_ready
-        said_ready = False
+        reported_ready = False
         while True:
-            if ready.is_set() and not said_ready:
-                said_ready = True
+            if ready.is_set() and not reported_ready:
+                reported_ready = True
                 await channel.send({"ready": True})
             await channel.send({"status": self._status()})
-            if said_ready:
+            if reported_ready:
                 await rest(STATUS_INTERVAL_S)
             else:
                 with trio.move_on_after(STATUS_INTERVAL_S):

@@ -40,7 +40,7 @@ def check_text(value: object, name: str = "") -> None:
 
     Args:
         value: a parsed value: a string, or lists and tables of strings.
-        name: of the value, for the message.
+        name: the value's name, for the message.
 
     Raises:
         ValueError: there is such a string.

@@ -24,8 +24,8 @@ class Usage:
 
     Attributes:
         kind: type of the thing, such as "volume".
-        id: of the thing; no two things of a cloud share one.
-        project_id: whose it is.
+        id: the resource's id, unique in the cloud.
+        project_id: the owning project.
         amounts: metric → amount, in whole units; none once the thing is gone.
         events: metric → how many events there were altogether; such a total only grows, until it
             begins anew. Only for what somebody looks up, not in notifications.

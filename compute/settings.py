@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from atoll.config import setting
-from atoll.config.settings import address_complaint
+from atoll.config.settings import address_error
 
 SHUTDOWN_S_MAX = 600
 
@@ -57,7 +57,7 @@ class ComputeSettings:
         "",
         "The address for desktop VNC viewers, such as `0.0.0.0:5900`. The password is the "
         "console's token. Browser consoles do not need this.",
-        check=lambda address: address_complaint(address) if address else None,
+        check=lambda address: address_error(address) if address else None,
     )
     evacuates: bool = setting(
         True,

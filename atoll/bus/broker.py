@@ -150,7 +150,7 @@ class BrokerBus:
                 while True:
                     while subscription.letters:
                         letter = subscription.letters.popleft()
-                        nursery.start_soon(self._work, letter, handler)
+                        nursery.start_soon(self._handle_letter, letter, handler)
                     subscription.came = trio.Event()
                     await subscription.came.wait()
         finally:
@@ -159,7 +159,7 @@ class BrokerBus:
                 await self._link.run(_leave, subscription)
             self._tell_of_letters()
 
-    async def _work(self, letter: _Letter, handler: Handler) -> None:
+    async def _handle_letter(self, letter: _Letter, handler: Handler) -> None:
         """Handle one message, and confirm it when it is done."""
         raw = letter.raw
         properties = raw.properties
@@ -167,9 +167,9 @@ class BrokerBus:
         message = Message(properties["message_id"], subject, json.loads(raw.body))
         try:
             if "reply_to" in properties:
-                told = await answer(handler, message)
+                reply_body = await answer(handler, message)
                 replies = _replies(properties["reply_to"])
-                await self._send(replies, told, message.id, delivery_mode=_TRANSIENT)
+                await self._send(replies, reply_body, message.id, delivery_mode=_TRANSIENT)
             elif not await handle(handler, message):
                 await self._send(_DEAD, message.body, message.id)
             await self._link.run(_confirm, letter)

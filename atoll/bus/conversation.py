@@ -32,7 +32,7 @@ class _Question:
     """A question that this side asked."""
 
     is_over: trio.Event = field(default_factory=trio.Event)
-    told: Body | None = None
+    reply: Body | None = None
 
 
 class Conversation:
@@ -61,8 +61,8 @@ class Conversation:
         reasons: list[str] = []
         try:
             async with trio.open_nursery() as nursery:
-                for work in (self._wire.run, partial(self._receive, nursery)):
-                    nursery.start_soon(_until_end, work, reasons, nursery.cancel_scope)
+                for task in (self._wire.run, partial(self._receive, nursery)):
+                    nursery.start_soon(_until_end, task, reasons, nursery.cancel_scope)
         finally:
             self.ended.set()
             for question in self._asked.values():
@@ -89,9 +89,9 @@ class Conversation:
             del self._asked[number]
             if not asked.is_over.is_set():
                 self._wire.post("drop", number)
-        if asked.told is None:
+        if asked.reply is None:
             raise ConnectionResetError("the connection has ended")
-        return read_answer(asked.told)
+        return read_answer(asked.reply)
 
     async def _receive(self, nursery: trio.Nursery) -> None:
         while True:
@@ -110,7 +110,7 @@ class Conversation:
     def _hear(self, number: int, answer: Body) -> None:
         asked = self._asked.get(number)
         if asked is not None:  # otherwise the question was dropped
-            asked.told = answer
+            asked.reply = answer
             asked.is_over.set()
 
     def _begin(self, number: int, question: Body, size_bytes: int, nursery: trio.Nursery) -> None:
@@ -129,20 +129,20 @@ class Conversation:
     async def _tell(self, number: int, question: Body, size_bytes: int) -> None:
         try:
             with self._answering[number]:
-                told = await outcome(partial(self._answer, question), "the bus")
+                reply = await outcome(partial(self._answer, question), "the bus")
                 await self._wire.room()
-                self._wire.post("tell", number, told)
+                self._wire.post("tell", number, reply)
         finally:
             del self._answering[number]
             self._answering_bytes -= size_bytes
 
 
 async def _until_end(
-    work: Callable[[], Awaitable[None]], reasons: list[str], scope: trio.CancelScope
+    task: Callable[[], Awaitable[None]], reasons: list[str], scope: trio.CancelScope
 ) -> None:
     """Run one of the connection's tasks; when it ends, cancel the others."""
     try:
-        await work()
+        await task()
     except OSError as error:
         reasons.append(str(error) or type(error).__name__)
     scope.cancel()

@@ -43,10 +43,10 @@ async def answer(handler: Handler, message: Message) -> Body:
     return await outcome(partial(handler, message), message.subject)
 
 
-async def outcome(work: Callable[[], Awaitable[Body | None]], subject: str) -> Body:
+async def outcome(function: Callable[[], Awaitable[Body | None]], subject: str) -> Body:
     """Return the result or the error of some work, in the form that `read_answer` reads."""
     try:
-        return {"answer": json.loads(pack(await work()))}
+        return {"answer": json.loads(pack(await function()))}
     except Failure as failure:
         kinds = [kind.__name__ for kind in type(failure).__mro__]
         return {"failure": next(one for one in kinds if one in _KINDS), "message": str(failure)}

@@ -232,7 +232,7 @@ class _Agent:
         }
         while True:
             try:
-                told = await self._conversation.ask(question)
+                reply = await self._conversation.ask(question)
                 break
             except ConnectionError:
                 await trio.sleep_forever()  # until all tasks of the agent are cancelled
@@ -240,4 +240,4 @@ class _Agent:
                 log.warning("a message waits", subject=message.subject, reason=str(refusal))
                 await trio.sleep(RETRY_DELAY_S)
         if letter.is_call:
-            letter.settle(told)
+            letter.settle(reply)

@@ -44,17 +44,17 @@ class Link:
         self._is_closed = False
         self._failures = 0
 
-    async def run(self, work: Callable[..., T], *arguments: object) -> T:
-        """Call `work` with the connection as its first argument, and return its result.
+    async def run(self, function: Callable[..., T], *arguments: object) -> T:
+        """Call `function` with the connection as its first argument, and return its result.
 
-        On cancel: `work` finishes first. It never waits for the broker for longer than
+        On cancel: `function` finishes first. It never waits for the broker for longer than
         `BusSettings.deadline_s`.
 
         Raises:
             LostError: the broker is gone, or does not answer.
         """
         async with self._lock:
-            return await self._world.threads.run(self._run, work, *arguments)
+            return await self._world.threads.run(self._run, function, *arguments)
 
     async def wait_readable(self) -> None:
         """Wait until the broker sends something, or a heartbeat is due."""
@@ -67,14 +67,14 @@ class Link:
         self._is_closed = True
         self._drop()
 
-    def _run(self, work: Callable[..., T], *arguments: object) -> T:
+    def _run(self, function: Callable[..., T], *arguments: object) -> T:
         if self._is_closed:
             raise LostError("the bus is closed")
         try:
             if self._connection is None or not self._connection.connected:
                 self._drop()  # kombu would replace a broken connection and leave its socket open
                 self._connection = self._connect()
-            return work(self._connection, *arguments)
+            return function(self._connection, *arguments)
         except _FAILURES as error:
             self._drop()
             raise LostError(str(error) or type(error).__name__) from error

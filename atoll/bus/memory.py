@@ -62,8 +62,8 @@ class MemoryBus:
         task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
     ) -> None:
         """Handle notifications, for ever."""
-        work = _Worker(handler).do
-        await self.queues.listen(group, pattern, work, concurrency, task_status)
+        deliver = _Worker(handler).do
+        await self.queues.listen(group, pattern, deliver, concurrency, task_status)
 
     def _new_id(self) -> str:
         return self._world.random.randbytes(16).hex()

@@ -184,7 +184,7 @@ class Queues:
             task_status.started()
             async with trio.open_nursery() as nursery:
                 for _ in range(concurrency):
-                    nursery.start_soon(self._work, queue, deliver)
+                    nursery.start_soon(self._consume, queue, deliver)
 
     @contextmanager
     def _receiver(self, name: str) -> Iterator[_Queue]:
@@ -197,7 +197,7 @@ class Queues:
             queue.receivers -= 1
             queue.left_at = trio.current_time()
 
-    async def _work(self, queue: _Queue, deliver: Deliver) -> None:
+    async def _consume(self, queue: _Queue, deliver: Deliver) -> None:
         while True:
             letter = await queue.take()
             if letter.expires > trio.current_time():

@@ -45,7 +45,7 @@ class _Work:
     """A message that a handler is processing."""
 
     is_done: trio.Event = field(default_factory=trio.Event)
-    told: Body | None = None
+    reply: Body | None = None
 
 
 class _Receiver:
@@ -63,21 +63,21 @@ class _Receiver:
         If the connection breaks and the message is delivered again meanwhile, it is not started a
         second time.
         """
-        work = self._under_way.get(message.id)
-        if work is None:
-            work = self._under_way[message.id] = _Work()
-            self._nursery.start_soon(self._do, work, message, is_call)
-        await work.is_done.wait()
-        return work.told
+        delivery = self._under_way.get(message.id)
+        if delivery is None:
+            delivery = self._under_way[message.id] = _Work()
+            self._nursery.start_soon(self._do, delivery, message, is_call)
+        await delivery.is_done.wait()
+        return delivery.reply
 
-    async def _do(self, work: _Work, message: Message, is_call: bool) -> None:
+    async def _do(self, delivery: _Work, message: Message, is_call: bool) -> None:
         async with self._room:
             if is_call:
-                work.told = await answer(self._handler, message)
+                delivery.reply = await answer(self._handler, message)
             else:
                 await handle(self._handler, message)
         del self._under_way[message.id]
-        work.is_done.set()
+        delivery.is_done.set()
 
 
 class _Link:
@@ -204,12 +204,12 @@ class RemoteBus:
     async def call(self, address: str, body: Body, *, deadline_s: float) -> Body:
         """Return the answer of the receiver that serves an address."""
         question = {"call": address, "deadline_s": float(deadline_s)}
-        told = await self._send(question, body, deadline_s)
-        if told is None:
+        reply = await self._send(question, body, deadline_s)
+        if reply is None:
             raise CallTimeoutError(
                 f"{address} did not answer within {deadline_s:g} s{self._trouble()}."
             )
-        return read_answer(told)
+        return read_answer(reply)
 
     async def cast(self, address: str, body: Body) -> None:
         """Send a message to the receiver that serves an address."""

@@ -5,16 +5,16 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from atoll.config.setting import setting
-from atoll.config.settings import address_complaint, addresses_complaint
+from atoll.config.settings import address_error, addresses_error
 
 MESSAGE_LIFE_S = 86_400.0
 
 
-def _address_complaint(address: str) -> str | None:
-    return address_complaint(address) if address else None
+def _address_error(address: str) -> str | None:
+    return address_error(address) if address else None
 
 
-def _url_complaint(url: str) -> str | None:
+def _url_error(url: str) -> str | None:
     if url and not url.startswith(("amqp://", "amqps://")):
         return 'must be "amqp[s]://user:password@host/vhost", or empty for none'
     return None
@@ -28,18 +28,18 @@ class BusSettings:
         "",
         "RabbitMQ as amqp://user:password@host/vhost; several with `;` between them take over from "
         "each other. Empty needs no broker.",
-        check=_url_complaint,
+        check=_url_error,
     )
     listen: str = setting(
         "",
         "Where the built-in bus takes agents on other machines, as `host:port`; those on this one "
         "need nothing.",
-        check=_address_complaint,
+        check=_address_error,
     )
     homes: tuple[str, ...] = setting(
         (),
         "On machines without services of their own: the `bus.listen` of those that have them.",
-        check=addresses_complaint,
+        check=addresses_error,
     )
     host: str = setting(
         "",

@@ -9,7 +9,7 @@ from atoll.config.setting import setting
 MARIADB = "mariadb://"
 
 
-def _url_complaint(url: str) -> str | None:
+def _url_error(url: str) -> str | None:
     if url and not url.startswith(("postgresql://", "postgres://", MARIADB)):
         return 'must be "postgresql://user:password@host/database", "mariadb://…", or empty'
     if url.startswith(MARIADB) and not url.partition("://")[2].partition("?")[0].partition("/")[2]:
@@ -26,7 +26,7 @@ class DatabaseSettings:
         "PostgreSQL as postgresql://user:password@host/atoll, in which each service has a schema; "
         "or MariaDB as mariadb://user:password@host/atoll, where each has a database, such as "
         "`atoll_identity`. Empty keeps a SQLite file for each below the data folder.",
-        check=_url_complaint,
+        check=_url_error,
     )
     connections: int = setting(
         8, "Connections that each service may have open; more transactions wait.", low=1, high=1000

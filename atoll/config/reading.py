@@ -146,7 +146,7 @@ def load_config(
     """Read a TOML file, apply the flags, and check the result.
 
     Args:
-        path: of the file; without one all settings have their defaults.
+        path: the TOML file; without one all settings have their defaults.
         sections: section → dotted path of its dataclass.
         flags: flag → what it sets, as "section.setting" → value; later ones win.
 

@@ -12,12 +12,12 @@ MIB = 2**20
 GIB = 2**30
 
 
-def addresses_complaint(addresses: tuple[str, ...]) -> str | None:
+def addresses_error(addresses: tuple[str, ...]) -> str | None:
     """Return what is wrong with the first of some addresses that has a fault."""
-    return next(filter(None, map(address_complaint, addresses)), None)
+    return next(filter(None, map(address_error, addresses)), None)
 
 
-def address_complaint(address: str) -> str | None:
+def address_error(address: str) -> str | None:
     """Return what is wrong with a "host:port" address, or None."""
     host, colon, port = address.rpartition(":")
     if not colon or not host:
@@ -36,7 +36,7 @@ class ServerSettings:
     listen: str = setting(
         "127.0.0.1:8080",
         "Address of the S3 and Swift front doors, as host:port; port 0 takes a free one.",
-        check=address_complaint,
+        check=address_error,
     )
     workers: int = setting(
         0, "Worker processes that serve clients; 0 is one per core.", low=0, high=1024

@@ -107,7 +107,7 @@ async def serve_agents(context: RoleContext, bus: Bus, listeners: Sequence[Liste
     With a broker, agents connect to the broker instead.
 
     Args:
-        context: of the control process.
+        context: the control process's context.
         bus: the bus of the control process.
         listeners: listening sockets for agents on other machines.
 

@@ -43,7 +43,7 @@ async def renew(
     """Begin a new epoch in restored tables; return it.
 
     Args:
-        settings: which database the tables are in.
+        settings: the database that holds the tables.
         data: the folder with the database files, if there are any.
         world: provides clock and threads.
         reason: stored with the epoch, as information for operators.

@@ -126,8 +126,8 @@ async def _background(
     async with trio.open_nursery() as nursery:
         for name, service in services.items():
             for duty in service.duties:
-                work = partial(duty.run_once, opened[name])
-                chassis.duties.add(f"{name}.{duty.name}", work, interval_s=duty.interval_s)
+                run_duty = partial(duty.run_once, opened[name])
+                chassis.duties.add(f"{name}.{duty.name}", run_duty, interval_s=duty.interval_s)
             for address, answer in service.agents.items():
                 await nursery.start(chassis.bus.serve, address, partial(answer, opened[name]))
         nursery.start_soon(chassis.duties.run)

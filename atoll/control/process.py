@@ -71,8 +71,8 @@ async def main(context: RoleContext) -> None:
         context.ready()
         async with trio.open_nursery() as serving:
             for app, at in doors:
-                work = partial(serve, context, app, at, on_response=observer.on_response)
-                serving.start_soon(work)
+                server_task = partial(serve, context, app, at, on_response=observer.on_response)
+                serving.start_soon(server_task)
         nursery.cancel_scope.cancel()
 
 

@@ -8,20 +8,20 @@ from ipaddress import ip_network
 from pathlib import Path
 
 from atoll.config.setting import setting
-from atoll.config.settings import address_complaint
+from atoll.config.settings import address_error
 
 
-def _address_complaint(address: str) -> str | None:
-    return address_complaint(address) if address else None
+def _address_error(address: str) -> str | None:
+    return address_error(address) if address else None
 
 
-def _url_complaint(url: str) -> str | None:
+def _url_error(url: str) -> str | None:
     if url and not re.fullmatch(r"https?://[^/?#@\s]+", url):
         return 'must be "https://host" or "https://host:port", without a path'
     return None
 
 
-def _networks_complaint(networks: tuple[str, ...]) -> str | None:
+def _networks_error(networks: tuple[str, ...]) -> str | None:
     for one in networks:
         try:
             ip_network(one)
@@ -41,26 +41,26 @@ class ControlSettings:
         "",
         "The address of all services, each below its name (`/identity`, …). Empty is port 5000, "
         "identity's in OpenStack, on the host of `server.listen`.",
-        check=_address_complaint,
+        check=_address_error,
     )
     admin_listen: str = setting(
         "",
         "An address of their own for administrators, such as `10.0.0.1:5001`, with each service "
         "below its name: on all others the role `admin` counts for nothing.",
-        check=_address_complaint,
+        check=_address_error,
     )
     public_url: str = setting(
         "",
         "Where clients reach all services from outside, such as `https://cloud.example.org`, if a "
         "proxy stands before them: the catalog's public endpoints lead there. The store's own is "
         "`swift.storage_url`.",
-        check=_url_complaint,
+        check=_url_error,
     )
     trusted_proxies: tuple[str, ...] = setting(
         ("127.0.0.1", "::1"),
         "Addresses and networks of proxies whose `X-Forwarded-Proto` and `X-Forwarded-Host` count: "
         "links in answers follow them.",
-        check=_networks_complaint,
+        check=_networks_error,
     )
     policy_file: Path | None = setting(
         None,

@@ -107,7 +107,7 @@ class HttpClient:
         On cancel: it is unknown whether the server acted; the connection is closed.
 
         Args:
-            method: of HTTP.
+            method: the HTTP method.
             target: path and query, encoded.
             headers: all except Host and those that frame the body.
             body: bytes, or pieces of them.

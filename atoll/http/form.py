@@ -32,8 +32,8 @@ class PartBegins:
 
     Attributes:
         filename: the client's name for the file; None if the part is not a file.
-        content_type: of the part; empty if not given.
-        content_encoding: of the part; empty if not given.
+        content_type: the part's Content-Type; empty if not given.
+        content_encoding: the part's Content-Encoding; empty if not given.
     """
 
     name: str

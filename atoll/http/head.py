@@ -346,8 +346,8 @@ def _connection(fields: dict[bytes, bytes], version: str) -> tuple[bool, bool]:
     if connection is None:
         return version == "1.1", False
     options = [option.strip() for option in connection.lower().split(b",")]
-    said = b"keep-alive" in options
-    return b"close" not in options and (version == "1.1" or said), said
+    has_keep_alive = b"keep-alive" in options
+    return b"close" not in options and (version == "1.1" or has_keep_alive), has_keep_alive
 
 
 def _content_length(fields: dict[bytes, bytes], version: str) -> int | None:

@@ -20,9 +20,9 @@ class Loan(NamedTuple):
     """A lent connection.
 
     Attributes:
-        descriptor: of the socket, which does not block. The lender closes it.
+        descriptor: the non-blocking socket. The lender closes it.
         received: the beginning of the request's body, as it was sent.
-        size_bytes: of the request's body; None if it comes in chunks.
+        size_bytes: the request body's length; None if it comes in chunks.
     """
 
     descriptor: int

@@ -31,7 +31,7 @@ def mariadb_engines(url: str, schema: str, *, connections: int, deadline_s: floa
     """Return engines for a service's own database, which is created if it is missing.
 
     Args:
-        url: of a database; the service's database is named after it, followed by the service's
+        url: a database URL; the service's database is named after it, followed by the service's
             name.
         schema: the service's name.
         connections: the maximum number of open connections.

@@ -22,7 +22,7 @@ def open_engines(schema: Schema, settings: DatabaseSettings, data: Path, world: 
 
     Args:
         schema: the service's tables.
-        settings: which database, and its limits.
+        settings: the database and its limits.
         data: the data folder; SQLite's file is `sql/<service>.sqlite` in it.
         world: provides clock and disk.
     """

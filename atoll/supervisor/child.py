@@ -153,7 +153,7 @@ class Child:
         self._log.error("left behind, as the kernel does not let it end", pid=process.pid)
         if not self.instance.is_sole:
             (DataFolder(data).role_locks / f"{self.instance.name}.lock").unlink(missing_ok=True)
-        trio.lowlevel.spawn_system_task(_bury, process)
+        trio.lowlevel.spawn_system_task(_reap, process)
         return -signal.SIGKILL
 
     async def enter(self) -> None:
@@ -335,7 +335,7 @@ async def _start(order: Order, forks: Path | None) -> trio.Process | ForkedProce
     )
 
 
-async def _bury(process: trio.Process | ForkedProcess) -> None:
+async def _reap(process: trio.Process | ForkedProcess) -> None:
     """Wait for an abandoned process, so that it does not stay a zombie if it ever ends."""
     with suppress(OSError, ValueError):
         await process.wait()

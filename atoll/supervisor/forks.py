@@ -146,7 +146,7 @@ class _Forks:
 
     def __init__(self, listener: socket.socket) -> None:
         self._listener = listener
-        self._askers: dict[int, socket.socket] = {}
+        self._requesters: dict[int, socket.socket] = {}
         self._woken, waker = socket.socketpair()
         for sock in (self._woken, waker):
             sock.setblocking(False)
@@ -171,15 +171,15 @@ class _Forks:
                 self._take_order()
 
     def _take_order(self) -> None:
-        asker, _ = self._listener.accept()
-        data, descriptors, _, _ = socket.recv_fds(asker, ORDER_SIZE_BYTES_MAX, DESCRIPTORS_MAX)
+        requester, _ = self._listener.accept()
+        data, descriptors, _, _ = socket.recv_fds(requester, ORDER_SIZE_BYTES_MAX, DESCRIPTORS_MAX)
         if not data:
-            asker.close()  # the asker gave up
+            requester.close()  # the asker gave up
             return
         ours, theirs = socket.socketpair()
         pid = os.fork()
         if not pid:
-            for sock in (asker, self._listener, *self._askers.values(), ours, theirs):
+            for sock in (requester, self._listener, *self._requesters.values(), ours, theirs):
                 sock.close()
             self._become(json.loads(data), descriptors)
         theirs.close()
@@ -188,8 +188,8 @@ class _Forks:
             ours.recv(1)
         for descriptor in descriptors:
             os.close(descriptor)
-        self._askers[pid] = asker
-        _tell(asker, pid)
+        self._requesters[pid] = requester
+        _tell(requester, pid)
 
     def _become(self, arguments: list[str], descriptors: list[int]) -> None:
         """Run the role in this process, until it ends."""
@@ -220,18 +220,18 @@ class _Forks:
 
     def _tell_ends(self) -> None:
         """Report the exit code of each process that has ended."""
-        while self._askers:
+        while self._requesters:
             pid, status = os.waitpid(-1, os.WNOHANG)
             if not pid:
                 return
-            asker = self._askers.pop(pid)
-            _tell(asker, os.waitstatus_to_exitcode(status))
-            asker.close()
+            requester = self._requesters.pop(pid)
+            _tell(requester, os.waitstatus_to_exitcode(status))
+            requester.close()
 
 
-def _tell(asker: socket.socket, number: int) -> None:
+def _tell(requester: socket.socket, number: int) -> None:
     try:
-        asker.send(json.dumps(number).encode())
+        requester.send(json.dumps(number).encode())
     except (BrokenPipeError, ConnectionResetError):
         return  # the asker is gone
 

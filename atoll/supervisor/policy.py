@@ -79,7 +79,7 @@ class Life:
 
         Args:
             now_s: monotonic time.
-            exit_code: of the process, negative for a signal. Zero counts as a death, too, because a
+            exit_code: negative for a signal. Zero counts as a death, too, because a
                 role must not end unless it is asked to stop.
             stopping: whether it was asked to stop.
             settings: how long to wait.

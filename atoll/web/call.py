@@ -34,7 +34,7 @@ class Call(Generic[B]):
         path: the values in the path by name.
         query: the query parameters.
         body: the request's JSON as the route's model.
-        page: which part of a listing is requested.
+        page: the requested page of a listing.
         version: the negotiated microversion.
         request_id: the id that the response and every log line about the request carry.
         rule: the rule of the route's permission.

@@ -95,7 +95,7 @@ def _members(data: bytes) -> list[str]:
     """Return the names of a JSON object's members; empty if it is not an object."""
     check_json(data)
     try:
-        told: Any = from_json(data)
+        document: Any = from_json(data)
     except ValueError:
         return []
-    return list(told) if isinstance(told, dict) else []
+    return list(document) if isinstance(document, dict) else []

@@ -74,10 +74,13 @@ class Microversions:
 
     def headers(self, version: Microversion) -> dict[str, str]:
         """Return the headers that tell a client which version was used."""
-        told = {HEADER: f"{self.kind} {version}", "vary": HEADER}
+        response_headers = {HEADER: f"{self.kind} {version}", "vary": HEADER}
         if self.old_header:
-            told |= {self.old_header: str(version), "vary": f"{HEADER}, {self.old_header}"}
-        return told
+            response_headers |= {
+                self.old_header: str(version),
+                "vary": f"{HEADER}, {self.old_header}",
+            }
+        return response_headers
 
     def _wanted(self, headers: Mapping[str, str]) -> str:
         for one in headers.get(HEADER, "").split(","):

@@ -25,7 +25,7 @@ class Reply:
     """The answer to a request.
 
     Attributes:
-        status: of HTTP.
+        status: the HTTP status.
         headers: lower-case name → value.
         body: the whole body.
     """
@@ -71,7 +71,7 @@ class Operations:
 
         Args:
             service: the service's name, such as "compute".
-            method: of HTTP.
+            method: the HTTP method.
             path: below the service's root, encoded, with its query.
             token: the user's.
             body: pieces of bytes; or a request with an unread body, whose connection the service
@@ -86,7 +86,7 @@ class Operations:
             ClientDisconnect: the pieces ended with that, so there is no answer.
         """
         target, _, query = f"/{service}{path}".partition("?")
-        told = {"host": "localhost", "x-auth-token": token, **(headers or {})}
+        all_headers = {"host": "localhost", "x-auth-token": token, **(headers or {})}
         scope: dict[str, Any] = {
             "type": "http",
             "asgi": {"version": "3.0"},
@@ -103,14 +103,14 @@ class Operations:
         }
         if client is not None:
             scope |= {name: client.scope[name] for name in ("client", "scheme", "server")}
-            told["host"] = client.headers.get("host", "localhost")
-            told["x-openstack-request-id"] = client.scope["atoll"]["request_id"]
+            all_headers["host"] = client.headers.get("host", "localhost")
+            all_headers["x-openstack-request-id"] = client.scope["atoll"]["request_id"]
         if isinstance(body, Request):
             if LEND in body.scope:
                 scope[LEND] = body.scope[LEND]
             body = body.stream()
         scope["headers"] = [
-            (name.encode(), value.encode("latin-1")) for name, value in told.items()
+            (name.encode(), value.encode("latin-1")) for name, value in all_headers.items()
         ]
         sent: list[Message] = []
 

@@ -28,7 +28,7 @@ class Limits:
 
     Attributes:
         body_size_bytes_max: a longer body gets 413.
-        requests_per_minute_max: of one caller to this operation; more get 429. 0 means no limit.
+        requests_per_minute_max: per caller and operation; more get 429. 0 means no limit.
         deadline_s: after this time the work is cancelled and the response is 503.
     """
 
@@ -45,7 +45,7 @@ class Route(Generic[S, B]):
     """One operation.
 
     Attributes:
-        method: of HTTP. GET also answers HEAD.
+        method: the HTTP method. GET also answers HEAD.
         path: below the service's root, such as "/v3/users/{user_id}".
         handler: performs the operation; the first line of its docstring appears in the reference.
         permission: the permission that the caller needs: a key of the service's permissions.

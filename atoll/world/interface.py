@@ -260,13 +260,13 @@ class Network(Protocol):
 class Threads(Protocol):
     """Runs blocking work."""
 
-    async def run(self, work: Callable[..., T], *arguments: object) -> T:
+    async def run(self, function: Callable[..., T], *arguments: object) -> T:
         """Run blocking work in a thread and return its result.
 
         On cancel: the work finishes first, and its result is lost.
         """
 
-    async def run_apart(self, work: Callable[..., T], *arguments: object) -> T:
+    async def run_apart(self, function: Callable[..., T], *arguments: object) -> T:
         """Run work that may never end, such as that of a disk, and return its result.
 
         It costs half as much as `run`. The work must not use `trio.from_thread`.

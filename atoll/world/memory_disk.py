@@ -325,7 +325,7 @@ class MemoryDisk:
 
         Args:
             rng: decides what is lost.
-            keep: which paths belong to the disk that lost its power.
+            keep: selects the paths on the disk that lost its power.
         """
         for path in sorted({*self.files, *self.durable}):
             if not keep(path):

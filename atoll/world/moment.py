@@ -18,7 +18,7 @@ class Moment:
     Attributes:
         wall_ms: physical time since 1970. It may jump in either direction.
         steady_ms: time on the monotonic clock; it can be compared within one boot.
-        boot: which start of which machine that was; empty if the system does not tell.
+        boot: the machine's boot id; empty if the system has none.
     """
 
     wall_ms: int

@@ -535,11 +535,11 @@ class TrioThreads:
     def __init__(self, limiter: trio.CapacityLimiter | None = None) -> None:
         self._limiter = limiter
 
-    async def run(self, work: Callable[..., T], *arguments: object) -> T:
+    async def run(self, function: Callable[..., T], *arguments: object) -> T:
         """Run blocking work in a thread."""
-        return await trio.to_thread.run_sync(work, *arguments, limiter=self._limiter)
+        return await trio.to_thread.run_sync(function, *arguments, limiter=self._limiter)
 
-    async def run_apart(self, work: Callable[..., T], *arguments: object) -> T:
+    async def run_apart(self, function: Callable[..., T], *arguments: object) -> T:
         """Run blocking work in a thread; on cancel the thread goes on without supervision.
 
         Every write passes here. `trio.to_thread` would take twice the CPU time, because it names
@@ -554,7 +554,7 @@ class TrioThreads:
             await limiter.acquire_on_behalf_of(errand)
         try:
             trio.lowlevel.start_thread_soon(
-                partial(copy_context().run, work, *arguments), errand.report
+                partial(copy_context().run, function, *arguments), errand.report
             )
         except BaseException:
             limiter.release_on_behalf_of(errand)

@@ -18,7 +18,7 @@ class SharedRegion:
     """A mapped file with a lock, which the kernel releases when its holder dies.
 
     Args:
-        path: of the file, which is created if missing.
+        path: the file, which is created if missing.
 
     Raises:
         OSError: the file cannot be created or opened.

@@ -145,10 +145,10 @@ class MemoryNetwork:
 class InlineThreads:
     """Runs blocking work in the calling task, because in memory nothing blocks."""
 
-    async def run(self, work: Callable[..., T], *arguments: object) -> T:
+    async def run(self, function: Callable[..., T], *arguments: object) -> T:
         """Do the work after a checkpoint."""
         await trio.lowlevel.checkpoint()
-        return work(*arguments)
+        return function(*arguments)
 
     run_apart = run
 

@@ -19,7 +19,7 @@ from atoll.commands import data_option
 def host(url: str, data: Path, bus: str, name: str) -> None:
     """Have the node in DIR run servers for the cloud at URL, such as http://10.0.0.1:5000."""
     from atoll.bus.settings import BusSettings
-    from atoll.config.settings import address_complaint
+    from atoll.config.settings import address_error
     from atoll.control.location import Home, Host, become_host, read_host
     from atoll.errors import OperatorError
     from atoll.world import real_world
@@ -35,7 +35,7 @@ def host(url: str, data: Path, bus: str, name: str) -> None:
         raise OperatorError("--name must be letters, digits, dots and hyphens, 64 at most")
     if before and before.name != name:
         raise OperatorError(f"this host is {before.name}; its servers know it by that name")
-    if not read_config(data)[BusSettings].url and (complaint := address_complaint(bus)):
+    if not read_config(data)[BusSettings].url and (complaint := address_error(bus)):
         raise OperatorError(f"--bus {complaint}")
     address = read_node(disk, data).address.rpartition(":")[0].strip("[]")
     if not address:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from atoll.config import setting
-from atoll.config.settings import addresses_complaint
+from atoll.config.settings import addresses_error
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,5 +42,5 @@ class CacheSettings:
     servers: tuple[str, ...] = setting(
         (),
         "Addresses of memcached servers, each as host:port; none for no cache.",
-        check=addresses_complaint,
+        check=addresses_error,
     )

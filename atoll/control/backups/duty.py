@@ -110,7 +110,7 @@ def copy_tables(context: RoleContext, chassis: Chassis, url: str) -> None:
     """Copy the tables from now on, if they are our own SQLite files.
 
     Args:
-        context: of the control process.
+        context: the control process's context.
         chassis: provides duties, store and epoch.
         url: the address of all services, for other machines.
     """
