@@ -73,6 +73,7 @@ async def test_a_copied_cookie_opens_nothing_elsewhere(small: DashboardCloud) ->
         assert answer.status == status, named
 
 
+@pytest.mark.process
 async def test_a_console_is_opened_by_our_own_page_alone(cloud: DashboardCloud) -> None:
     server_id, browser = await cloud.new_server("web"), await cloud.signed_in()
     assert "token" not in (await browser.get(f"servers/{server_id}/console")).html
@@ -142,6 +143,7 @@ async def test_whatever_is_put_into_any_field_stays_text(cloud: DashboardCloud) 
     assert len(tried) > 70
 
 
+@pytest.mark.process
 async def test_downloads_run_nothing(cloud: DashboardCloud) -> None:
     await cloud.new_server(MARKUP)
     get = (await cloud.signed_in()).get

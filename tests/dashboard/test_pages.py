@@ -42,6 +42,7 @@ async def test_signing_in_and_out(small: DashboardCloud) -> None:
     assert (await browser.get("objects")).title == "Sign in to Atoll", "the token has ended"
 
 
+@pytest.mark.process
 async def test_a_server_from_the_form_to_its_end(cloud: DashboardCloud) -> None:
     get = (await cloud.signed_in()).get
     (await get("servers")).says("Start your first server")
@@ -71,6 +72,7 @@ async def test_a_server_from_the_form_to_its_end(cloud: DashboardCloud) -> None:
     await (await asking.press("Delete www")).becomes("Start your first server")
 
 
+@pytest.mark.process
 async def test_a_failed_server_is_found_among_many_and_started_again(
     cloud: DashboardCloud, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -96,6 +98,7 @@ async def test_an_image_gets_the_size_that_it_needs(cloud: DashboardCloud) -> No
     (await form.press("Create server", image=hungry)).says("Flavor 2 vCPUs, 4 GB")
 
 
+@pytest.mark.process
 async def test_volumes_snapshots_and_backups(cloud: DashboardCloud) -> None:
     server_id = await cloud.new_server("web")
     get = (await cloud.signed_in()).get
@@ -129,6 +132,7 @@ async def test_images(cloud: DashboardCloud) -> None:
     (await (await page.delete("tiny")).delete("other")).says("No images yet")
 
 
+@pytest.mark.process
 async def test_networks_addresses_and_rules(cloud: DashboardCloud) -> None:
     server_id = await cloud.new_server("web")
     get = (await cloud.signed_in()).get
@@ -186,6 +190,7 @@ async def test_the_network_tab_ignores_ports_that_only_claim_the_server(
     assert forged["id"] not in page.html
 
 
+@pytest.mark.process
 async def test_balancers(cloud: DashboardCloud) -> None:
     await cloud.new_server("web")
     get = (await cloud.signed_in()).get
@@ -242,6 +247,7 @@ async def test_credentials_and_passwords(small: DashboardCloud) -> None:
     assert (await page.press("Sign in", password="s3cret")).title == "Overview"
 
 
+@pytest.mark.process
 async def test_users_quotas_hosts_and_audit(cloud: DashboardCloud) -> None:
     get = (await cloud.signed_in("admin")).get
     project = await (await get("operator/users/projects")).press("Create project", name="pier")
