@@ -47,7 +47,7 @@ def _list(walk: Any, path: str, name: str, cpu_s: Callable[[], float]) -> Iterat
     walk.page.goto("about:blank")
     begin_s = cpu_s()
     for _ in range(LOADS):
-        assert "Show the next ones" in walk.page.request.get(walk.url + path).text()
+        assert "Show more" in walk.page.request.get(walk.url + path).text()
     yield value_row(f"{name}, server CPU ms", (cpu_s() - begin_s) * 1000 / LOADS, at_most=20)
 
 
