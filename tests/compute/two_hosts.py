@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from tests.cloud.running_cloud import RunningCloud, wait_for
+from tests.cloud.running_cloud import ATOLL, RunningCloud, wait_for
 from tests.compute.real_cloud import FLAGS, end, is_over
 
 ONE, TWO = "198.18.0.1", "198.18.0.2"
@@ -97,9 +97,12 @@ class TwoHosts:
 
 
 @contextmanager
-def two_hosts(folder: Path, *flags: str, devices_of_two: int = 0) -> Iterator[TwoHosts]:
+def two_hosts(
+    folder: Path, *flags: str, devices_of_two: int = 0, program: list[str] = ATOLL
+) -> Iterator[TwoHosts]:
     """Have both hosts running, with further flags of `atoll up`."""
     hosts = TwoHosts(folder, flags)
+    hosts.one.program = hosts.two.program = program
     try:
         hosts.found(devices_of_two)
         yield hosts
