@@ -173,7 +173,7 @@ COMMANDS: Mapping[str, tuple[str, str]] = MappingProxyType(
         ),
         "cluster": (
             "storage.fleet.node_cli:cluster_group",
-            "Create a cluster of several machines.",
+            "Create a cluster of several machines, and back up its keys.",
         ),
         "node": (
             "storage.fleet.node_cli:node_group",

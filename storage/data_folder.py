@@ -47,6 +47,11 @@ class StorageFolder:
         return self.root / "users.toml"
 
     @property
+    def keys_backed_up(self) -> Path:
+        """The fingerprint of the keys in the last backup; absent if there was none."""
+        return self.root / "keys-backed-up"
+
+    @property
     def credentials(self) -> Path:
         """Shell variables for clients."""
         return self.root / "credentials.env"

@@ -22,6 +22,8 @@ FORMAT_VERSION = 2
 _DESCRIPTION = "device.json"
 _FAILED = "failed"
 _INDEX = "index"
+DEVICE_ENTRIES = frozenset((_DESCRIPTION, _INDEX))
+"""A folder with any of these is, or was, a device."""
 _NEVER_THERE = "touched"
 _REASON_BYTES_MAX = 4096
 LOOKS_FAILED_MAX = 6

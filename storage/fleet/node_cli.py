@@ -11,6 +11,7 @@ import click
 from atoll.commands import data_option
 from storage.fleet.device_cli import timeout_option
 from storage.fleet.host_cli import empty_host, host
+from storage.fleet.keys_cli import backup_keys, restore_keys
 
 UNIT = """\
 [Unit]
@@ -74,7 +75,11 @@ _zone_option = click.option(
 
 @click.group("cluster")
 def cluster_group() -> None:
-    """Create a cluster of several machines."""
+    """Create a cluster of several machines, and back up its keys."""
+
+
+cluster_group.add_command(backup_keys)
+cluster_group.add_command(restore_keys)
 
 
 @cluster_group.command()

@@ -24,6 +24,7 @@ def status(data: Path, as_json: bool) -> None:
     from atoll.status import status_lines
     from atoll.supervisor.answer import ask
     from atoll.world import real_world
+    from storage.fleet.key_backup import backup_warning
     from storage.fleet.status import fleet_lines
     from storage.fleet.status_query import look_at_fleet
     from storage.node.running import find_node, keep_quiet, read_config
@@ -40,10 +41,12 @@ def status(data: Path, as_json: bool) -> None:
         try:
             root = find_node(data).root
             fleet = trio.run(look_at_fleet, world, root, read_config(root))
+            warning = backup_warning(world.disk, folder.root)
         except (OperatorError, ConnectionError) as error:  # it is just starting or stopping
             lines.append(f"the fleet cannot be seen: {error}")
         else:
             answer["fleet"] = fleet
-            lines += ["", *fleet_lines(fleet)]
+            answer["warnings"] = [warning] if warning else []
+            lines += ["", *fleet_lines(fleet), *(f"warning: {one}" for one in answer["warnings"])]
     for line in [json.dumps(answer, indent=2)] if as_json else lines:
         click.echo(line)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 from pathlib import Path
 
@@ -11,11 +12,11 @@ from atoll.errors import RefusedError
 from atoll.log import get_logger
 from atoll.registry import VARIABLES, load
 from atoll.roles import Bootstrap, RoleInstance
-from atoll.world import DiskFullError, World
+from atoll.world import Disk, DiskFullError, World
 from atoll.world.own_address import reachable
 from storage.auth.users_file import User, create_users_file, read_users_file
 from storage.data_folder import StorageFolder
-from storage.device.folder import DeviceFolder
+from storage.device.folder import DEVICE_ENTRIES, DeviceFolder
 from storage.placement.first_rings import (
     FIRST_RING,
     RingPlace,
@@ -43,12 +44,11 @@ def prepare(config: Config, data: Path, world: World) -> Bootstrap:
         RefusedError: the existing files contradict the configuration.
     """
     folder = StorageFolder(data)
+    refuse_lost_cluster(world.disk, data)
     for path in (data, folder.rings, folder.devices):
         world.disk.make_folder(path)
     if not is_complete(world.disk, folder.rings):
         _make_store(config, folder, world)
-    elif read_cluster(world.disk, data) is None:
-        raise RefusedError(f"{data}: there are rings, but no cluster; its file is lost")
     identity = read_node(world.disk, data)
     rings = read_rings(world.disk, folder.rings)
     if not identity.address:
@@ -57,6 +57,27 @@ def prepare(config: Config, data: Path, world: World) -> Bootstrap:
     numbers = sorted(number for number, one in rings.devices.items() if identity.owns(one))
     screen = start_screen(config, folder, world, listen=config[ServerSettings].listen)
     return Bootstrap(_instances(config, numbers, identity), screen)
+
+
+def refuse_lost_cluster(disk: Disk, data: Path) -> None:
+    """Refuse a folder that has rings or devices, but no `cluster.json`.
+
+    New secrets would not find or decrypt the data, and would hide that the real ones are missing.
+
+    Raises:
+        RefusedError: the file is lost.
+    """
+    if read_cluster(disk, data) is not None:
+        return
+    nodes = [data / name for name in disk.entries(data) if re.fullmatch(r"node-\d+", name)]
+    for folder in map(StorageFolder, (data, *nodes)):
+        names = [name for name in disk.entries(folder.devices) if re.fullmatch(r"d\d+", name)]
+        is_used = any(set(disk.entries(folder.devices / name)) & DEVICE_ENTRIES for name in names)
+        if is_used or is_complete(disk, folder.rings):
+            raise RefusedError(
+                f"{data}: there are {'devices' if is_used else 'rings'}, but no cluster; its file "
+                "is lost; copy cluster.json from another node, or run: atoll cluster restore-keys"
+            )
 
 
 def _make_store(config: Config, folder: StorageFolder, world: World) -> None:

@@ -42,7 +42,7 @@ from storage.placement.first_rings import (
 from storage.placement.node_file import NodeIdentity, read_node, rpc_address, write_node
 from storage.placement.rings import Rings, check_successor, read_rings, write_rings
 from storage.placement.rings_file import RingsFile, read_epoch
-from storage.processes.bootstrap import check_request, start_screen
+from storage.processes.bootstrap import check_request, refuse_lost_cluster, start_screen
 
 COPIES = 3
 WATCH_INTERVAL_S = 1.0
@@ -57,6 +57,7 @@ def prepare(config: Config, data: Path, world: World) -> Bootstrap:
         RefusedError: the existing files contradict the configuration.
     """
     folder, of_all = StorageFolder(data), DataFolder(data)
+    refuse_lost_cluster(world.disk, data)
     known = read_nodes(of_all.nodes)
     for path in (data, folder.rings):
         world.disk.make_folder(path)
