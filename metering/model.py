@@ -211,7 +211,7 @@ rollups = Table(
 
 
 class TallyRow(TypedDict):
-    """A row of `tallies`."""
+    """The accounting state of a metered resource: its changes, and the ledger's progress."""
 
     resource_id: str
     kind: str

@@ -63,7 +63,7 @@ class _Task(Record):
 
     @property
     def creates(self) -> set[str]:
-        """The ids of the objects that do not exist if this task fails."""
+        """The ids of the disks, backups or image files that this task creates."""
         return set()
 
     @property
@@ -85,7 +85,7 @@ class NewDisk(_Task):
 
     @property
     def creates(self) -> set[str]:
-        """The disk."""
+        """The id of the new disk."""
         return {self.disk_id}
 
 
@@ -111,7 +111,7 @@ class Clone(NewDisk):
 
     @property
     def reads(self) -> set[str]:
-        """The source."""
+        """The id of the disk that is cloned."""
         return {self.source_id}
 
 
@@ -127,12 +127,12 @@ class CloneTogether(_Task):
 
     @property
     def creates(self) -> set[str]:
-        """The clones."""
+        """The ids of the new clones."""
         return set(self.sources)
 
     @property
     def reads(self) -> set[str]:
-        """The sources."""
+        """The ids of the disks that are cloned."""
         return set(self.sources.values())
 
 
@@ -164,7 +164,7 @@ class Restore(NewDisk):
 
     @property
     def reads(self) -> set[str]:
-        """The backup."""
+        """The id of the backup that is restored."""
         return {self.archive.id}
 
 
@@ -223,12 +223,12 @@ class BackUp(_Task):
 
     @property
     def creates(self) -> set[str]:
-        """The backup."""
+        """The id of the new backup."""
         return {self.archive.id}
 
     @property
     def reads(self) -> set[str]:
-        """The disk, and the chunks of the project."""
+        """The ids of the disk to back up and of the project, whose backups share chunks."""
         return {self.disk_id, self.archive.project_id}
 
 
@@ -241,7 +241,7 @@ class DeleteBackup(_Task):
 
     @property
     def writes(self) -> set[str]:
-        """The backup, and the chunks of the project."""
+        """The ids of the backup to delete and of the project, whose backups share chunks."""
         return {self.archive.id, self.archive.project_id}
 
 
@@ -256,12 +256,12 @@ class Pack(_Task):
 
     @property
     def creates(self) -> set[str]:
-        """The file."""
+        """The id of the image whose file this task writes."""
         return {self.image_id}
 
     @property
     def reads(self) -> set[str]:
-        """The disk."""
+        """The id of the disk that is written to the image file."""
         return {self.disk_id}
 
 
@@ -274,7 +274,7 @@ class DeletePacked(_Task):
 
     @property
     def writes(self) -> set[str]:
-        """The file."""
+        """The id of the image whose file this task deletes."""
         return {self.image_id}
 
 

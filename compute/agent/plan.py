@@ -122,7 +122,7 @@ def plan(desired: Guest | None, observed: Found | None, desired_for_s: float) ->
 
 
 def _start(desired: Guest, observed: Found | None) -> list[Step]:
-    """Start a guest that has no process, if a new start was requested or it crashed."""
+    """Return the step that starts a guest without a process, if it was requested or may restart."""
     is_fresh = observed is None or observed.starts < desired.starts
     if desired.power is not Power.OFF and (is_fresh or desired.restarts):
         return [Start(desired)]

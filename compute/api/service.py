@@ -69,7 +69,7 @@ async def _handle_extension(compute: Compute, message: Message) -> None:
 
 
 async def _no_defaults(_context: ServiceContext, _compute: Compute) -> None:
-    """Create no defaults other than flavors."""
+    """Do nothing; the default for the hook that creates a new cloud's image and key pairs."""
     await trio.lowlevel.checkpoint()
 
 

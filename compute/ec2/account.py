@@ -146,16 +146,16 @@ class Account:
         return [await self.find(kind, one) for one in dict.fromkeys(short_ids)]
 
     async def facts(self, name: Fact) -> Mapping[str, str]:
-        """Return one fact for all of the project's resources that have it, by UUID."""
+        """Return one EC2-only attribute for the project's resources that have it, by UUID."""
         return await self.ec2.database.read(records.read_facts, self.project_id, name)
 
     async def facts_of(self, resource_ids: Iterable[str], name: Fact) -> Mapping[str, str]:
-        """Return one fact for those of the given resources that have it, by UUID."""
+        """Return one EC2-only attribute for those of the given resources that have it, by UUID."""
         unique_ids = sorted(set(resource_ids))
         return await self.ec2.database.read(records.facts_of, unique_ids, name)
 
     async def set_facts(self, name: Fact, values: Mapping[str, str]) -> None:
-        """Store one fact for some resources, given its values by UUID."""
+        """Store one EC2-only attribute for some resources, given its values by UUID."""
         if values:
             await self.ec2.database.write(records.set_facts, self.project_id, name, values)
 
@@ -192,7 +192,7 @@ class Account:
             await self.ec2.database.write(records.set_tags, self.project_id, short_ids, tags)
 
     async def forget(self, short_id: str, resource_id: str = "", *names: Fact) -> None:
-        """Delete the tags of a deleted resource, and the named facts."""
+        """Delete the tags of a deleted resource, and the named EC2-only attributes."""
 
         def run(connection: Connection) -> None:
             records.remove_tags(connection, self.project_id, [short_id])

@@ -82,7 +82,7 @@ async def open_ec2(context: ServiceContext) -> AsyncIterator[Ec2]:
 
 
 async def purge(ec2: Ec2, project_id: str) -> None:
-    """Delete the tags and facts of a project's resources."""
+    """Delete the tags and EC2-only attributes of a project's resources."""
     await ec2.database.write(records.purge, project_id)
 
 

@@ -1,4 +1,4 @@
-"""EC2's own tables: short ids, tags, and facts that the native services cannot store."""
+"""EC2's own tables: short ids, tags, and attributes that the native services cannot store."""
 
 from __future__ import annotations
 

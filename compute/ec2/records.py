@@ -45,7 +45,7 @@ def read_rows(
 
 
 def read_facts(connection: Connection, project_id: str, name: Fact) -> dict[str, str]:
-    """Return one fact for all of a project's resources that have it, by UUID."""
+    """Return one EC2-only attribute for all of a project's resources that have it, by UUID."""
     matches = (facts.c.project_id == project_id) & (facts.c.name == name.value)
     return {row["resource_id"]: row["value"] for row in read_rows(connection, facts, matches)}
 
@@ -57,7 +57,7 @@ def sources(connection: Connection) -> dict[str, tuple[str, str]]:
 
 
 def facts_of(connection: Connection, resource_ids: Sequence[str], name: Fact) -> dict[str, str]:
-    """Return one fact for those of the given resources that have it, by UUID."""
+    """Return one EC2-only attribute for those of the given resources that have it, by UUID."""
     values: dict[str, str] = {}
     for start in range(0, len(resource_ids), AT_ONCE_MAX):
         is_in_batch = facts.c.resource_id.in_(resource_ids[start : start + AT_ONCE_MAX])
@@ -69,7 +69,7 @@ def facts_of(connection: Connection, resource_ids: Sequence[str], name: Fact) ->
 def set_facts(
     connection: Connection, project_id: str, name: Fact, values: Mapping[str, str]
 ) -> None:
-    """Store one fact for some resources, replacing older values."""
+    """Store one EC2-only attribute for some resources, replacing older values."""
     forget(connection, values, name)
     rows: list[FactRow] = [
         {"resource_id": id_, "name": name.value, "project_id": project_id, "value": value}
@@ -80,7 +80,7 @@ def set_facts(
 
 
 def forget(connection: Connection, resource_ids: Iterable[str], *names: Fact) -> None:
-    """Delete the named facts of some resources."""
+    """Delete the named EC2-only attributes of some resources."""
     is_named = facts.c.resource_id.in_(list(resource_ids))
     matches = is_named & facts.c.name.in_([name.value for name in names])
     connection.execute(delete(facts).where(matches))
@@ -132,6 +132,6 @@ def remove_tags(
 
 
 def purge(connection: Connection, project_id: str) -> None:
-    """Delete all tags and facts of a project."""
+    """Delete all tags and EC2-only attributes of a project."""
     for table in (tags, facts):
         connection.execute(delete(table).where(table.c.project_id == project_id))

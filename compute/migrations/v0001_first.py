@@ -222,7 +222,7 @@ def _make_interface() -> None:
 
 
 def upgrade() -> None:
-    """Create the tables."""
+    """Create the compute service's initial tables."""
     _make_ended()
     _make_flavor()
     _make_host()
@@ -237,7 +237,7 @@ def upgrade() -> None:
 
 
 def downgrade() -> None:
-    """Drop the tables."""
+    """Drop the compute service's initial tables."""
     for table in (
         "interface",
         "flavor_access",

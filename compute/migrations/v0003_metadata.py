@@ -21,10 +21,10 @@ COLUMNS: Columns = {
 
 
 def upgrade() -> None:
-    """Add the columns, empty."""
+    """Add the servers' columns for metadata, passwords and first-boot reports."""
     add_columns(COLUMNS)
 
 
 def downgrade() -> None:
-    """Drop the columns."""
+    """Drop the servers' columns for metadata, passwords and first-boot reports."""
     drop_columns(COLUMNS)

@@ -8,7 +8,7 @@ down_revision = "0004"
 
 
 def upgrade() -> None:
-    """Create the table."""
+    """Create the table for the key that decrypts EC2 bundles."""
     op.create_table(
         "bundle_key",
         sa.Column("id", sa.Integer(), nullable=False),
@@ -18,5 +18,5 @@ def upgrade() -> None:
 
 
 def downgrade() -> None:
-    """Drop the table."""
+    """Drop the table for the key that decrypts EC2 bundles."""
     op.drop_table("bundle_key")

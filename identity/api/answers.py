@@ -18,7 +18,7 @@ QUERY_STYLE = QueryStyle(
 
 
 class Plain(Resource):
-    """A resource with the usual operations, in Keystone's format."""
+    """A resource whose list, create, show, update and delete routes use Keystone's format."""
 
     __slots__ = ()
 

@@ -197,7 +197,7 @@ class NewEndpoint(EndpointChanges):
 
 
 class Scoped(BaseModel):
-    """The data of a login; `identity.service.login` reads it."""
+    """The `auth.identity` object of a token request: the methods, and each one's credentials."""
 
     model_config = ConfigDict(extra="allow", strict=True)
 
@@ -205,7 +205,7 @@ class Scoped(BaseModel):
 
 
 class Auth(BaseModel):
-    """A login."""
+    """The `auth` object of a token request: the credentials and the requested scope."""
 
     model_config = ConfigDict(extra="allow", strict=True)
 

@@ -140,7 +140,7 @@ def _own_key(tx: Transaction, call: Call[None]) -> AccessKey:
 
 
 def _is_within_delegation(call: Call[Any], key: AccessKey) -> bool:
-    """Return whether the caller's token is not delegated, or has the same limits as a key."""
+    """Return whether the caller's token is undelegated, or has the key's delegation and project."""
     claim = claim_of(call)
     limits = (claim.delegation_id, call.caller.project_id)
     return not claim.is_delegated or (key.delegation_id, key.project_id) == limits
@@ -159,7 +159,7 @@ def _show_key(call: Call[Any], key: AccessKey) -> Json:
 
 
 class Signed(BaseModel):
-    """A signed request as described by another service. It has one of three names in the body."""
+    """A request to check the signature of an EC2 or S3 request that another service received."""
 
     model_config = ConfigDict(extra="allow")
 
@@ -169,7 +169,7 @@ class Signed(BaseModel):
 
     @property
     def described(self) -> Mapping[str, Any]:
-        """The description of the request."""
+        """The signed request, under whichever of the three keys the client used."""
         return self.credentials or self.credential or self.ec2Credentials or {}
 
 

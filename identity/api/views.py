@@ -31,7 +31,7 @@ ENDPOINTS = ("interface", "service_id", "region_id", "enabled")
 
 
 class _Domain(Owner):
-    """Resources that belong to the domain that they name."""
+    """Authorizes access to resources by their `domain_id`."""
 
     def judge(self, call: Call[Any], ref: Json) -> None:
         """Authorize the request against the resource's domain."""
@@ -47,7 +47,7 @@ class _Domain(Owner):
 
 
 class _User(_Domain):
-    """Users, who belong to their domain and to themselves."""
+    """Authorizes access to users by their domain and their own id."""
 
     def judge(self, call: Call[Any], ref: Json) -> None:
         """Authorize the request against the user and the user's domain."""
@@ -55,7 +55,7 @@ class _User(_Domain):
 
 
 class _Anyone(Owner):
-    """Resources that any caller may access who has the required role in any domain."""
+    """Authorizes access to global resources by the caller's role in the caller's own domain."""
 
     def judge(self, call: Call[Any], _ref: Json) -> None:
         """Authorize the request against the caller's own domain."""

@@ -25,7 +25,7 @@ _FORM = re.compile(
 
 
 class Cost(NamedTuple):
-    """The cost of a hash, and so of each guess.
+    """The scrypt parameters, which set the time and memory that hashing a password takes.
 
     Attributes:
         log_n: the hash needs 2^log_n * r * 128 bytes of memory.

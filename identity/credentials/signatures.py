@@ -1,4 +1,4 @@
-"""Checks signatures of requests that another service describes: AWS's versions 2 and 4.
+"""Verifies the AWS signatures (versions 2 and 4) of requests that other services received.
 
 Sources: "Signature Version 2 signing process" and "Signature Version 4 signing process" (AWS
 General Reference); the description is that of Keystone's `/v3/ec2tokens` and `/v3/s3tokens`.
@@ -18,7 +18,7 @@ _V4 = sigv4.ALGORITHM.decode()
 
 
 def is_ec2_signature(described: Mapping[str, Any], secret: str) -> bool:
-    """Tell whether a described request was signed with a secret.
+    """Return whether an EC2 request was signed with the given secret key.
 
     Args:
         described: "verb", "host", "path", "params", "headers", "body_hash" and "signature".
@@ -32,7 +32,7 @@ def is_ec2_signature(described: Mapping[str, Any], secret: str) -> bool:
 
 
 def is_s3_signature(text: str, signature: str, secret: str) -> bool:
-    """Tell whether a text that was signed for S3 is signed with a secret.
+    """Return whether an S3 string to sign was signed with the given secret key.
 
     Args:
         text: the signed text, in URL-safe base64.

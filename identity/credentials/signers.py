@@ -105,7 +105,7 @@ async def find_signer(identity: Identity, request: Request, service: str) -> Sig
 
 
 def _claim_of(entry: KeyEntry, bearer: Bearer, now_s: int) -> Claim:
-    """Return what a token with the rights of an access key would say."""
+    """Return the token claim that is equivalent to an access key's rights."""
     is_trust = bearer.delegation is not None and not bearer.delegation.name
     trust_id, credential_id = (entry.delegation_id, "") if is_trust else ("", entry.delegation_id)
     target = PROJECT + entry.project_id
@@ -115,7 +115,7 @@ def _claim_of(entry: KeyEntry, bearer: Bearer, now_s: int) -> Claim:
 
 
 async def _find_key(identity: Identity, access_key: str) -> _Key:
-    """Return an access key. Those of `users.toml` come first, as in the store."""
+    """Look up an access key: first in `users.toml`, as the object store does, then in SQL."""
     user = await identity.fixed_users.find(access_key)
     if user is not None:
         return await _key_of(identity, user)

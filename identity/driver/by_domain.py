@@ -118,23 +118,23 @@ class DirectoriesByDomain:
     # The methods below use what is known without asking another server.
 
     def shadow(self, person_id: str, *, is_group: bool = False) -> ShadowActor | None:
-        """Return a user or group that another server keeps, as last known."""
+        """Return the locally stored copy of an LDAP user or group, or None."""
         one = self._known.find(person_id, is_group=is_group)
         is_there = one is not None and isinstance(self._own(one.domain_id), RemoteDirectory)
         return one if is_there else None
 
     def known_user(self, user_id: str) -> User | None:
-        """Return a user as last known."""
+        """Return a user without querying LDAP; for an LDAP user, the locally stored copy."""
         one = self.shadow(user_id)
         return self.user(user_id) if one is None else one.as_user()
 
     def known_group(self, group_id: str) -> Group | None:
-        """Return a group as last known."""
+        """Return a group without querying LDAP; for an LDAP group, the locally stored copy."""
         one = self.shadow(group_id, is_group=True)
         return self.group(group_id) if one is None else Group(one.id, one.name, one.domain_id)
 
     def group_ids(self, user_id: str) -> Sequence[str]:
-        """Return the groups through which a user has roles: those of the last login, if any."""
+        """Return the ids of a user's groups; for an LDAP user, as stored at the last login."""
         one = self.shadow(user_id)
         if one is not None and one.group_ids is not None:
             return one.group_ids
@@ -201,7 +201,7 @@ class DirectoriesByDomain:
         return user_ids, group_ids
 
     def _of_domain(self, domain_id: str) -> Directory:
-        """Return the directory of a domain, or the usual one if no domain is given."""
+        """Return a domain's own directory, or else the default directory."""
         return (self._own(domain_id) if domain_id else None) or self._usual
 
     def _cut(self, domain_id: str, actors: list[T]) -> list[T]:
@@ -220,7 +220,7 @@ class DirectoriesByDomain:
         return other or self._usual
 
     def _elsewhere(self, person_id: str, *, is_group: bool) -> Directory | None:
-        """Return the other directory that has a user or group; None if the usual one has it."""
+        """Return the domain-specific directory of a user or group; None for the default one."""
         one: ShadowActor | User | Group | None = self.shadow(person_id, is_group=is_group)
         if one is None and self._kvs is not None:
             one = (self._kvs.group if is_group else self._kvs.user)(person_id)

@@ -80,7 +80,7 @@ class DirectoryError(UnavailableError):
 
 
 class ReadOnlyError(Exception):
-    """The directory is read-only, because others maintain it."""
+    """A write was attempted on a read-only directory, such as an LDAP server."""
 
 
 class Directory(Protocol):

@@ -40,12 +40,12 @@ def read_config(connection: Connection, sealer: Sealer, domain_id: str) -> dict[
 
 
 def about_option(domain_id: str, option: str) -> bytes:
-    """Return the subject that an option's encrypted value is bound to."""
+    """Return the associated data that ties an encrypted option value to its option and domain."""
     return f"option {option} of domain {domain_id}".encode()
 
 
 def options_of(connection: Connection, sealer: Sealer, domain_id: str) -> IdentityOptions:
-    """Return which directory a domain uses."""
+    """Return a domain's `[identity]` options, which select its directory driver."""
     options = read_config(connection, sealer, domain_id).get("identity", {})
     try:
         return read_options(IdentityOptions, options)
@@ -93,7 +93,7 @@ class Directories:
         )
 
     def close(self, but: Collection[str] = ()) -> None:
-        """Close the connections to the servers of all domains except some."""
+        """Close the LDAP connections of all domains except those in `but`."""
         for domain_id in self._servers.keys() - set(but):
             self._servers.pop(domain_id)[1].close()
 

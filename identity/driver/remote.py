@@ -1,4 +1,4 @@
-"""Gives a transaction access to users and groups that another server keeps.
+"""Gives a transaction access to the users and groups on an LDAP server.
 
 A transaction never waits for another server. It looks up a `DirectoryQuery` among the answers so
 far. If the answer is missing, the transaction ends, and runs again once the server has answered
@@ -25,7 +25,7 @@ class DirectoryQuery(NamedTuple):
 
 
 class UnansweredError(Exception):
-    """A transaction needs an answer before it can go on.
+    """A transaction needs the result of an LDAP query, and must be run again once that is known.
 
     Attributes:
         query: the query that the server has to answer.
@@ -131,6 +131,6 @@ class RemoteDirectory:
         return self._lookup(DirectoryQuery(self._domain_id, method, arguments))
 
     def _with_own_marker(self, page: Page, *, is_group: bool) -> Page:
-        """Return a page whose marker is an id on the server."""
+        """Return a page request with its marker translated from the public id to the LDAP id."""
         one = self._known.find(page.marker, is_group=is_group) if page.marker else None
         return page if one is None else replace(page, marker=one.own_id)

@@ -1,4 +1,4 @@
-"""Maps ids to users and groups that another server keeps, and stores their last known state.
+"""Assigns public ids to LDAP users and groups, and stores a local copy of each.
 
 An id is the hash of the domain, the kind (user or group) and the id on the server. So every process
 computes the same id, and ids never collide.
@@ -22,7 +22,7 @@ T = TypeVar("T")
 
 
 class ShadowActor(NamedTuple):
-    """A user or group that another server keeps.
+    """The locally stored copy of an LDAP user or group.
 
     The fields are the table's columns, in their order.
 
@@ -62,13 +62,13 @@ class ShadowActor(NamedTuple):
 
 
 def public_id(domain_id: str, own_id: str, *, is_group: bool) -> str:
-    """Return the id for clients."""
+    """Derive the public id of an LDAP user or group by hashing its domain and its LDAP id."""
     about = f"{domain_id}\x00{'group' if is_group else 'user'}\x00"
     return sha256(about.encode() + bytes.fromhex(own_id)).hexdigest()
 
 
 def shadow_of(actor: User | Group) -> ShadowActor:
-    """Return the entry to store for a user or group with the server's own id."""
+    """Return the local copy to store for a user or group that was read from LDAP."""
     is_group = isinstance(actor, Group)
     seen_id = public_id(actor.domain_id, actor.id, is_group=is_group)
     shadow = ShadowActor(seen_id, actor.domain_id, is_group, actor.id, actor.name)
@@ -78,7 +78,7 @@ def shadow_of(actor: User | Group) -> ShadowActor:
 
 
 class ShadowActors:
-    """The stored users and groups of other servers, within a transaction."""
+    """The local copies of LDAP users and groups, within a transaction."""
 
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
@@ -102,7 +102,7 @@ class ShadowActors:
         yield from self._connection.scalars(query)
 
     def changed(self, actors: Iterable[ShadowActor]) -> list[ShadowActor]:
-        """Return those that are new or changed, completed with the data that only we have."""
+        """Return the new or changed actors, keeping their stored group ids and revocation time."""
         by_id = {one.id: one for one in actors}
         known = {one.id: one for one in self.some(list(by_id))}
         merged = (
@@ -118,13 +118,13 @@ class ShadowActors:
             self._connection.execute(insert(table), [one._asdict() for one in some])
 
     def some(self, ids: Sequence[str]) -> Iterator[ShadowActor]:
-        """Yield those of the given ids that are known."""
+        """Yield the stored users and groups with the given ids, skipping unknown ids."""
         for some in portions(ids):
             query = select(table).where(table.c.id.in_(some))
             yield from map(ShadowActor._make, self._connection.execute(query))
 
 
 def portions(all_of_them: Sequence[T]) -> Iterator[Sequence[T]]:
-    """Yield portions that are small enough for one statement."""
+    """Split a sequence into chunks that are short enough for one SQL statement."""
     for start in range(0, len(all_of_them), _IDS_AT_ONCE):
         yield all_of_them[start : start + _IDS_AT_ONCE]

@@ -1,4 +1,4 @@
-"""Sends requests to other servers in threads, so that a slow server delays only its own users."""
+"""Runs LDAP requests in threads, so that a slow server delays only its own users."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ log = get_logger(part="identity")
 
 
 class ThreadedDirectory:
-    """The server of one domain, with a limit on concurrent requests.
+    """One domain's LDAP directory, called in threads with a limit on concurrent requests.
 
     Args:
         directory: sends the requests.

@@ -476,7 +476,7 @@ def _make_project_endpoint() -> None:
 
 
 def upgrade() -> None:
-    """Create them."""
+    """Create identity's initial tables."""
     _make_access_rule()
     _make_change()
     _make_credential()
@@ -506,7 +506,7 @@ def upgrade() -> None:
 
 
 def downgrade() -> None:
-    """Drop them."""
+    """Drop identity's initial tables."""
     for table in (
         "project_endpoint",
         "limit",

@@ -8,7 +8,7 @@ down_revision = "0001"
 
 
 def upgrade() -> None:
-    """Create both tables."""
+    """Create the tables of domain options and OAuth 1 consumers."""
     op.create_table(
         "domain_option",
         sa.Column("domain_id", sa.String(64), nullable=False),
@@ -31,6 +31,6 @@ def upgrade() -> None:
 
 
 def downgrade() -> None:
-    """Drop them."""
+    """Drop the tables of domain options and OAuth 1 consumers."""
     op.drop_table("consumer")
     op.drop_table("domain_option")

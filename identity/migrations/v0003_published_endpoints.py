@@ -14,7 +14,7 @@ WHERE service.type IN ('identity', 'object-store')
 
 
 def upgrade() -> None:
-    """Create the table. Until now each start set the endpoints of these two services."""
+    """Create `published_endpoint`, filled with the identity and object store endpoints."""
     op.create_table(
         "published_endpoint",
         sa.Column("endpoint_id", sa.String(64), nullable=False),
@@ -31,5 +31,5 @@ def upgrade() -> None:
 
 
 def downgrade() -> None:
-    """Drop it."""
+    """Drop the table `published_endpoint`."""
     op.drop_table("published_endpoint")

@@ -8,7 +8,7 @@ down_revision = "0003"
 
 
 def upgrade() -> None:
-    """Create the table. It fills again as the servers are asked."""
+    """Create the table of LDAP users and groups."""
     op.create_table(
         "outsider",
         sa.Column("id", sa.String(64), nullable=False),
@@ -29,5 +29,5 @@ def upgrade() -> None:
 
 
 def downgrade() -> None:
-    """Drop it."""
+    """Drop the table of LDAP users and groups."""
     op.drop_table("outsider")

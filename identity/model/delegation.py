@@ -26,7 +26,7 @@ from identity.model.base import ID_LENGTH_MAX, METADATA, NAME_LENGTH_MAX, id_col
 
 
 class CredentialRow(TypedDict):
-    """A row of `credentials`."""
+    """A user's credential, such as an EC2 access key."""
 
     id: str
     type: str
@@ -50,7 +50,7 @@ credentials = TypedTable[CredentialRow](
 
 
 class TrustRow(TypedDict):
-    """A row of `trusts`."""
+    """A trust, by which a trustor delegates roles to a trustee."""
 
     id: str
     trustor_user_id: str
@@ -89,7 +89,7 @@ Deleted trusts are kept, so that their ids are never reused.
 
 
 class ApplicationCredentialRow(TypedDict):
-    """A row of `application_credentials`."""
+    """An application credential."""
 
     id: str
     name: str

@@ -135,7 +135,7 @@ implied_roles = Table(
 
 
 class GrantRow(TypedDict):
-    """A row of `grants`."""
+    """A role granted to a user or group on a project, a domain or the system."""
 
     actor_id: str
     target: str

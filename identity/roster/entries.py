@@ -151,7 +151,7 @@ class ShownEntry(NamedTuple):
 
 
 class EntryKind:
-    """The letters of the kinds of entries."""
+    """The one-letter key prefixes of the roster's entry types."""
 
     USER: ClassVar = "u"
     PROJECT: ClassVar = "p"

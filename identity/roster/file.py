@@ -88,7 +88,7 @@ class RosterView:
 
 
 class RosterFile:
-    """The roster.
+    """The LMDB file that holds the data needed to validate tokens and access keys.
 
     Args:
         folder: the folder of the LMDB environment; the writer creates it.
@@ -117,7 +117,7 @@ class RosterFile:
             raise RosterError(f"{folder}: {error}") from error
 
     def view(self) -> RosterView:
-        """Open a view."""
+        """Open a read transaction on the roster."""
         transaction = self._environment.begin()
         state = transaction.get(_STATE)
         if state != self._state or len(self._read) > READ_MAX:
@@ -125,7 +125,7 @@ class RosterFile:
         return RosterView(transaction, self._read)
 
     def state(self) -> bytes:
-        """Return a value that changes with each change of the roster.
+        """Return a version marker that differs after every update of the roster.
 
         It is empty before the first one.
         """

@@ -26,7 +26,7 @@ class IdentityFolder:
 
     @property
     def roster(self) -> Path:
-        """The data that storage workers need (`identity.roster`)."""
+        """The path of the roster, from which storage workers validate tokens and access keys."""
         return self.root / "identity" / "roster"
 
     @property

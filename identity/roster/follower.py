@@ -124,7 +124,7 @@ class _Follower:
         return True
 
     async def _has_moved(self) -> bool:
-        """Look up in the store where identity has run since a restore, and remember it."""
+        """Return whether identity has a new address since a restore, and store that address."""
         try:
             newest = await self._homes.newest()
         except Failure as failure:

@@ -207,7 +207,7 @@ class RosterUsers:
         return not self._service_roles.isdisjoint(role.name.lower() for role in bearer.roles)
 
     def _named(self, view: RosterView, bearer: Bearer) -> tuple[Identity, frozenset[str]]:
-        """Return the user's identity, and the groups that name the user instead of giving ids."""
+        """Return the user's identity with name-based ACL groups added, and those added groups."""
         identity = self._identity(bearer, NEVER_S)
         names = _names(view, bearer) - identity.groups
         return identity._replace(groups=identity.groups | names), names
@@ -272,7 +272,7 @@ def _names(view: RosterView, bearer: Bearer) -> frozenset[str]:
 
 
 def _takes_names(tokens: Tokens, path: str, own_account: str) -> bool:
-    """Return whether a request's account belongs to a project of the default domain."""
+    """Return whether ACLs by name apply: in the caller's own account or in the default domain."""
     account = f"{path}///".split("/", 3)[2]
     if account == own_account:
         return True

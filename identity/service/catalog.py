@@ -114,7 +114,7 @@ def show_endpoint(ref: Endpoint) -> EndpointView:
 
 
 def publish(tx: Transaction, endpoint_id: str, url: str) -> None:
-    """Record that an endpoint's URL came from the configuration, and is to follow it."""
+    """Record that an endpoint's URL came from the configuration, so that it is updated with it."""
     tx.delete(published_endpoints, published_endpoints.c.endpoint_id == endpoint_id)
     tx.insert(published_endpoints, endpoint_id=endpoint_id, url=url)
 

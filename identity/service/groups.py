@@ -27,7 +27,7 @@ def show(group: Group) -> GroupView:
 
 
 def find(tx: Transaction, group_id: str) -> Group:
-    """Return a group as last known here, without asking another server.
+    """Return a group without querying LDAP; for an LDAP group, the locally stored copy.
 
     Raises:
         NotFoundError: it does not exist.

@@ -141,7 +141,7 @@ def _with_receipt(identity: Authenticator, proof: Proof, receipt: str) -> Proof:
 
 
 def _together(proofs: Sequence[Proof]) -> Proof:
-    """Combine what several methods have proven about one user."""
+    """Merge the results of several authentication methods for one user."""
     methods = dict.fromkeys(name for proof in proofs for name in proof.methods)
     ends = [proof.expires_s for proof in proofs if proof.expires_s]
     first = next((proof for proof in proofs if proof.chain or proof.project_id), proofs[0])
@@ -149,7 +149,7 @@ def _together(proofs: Sequence[Proof]) -> Proof:
 
 
 def _admit(tx: Transaction, proof: Proof, scope: object) -> Scope:
-    """Return the scope, if the user has used all required methods.
+    """Enforce the user's multi-factor rules, and return the scope of the new token.
 
     Rules that contain only unknown methods are ignored, because they would lock users out.
     """

@@ -31,7 +31,7 @@ _KEY_LENGTH_MAX = 400
 
 
 class Proof(NamedTuple):
-    """What a method has proven.
+    """The result of a successful authentication: the user, and the limits on the new token.
 
     Attributes:
         user_id: the user.
@@ -247,7 +247,7 @@ def domain_id_of(tx: Transaction, selector: Mapping[str, Any]) -> str:
 
 
 def _find_person(tx: Transaction, selector: Mapping[str, Any]) -> tuple[str, User | None, bool]:
-    """Return the key for guesses, the user, and whether another server checks the password."""
+    """Return the login throttle's key, the user if one exists, and whether it is an LDAP user."""
     user = _find_user(tx, selector)
     is_shadow = user is not None and tx.directory.shadow(user.id) is not None
     return _throttle_key(tx, selector, user), user, is_shadow

@@ -41,7 +41,7 @@ REVISIONS_SKIPPED = 2**20
 
 
 def note_changes(tx: Transaction) -> None:
-    """Take the next revision for the entries that the transaction made outdated. Call it last."""
+    """Log the roster entries that the transaction changed, under a new revision. Call it last."""
     if not tx.stale:
         return
     latest = tx.connection.scalar(select(revisions.c.latest))
@@ -73,7 +73,7 @@ def skip_revisions(connection: Connection) -> None:
 
 
 def find_stale(tx: Transaction, known: int) -> tuple[list[tuple[bytes, bytes | None]], int, bool]:
-    """Return the entries that a roster needs, their revision, and whether these are all entries.
+    """Return the entries changed since `known`, the latest revision, and whether it is a full dump.
 
     Args:
         known: the last revision that is in the roster.

@@ -90,7 +90,7 @@ class Transactions:
         return result
 
     async def ask(self, question: DirectoryQuery) -> Any:
-        """Return the answer of a domain's server, and store the users and groups in it.
+        """Return the answer of a domain's LDAP server, and store the users and groups in it.
 
         Raises:
             DirectoryError: the server cannot answer.
@@ -115,7 +115,7 @@ class Transactions:
         return await self._run_with_answers(partial(self._database.write, change))
 
     async def _run_with_answers(self, run: Callable[[Answers], Awaitable[T]]) -> T:
-        """Run a transaction; repeat it with each further answer of another server that it needs."""
+        """Run a transaction, restarting it with the result of each LDAP query that it needs."""
         answers: Answers = {}
         while True:
             try:

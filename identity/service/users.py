@@ -53,7 +53,7 @@ def show(user: User) -> UserView:
 
 
 def find(tx: Transaction, user_id: str) -> User:
-    """Return a user as last known here, without asking another server.
+    """Return a user without querying LDAP; for an LDAP user, the locally stored copy.
 
     Raises:
         NotFoundError: it does not exist.
@@ -176,7 +176,7 @@ def put(tx: Transaction, user: User) -> None:
 
 
 def _from_now(tx: Transaction) -> int:
-    """Return the time that invalidates all existing tokens.
+    """Return the earliest issue time of valid tokens that revokes all existing ones.
 
     It includes the current second, because tokens only store full seconds.
     """

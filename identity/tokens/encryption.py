@@ -26,7 +26,7 @@ def new_key(random: Random) -> str:
 
 
 def rotate(keys: Sequence[str], new: str, active_max: int) -> tuple[str, ...]:
-    """Return the keys after a rotation: the staged one makes tokens from now on.
+    """Rotate Fernet keys: the staged key becomes the primary one, and `new` is staged.
 
     Args:
         keys: the staged key, older keys, and the current key.

@@ -20,7 +20,7 @@ from image.stores.downloader import check_url
 
 
 class Refresh(BaseModel):
-    """A request for a new build.
+    """A request to import the newest build of a distribution.
 
     Attributes:
         visibility: by default that of the previous build.

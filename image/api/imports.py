@@ -37,7 +37,7 @@ _PARAMETERS: Final = {
 
 
 class Method(BaseModel):
-    """The source of the data. It must match `checksum`, such as "sha256:HEX", if that is set."""
+    """An import method with its source, and an optional `checksum` such as "sha256:HEX"."""
 
     model_config = ConfigDict(extra="forbid")
     name: Literal["glance-direct", "web-download", "copy-image", "glance-download"]
@@ -49,7 +49,7 @@ class Method(BaseModel):
 
 
 class Import(BaseModel):
-    """An import."""
+    """A request to import an image's data."""
 
     model_config = ConfigDict(extra="forbid")
     method: Method
@@ -74,7 +74,7 @@ class TaskInput(BaseModel):
 
 
 class NewTask(BaseModel):
-    """A task."""
+    """A request to create an import task."""
 
     type: Literal["import"]
     input: TaskInput

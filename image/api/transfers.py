@@ -148,7 +148,7 @@ class _Download(Response):
 
 
 async def _lend(images: Images, scope: Scope, sent_bytes: int, job: str, order: Order) -> Order:
-    """Run a job on the client's connection. On success it has sent `sent_bytes`."""
+    """Lend the client's socket to a worker job, which sends `sent_bytes`; return its result."""
     result: dict[str, Any] = {}
 
     async def borrow(loan: Loan) -> int:

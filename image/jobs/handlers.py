@@ -99,13 +99,13 @@ async def take_part(site: Site, order: Order, peer: Peer) -> Order:
 
 
 async def send(site: Site, order: Order, peer: Peer) -> Order:
-    """Send `stored` from `start` up to `stop`; return the stores that `failed`."""
+    """Send a byte range of a stored image to the client; return the stores that failed."""
     failed = await read_stored(site, order["stored"], order["start"], order["stop"], peer.send)
     return {"failed": failed}
 
 
 async def relay(site: Site, order: Order) -> Order:
-    """Like `send`, but write to the object `name`, which any host can read."""
+    """Copy a byte range of a stored image to an object that any host can read."""
     start, stop = order["start"], order["stop"]
     failed: list[str] = []
 

@@ -26,7 +26,7 @@ Consumer: TypeAlias = Callable[[Chunks], Awaitable[None]]
 
 @dataclass(slots=True)
 class Intake:
-    """One pass over a stream, and its results. `digest` and `inspect` are consumers.
+    """Feeds a stream of image data to concurrent consumers, and holds its size, hashes and format.
 
     Attributes:
         size_bytes_due: the announced size, if any.
@@ -92,7 +92,7 @@ class Intake:
         self.sums[algorithm] = digest.hexdigest()
 
     async def inspect(self, unpacked_bytes_max: int, chunks: Chunks) -> None:
-        """Detect the data's format. With a limit of 0, nothing is unpacked; see `unwrap`."""
+        """Detect the image's format, unpacking compressed data unless `unpacked_bytes_max` is 0."""
         first = await anext(chunks)
         if unpacked_bytes_max and is_wrapped(first):
             threads = self.threads.limited(1)  # the thread is occupied for the whole stream

@@ -8,7 +8,7 @@ down_revision = None
 
 
 def upgrade() -> None:
-    """Create the tables."""
+    """Create the tables of images, tags and members."""
     op.create_table(
         "images",
         sa.Column("id", sa.String(36), primary_key=True),
@@ -50,6 +50,6 @@ def upgrade() -> None:
 
 
 def downgrade() -> None:
-    """Drop the tables."""
+    """Drop the tables of images, tags and members."""
     for name in ("members", "tags", "images"):
         op.drop_table(name)

@@ -67,7 +67,7 @@ def upgrade() -> None:
 
 
 def downgrade() -> None:
-    """Drop the tables."""
+    """Drop the tables of locations, imports and metadata definitions."""
     for name in ("namespaces", "tasks", "deleted_images", "locations"):
         op.drop_table(name)
     for name in _PROGRESS:

@@ -39,7 +39,7 @@ MESSAGE_LENGTH_MAX: Final = 2000
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Plan:
-    """What an import does.
+    """The parameters of an import task: its method, source, target stores and expected hashes.
 
     Attributes:
         method: one of `METHODS`, or `LOCATION`.

@@ -52,7 +52,7 @@ class OwnStore:
         return _sums(first) if number == 1 else {}
 
     async def _part(self, splitter: Splitter) -> Chunks:
-        """Yield as much as the store takes in one request, by size and by time."""
+        """Yield the chunks of one upload part, which ends at its size limit or time limit."""
         ends_s, size_bytes = trio.current_time() + self._part_s, 0
         async with aclosing(splitter.part(self._part_size_bytes)) as pieces:
             async for piece in pieces:

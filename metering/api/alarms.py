@@ -223,7 +223,7 @@ async def _search(metering: Metering, call: Call[Search], table: TypedTable[RowT
 
 
 def _sides(table: Table, name: str, value: Any) -> tuple[ColumnElement[Any], Any]:
-    """Return the column of an attribute, and the value converted to its type."""
+    """Return the column that a filter compares, and the value converted to the column's type."""
     own = "alarm_id" if table is ALARMS else "event_id"
     column = table.c.get("id" if name == own else name)
     if column is None or column.type.python_type not in (str, bool):

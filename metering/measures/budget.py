@@ -23,19 +23,19 @@ class Budget:
         self._steps_left = STEPS_MAX
 
     def read(self, points: int) -> None:
-        """Account for stored points."""
+        """Charge stored points that are read to the budget."""
         self.points_left -= points
         if self.points_left < 0:
             raise InvalidError(f"The query reads more than {POINTS_MAX} points. {_ADVICE}")
 
     def compute(self, steps: int) -> None:
-        """Account for arithmetic: a step is one value that an operation takes."""
+        """Charge arithmetic steps to the budget: one for each input value of an operation."""
         self._steps_left -= steps
         if self._steps_left < 0:
             raise InvalidError(f"The query takes more than {STEPS_MAX} steps. {_ADVICE}")
 
     def produce(self, points: int) -> None:
-        """Account for points of the response."""
+        """Charge points of the response to the budget."""
         self._returned_left -= points
         if self._returned_left < 0:
             raise InvalidError(f"The query returns more than {POINTS_MAX} points. {_ADVICE}")

@@ -222,7 +222,7 @@ def _make_rollup() -> None:
 
 
 def upgrade() -> None:
-    """Create the tables."""
+    """Create metering's initial tables."""
     _make_anchor()
     _make_archive_policy()
     _make_batch()
@@ -238,7 +238,7 @@ def upgrade() -> None:
 
 
 def downgrade() -> None:
-    """Drop the tables."""
+    """Drop metering's initial tables."""
     for name in (
         "rollup",
         "resource_revision",

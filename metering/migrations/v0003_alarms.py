@@ -63,13 +63,13 @@ def _make_alarm_call() -> None:
 
 
 def upgrade() -> None:
-    """Create the tables."""
+    """Create the tables of alarms, their history and their webhook calls."""
     _make_alarm()
     _make_alarm_change()
     _make_alarm_call()
 
 
 def downgrade() -> None:
-    """Drop the tables."""
+    """Drop the tables of alarms, their history and their webhook calls."""
     for name in ("alarm_call", "alarm_change", "alarm"):
         op.drop_table(name)

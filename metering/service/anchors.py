@@ -1,4 +1,4 @@
-"""Stores one anchor for each boot of the machine; see `metering.service.monotonic_time`."""
+"""Stores how each boot's clock maps to metering's monotonic time; see `monotonic_time`."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ ANCHORS = model.anchors
 
 
 def present(tx: Transaction) -> Anchor:
-    """Return the anchor of this transaction's moment."""
+    """Return the mapping from the machine's clocks to monotonic time, as of this transaction."""
     own, newest = _find(tx, tx.moment.boot)
     latest = own or newest
     return first(tx.moment) if latest is None else latest.follow(tx.moment)
 
 
 def advance(tx: Transaction) -> Anchor:
-    """Return the anchor of this transaction's moment, and store it."""
+    """Like `present`, but also store the mapping from the machine's clocks to monotonic time."""
     anchor = present(tx)
     row = {
         "wall_ms": anchor.moment.wall_ms,
@@ -35,13 +35,13 @@ def advance(tx: Transaction) -> Anchor:
 
 
 def to_axis(tx: Transaction, now: Anchor, moment: Moment) -> int:
-    """Convert a notification's moment to the monotonic axis, but to no time after `now`."""
+    """Convert a notification's timestamp to metering's monotonic time, capped at `now`."""
     own, _ = _find(tx, moment.boot)
     return min(now.axis_ms, (own or now).to_axis(moment))
 
 
 def _find(tx: Transaction, boot: str) -> tuple[Anchor | None, Anchor | None]:
-    """Return the anchor of a boot, and the newest anchor of any boot."""
+    """Return the stored clock mapping of a boot, and the newest mapping of any boot."""
     rows = tx.rows(select(ANCHORS).order_by(ANCHORS.c.axis_ms))
     by_boot = {
         row["boot"]: Anchor(Moment(row["wall_ms"], row["steady_ms"], row["boot"]), row["axis_ms"])

@@ -107,7 +107,7 @@ class Counter:
         ledger.write(self.tx, self.signer, entries, kept)
 
     def _events(self, resource_id: str, usage: Usage, totals: dict[str, int]) -> Iterator[Entry]:
-        """Yield an entry for the events since the last poll, and update the totals in `totals`."""
+        """Yield a ledger entry for counter increases since the last poll, and update `totals`."""
         increases = {
             metric: total - totals.get(metric, 0) if total >= totals.get(metric, 0) else total
             for metric, total in usage.events.items()
@@ -223,7 +223,7 @@ def drop_over(tx: Transaction, before_ms: int) -> int:
 
 
 def timeline_of(row: TallyRow) -> Timeline:
-    """Return a tally's timeline, up to the time that the ledger covers."""
+    """Return a metered resource's usage timeline from its stored row."""
     return Timeline(tuple(Change(*one) for one in row["changes"]), row["counted_ms"])
 
 

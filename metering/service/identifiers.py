@@ -23,7 +23,7 @@ _NAMESPACE: Final = UUID("7c1d52e6-5b0a-4f6e-8d27-3e9a41c6b7f5")
 
 
 def alias_of(owner: str, name: str) -> str:
-    """Return the alias of an id. The owner is a project id, or a metered resource type."""
+    """Derive a substitute for a resource id that is taken. `owner` is a project id or a type."""
     return ALIAS_PREFIX + str(uuid5(_NAMESPACE, f"{owner}\0{name}"))[len(ALIAS_PREFIX) :]
 
 

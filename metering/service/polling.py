@@ -1,4 +1,4 @@
-"""Compares a poll of a service with the tallies, to find changes whose notification was lost."""
+"""Compares polled usage with stored usage, to find changes whose notification was lost."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class _NamedTally(TallyRow):
 
 
 def find_missed(tx: Transaction, kind: str, seen: Sequence[Usage]) -> list[MissedChange]:
-    """Return the changes that a poll shows and the tallies lack.
+    """Return the changes that a poll shows but that were never recorded.
 
     Args:
         kind: the polled resource type.

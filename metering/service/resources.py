@@ -253,7 +253,7 @@ def _show(row: ResourceRow, named: Mapping[str, str], revision_end: int | None) 
 
 
 def _split(tx: Transaction, body: Mapping[str, Any]) -> tuple[_BaseAttributes, Json]:
-    """Split a request body into the attributes of all resources, and those of its type."""
+    """Split a request body into the generic resource attributes and the type-specific ones."""
     for name in _OWN:
         value = body.get(name)
         if value is not None and not (isinstance(value, str) and len(value) <= 255):

@@ -187,7 +187,7 @@ def trim(
 def drop_old(
     connection: Connection, policy: str, kept: Mapping[int, int], now_s: int, after: str
 ) -> str:
-    """Delete the expired periods of the next metrics of a policy. Age is relative to `now_s`.
+    """Delete the expired rollups of the next batch of an archive policy's metrics.
 
     Args:
         policy: the archive policy's name.

@@ -121,7 +121,7 @@ class _Builder:
 
 
 def _sides(tx: Transaction, name: str, value: Any) -> tuple[ColumnElement[Any], Any]:
-    """Return the column of a resource's attribute, and the value converted to its type."""
+    """Return the column that a filter compares, and the value converted to the column's type."""
     if name in _TIMES and value is not None:
         time_s = read_time_s(value, tx.moment.wall_ms / 1000)
         return resources.c[name], round(time_s * 1_000_000)

@@ -68,7 +68,7 @@ class GroupFilter:
 
 
 def narrows(old: Network, new: Network) -> bool:
-    """Return whether a change may forbid a connection that was allowed. Most changes only add."""
+    """Return whether a network's update removes rules or group members, or changes a port."""
     groups, ports = {one.id: one for one in new.groups}, {one.id: one for one in new.ports}
     return any(
         (now := groups.get(group.id)) is None
@@ -78,7 +78,7 @@ def narrows(old: Network, new: Network) -> bool:
 
 
 def connection_state(router: Router, failing: Collection[str]) -> Router:
-    """Return the parts of a router that its connections depend on, without failing members."""
+    """Return a router reduced to what tracked connections depend on, without failed members."""
     balancers = (
         replace(
             balancer,
@@ -95,7 +95,7 @@ def connection_state(router: Router, failing: Collection[str]) -> Router:
 
 
 def keeps(router: Router, flow: Flow) -> bool:
-    """Return whether a router and its load balancers would still handle a connection this way."""
+    """Return whether a tracked connection is still valid under a router's NAT and listeners."""
     after = flow.translated or flow
     end = after.target, after.number or 0
     for balancer in router.balancers:

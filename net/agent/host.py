@@ -332,7 +332,7 @@ class Host:
         return plan(shape, observed, gone=gone, waiting=self._missing(shape, existing))
 
     def _missing(self, shape: Shape, existing: Collection[str]) -> set[str]:
-        """Return the interfaces that cannot be created from this namespace, or not yet."""
+        """Return the names of the interfaces whose veth peer or parent is not available."""
 
         def is_missing(link: Link) -> bool:
             if link.lower is None or link.lower.namespace == host_names.HOST:
@@ -345,7 +345,7 @@ class Host:
     def _wait_for(
         self, id_: str, shape: Shape, steps: Sequence[Step], existing: Collection[str]
     ) -> None:
-        """Record which ids must be reconciled again once another namespace is ready."""
+        """Mark the networks and routers that need another pass once a veth peer exists."""
         self._waiting.discard(id_)
         if any(shape.links[n].far or shape.links[n].lower for n in self._missing(shape, existing)):
             self._waiting.add(id_)
@@ -354,7 +354,7 @@ class Host:
         self._waiting.update(other for other in others if other in self.desired)
 
     def _offer(self, id_: str, ports: dict[str, Plugged]) -> None:
-        """Replace the set of a network's ports whose taps may be handed out."""
+        """Set which of a network's ports are ready, so that their taps can be handed out."""
         for port in self._plugged.pop(id_, {}).keys() - ports.keys():
             self.ports.pop(port, None)
         if ports:

@@ -1,4 +1,4 @@
-"""Computes the steps from a namespace's observed shape to its desired one. No I/O.
+"""Computes the steps that take a namespace from its observed to its desired state. No I/O.
 
 Rules come first, so that no interface is ever connected unfiltered. A guest's tap is deleted only
 when its port is known to be gone, as the guest would lose it permanently.
@@ -159,7 +159,7 @@ def plan(
     gone: Collection[str] = (),
     waiting: Collection[str] = (),
 ) -> tuple[Step, ...]:
-    """Return the steps that turn the observed shape into the desired one.
+    """Return the steps that take a namespace from its observed to its desired state.
 
     Args:
         desired: includes the stamp of its rules.
@@ -191,7 +191,7 @@ def plan(
 
 
 def unknown_taps(desired: Shape, observed: Shape, gone: Collection[str]) -> list[str]:
-    """Return the taps that no document names. After a restore, control may not know them."""
+    """Return the taps that the desired state lacks, as it may after a database restore."""
     return sorted(
         name
         for name, link in observed.links.items()
@@ -232,7 +232,7 @@ def _links(
 
 
 def _is_like(observed: Link, desired: Link) -> bool:
-    """Return whether `ConfigureLink` would change nothing."""
+    """Return whether an interface already has the desired MTU, bridge, up state and MAC."""
     is_same = (observed.mtu, observed.bridge, observed.is_up) == (
         desired.mtu,
         desired.bridge,

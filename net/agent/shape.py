@@ -114,7 +114,7 @@ class Server:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Shape:
-    """The contents of a namespace.
+    """The interfaces, routes, rules and daemons of a network namespace, as desired or as observed.
 
     Attributes:
         links: by name; a bridge comes before its ports.

@@ -222,7 +222,7 @@ class ProjectNetworks:
     async def associate(
         self, floating_ip_id: str, port_id: str, fixed_ip: str, *, may_move: bool
     ) -> bool:
-        """Associate a floating IP with a port. Returns False if another has it and may keep it."""
+        """Associate a floating IP with a port; return False if it is taken and not `may_move`."""
 
         def run(tx: Transaction) -> bool:
             row = FLOATING_IPS.get_owned(tx, floating_ip_id)

@@ -350,7 +350,7 @@ def _make_port_security_group() -> None:
 
 
 def upgrade() -> None:
-    """Create the tables."""
+    """Create the network service's initial tables."""
     _make_host()
     _make_network()
     _make_progress()
@@ -369,7 +369,7 @@ def upgrade() -> None:
 
 
 def downgrade() -> None:
-    """Drop the tables."""
+    """Drop the network service's initial tables."""
     for table in (
         "port_security_group",
         "floating_ip",

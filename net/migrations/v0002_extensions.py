@@ -12,7 +12,7 @@ down_revision = "0001"
 
 
 def upgrade() -> None:
-    """Add the tables."""
+    """Create the tables of Neutron's extensions."""
     _make_for_networks()
     _make_for_ports()
     for ethertype in ("IPv4", "IPv6"):
@@ -45,7 +45,7 @@ def upgrade() -> None:
 
 
 def downgrade() -> None:
-    """Drop the tables."""
+    """Drop the tables of Neutron's extensions."""
     for name in (
         "subport",
         "port_forwarding",

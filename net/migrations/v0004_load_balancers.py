@@ -10,7 +10,7 @@ down_revision = "0003"
 
 
 def upgrade() -> None:
-    """Add the tables."""
+    """Create the tables of load balancers."""
     op.create_table(
         "loadbalancer",
         *standard(),
@@ -31,7 +31,7 @@ def upgrade() -> None:
 
 
 def downgrade() -> None:
-    """Drop the tables."""
+    """Drop the tables of load balancers."""
     for name in (
         "l7rule",
         "member",

@@ -34,13 +34,13 @@ _COLUMNS: dict[str, NewColumns] = {
 
 
 def upgrade() -> None:
-    """Add the columns."""
+    """Add the TLS columns of listeners and pools."""
     for table, columns in _COLUMNS.items():
         add_columns(table, columns)
 
 
 def downgrade() -> None:
-    """Drop the columns."""
+    """Drop the TLS columns of listeners and pools."""
     for table, columns in _COLUMNS.items():
         for name, _, _ in columns:
             op.drop_column(table, name)

@@ -10,7 +10,7 @@ down_revision = "0005"
 
 
 def upgrade() -> None:
-    """Create the tables."""
+    """Create the tables of segment ranges, metering, conntrack helpers and group defaults."""
     op.create_table(
         "segment_range",
         *standard(),
@@ -43,7 +43,7 @@ def upgrade() -> None:
 
 
 def downgrade() -> None:
-    """Drop the tables."""
+    """Drop the tables of segment ranges, metering, conntrack helpers and group defaults."""
     op.drop_column("router", "metered")
     for table in (
         "statefulness",

@@ -21,7 +21,7 @@ _COLUMNS: dict[str, NewColumns] = {
 
 
 def upgrade() -> None:
-    """Create the tables."""
+    """Add the tables and columns of firewalls, NDP proxies, local IPs, gateways and flavors."""
     _create_firewalls()
     op.create_table(
         "ndp_proxy",
@@ -105,7 +105,7 @@ def _create_firewalls() -> None:
 
 
 def downgrade() -> None:
-    """Drop the tables and columns."""
+    """Drop the tables and columns of firewalls, NDP proxies, local IPs, gateways and flavors."""
     for table, columns in _COLUMNS.items():
         for name, _, _ in columns:
             op.drop_column(table, name)

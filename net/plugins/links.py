@@ -16,7 +16,7 @@ def guests(network: Network) -> list[Port]:
 
 
 def tap(port: Port, mtu: int, master: str) -> Link:
-    """Return a guest's tap. Its MAC is fixed, so that the agent reverts a change by its holder."""
+    """Return a guest's tap link. It has a fixed MAC, so that the agent reverts any change of it."""
     return Link(kind="tap", mtu=mtu, mac=host_names.own_mac(port.id), bridge=master)
 
 
@@ -58,7 +58,7 @@ def physical_port(physical: Physical, mtu: int, master: str) -> Link:
 
 
 def physical_cable(site: Site, physical: Physical, port: End) -> dict[str, Link]:
-    """Return the host's end of a `physical_port`. It exists only if the interface is a bridge."""
+    """Return the veth that joins a `physical_port` to the host's bridge; none without a bridge."""
     if physical.link.kind != "bridge":
         return {}
     seed = f"{port.namespace} {port.name}"

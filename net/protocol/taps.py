@@ -91,7 +91,7 @@ async def inspect(path: Path, subject: str) -> list[dict[str, Any]]:
 async def _call(
     path: Path, request: dict[str, Any], deadline_s: float, *, descriptors: int
 ) -> tuple[dict[str, Any], list[int]]:
-    """Send a request; return the response and the expected number of descriptors."""
+    """Send a request to the network agent; return its response and its file descriptors."""
     silence = f"The network agent of this host does not answer at {path}"
     with trio.move_on_after(deadline_s):
         with trio.socket.socket(trio.socket.AF_UNIX, trio.socket.SOCK_SEQPACKET) as connection:

@@ -126,7 +126,7 @@ class ResourceType(Generic[ResourceT]):
         return row
 
     def remove(self, tx: Transaction, row: ResourceT) -> None:
-        """Delete a resource; the form of `delete` that a collection calls."""
+        """Delete a resource that is given by its row instead of its id."""
         self.delete(tx, row["id"])
 
     def delete(self, tx: Transaction, resource_id: str) -> None:

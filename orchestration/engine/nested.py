@@ -135,7 +135,7 @@ class NestedStacks:
         return await self._orchestration.read(run)
 
     def _get(self, tx: Transaction, stack_id: str) -> StackRow | None:
-        """Return a stack of the same project; adoption lets a user write any id here."""
+        """Return a stack if it is in the parent's project; adoption data can name any id."""
         stack = stacks.get(tx, stack_id)
         return stack if stack and stack["project_id"] == self._stack["project_id"] else None
 

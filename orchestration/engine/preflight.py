@@ -152,7 +152,7 @@ class Preflight:
         return Forecast(steps=steps, removed=removed, conditional=conditional)
 
     async def _worst_case(self, snapshot: StackSnapshot, steps: dict[str, Step]) -> dict[str, Step]:
-        """Return the steps if all attributes of the updated resources change."""
+        """Return the planned steps, assuming that all attributes of updated resources change."""
         updated = [name for name, step in steps.items() if step.type is StepType.UPDATE]
         return (await self._run(_walk, snapshot, updated))[0] if updated else steps
 
@@ -188,7 +188,7 @@ class Preflight:
     async def _check_spelling(
         self, definition: StackDefinition, row: StackResource, step: Step
     ) -> None:
-        """Refuse a replacement whose only cause is a name in place of the same resource's id."""
+        """Reject a replacement caused only by switching between a resource's name and its id."""
         resource_type = row.resource_type
         try:
             ids = await with_ids(

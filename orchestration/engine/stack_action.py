@@ -208,7 +208,7 @@ class StackAction:
         )
 
     async def _export_conflict(self, snapshot: StackSnapshot) -> str:
-        """Check the exports once, before the deletions, while a rollback still loses nothing."""
+        """Return why the new exports are not allowed, or "". Runs once, before any deletion."""
         if self._has_checked_exports or not planner.is_converged(snapshot):
             return ""
         self._has_checked_exports = True

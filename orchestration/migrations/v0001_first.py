@@ -128,7 +128,7 @@ def _make_resource() -> None:
 
 
 def upgrade() -> None:
-    """Make them."""
+    """Create the orchestration service's initial tables."""
     _make_change_set()
     _make_outbox()
     _make_stack()
@@ -137,6 +137,6 @@ def upgrade() -> None:
 
 
 def downgrade() -> None:
-    """Drop them."""
+    """Drop the orchestration service's initial tables."""
     for table in ("resource", "event", "stack", "outbox", "change_set"):
         op.drop_table(table)

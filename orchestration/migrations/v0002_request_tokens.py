@@ -8,7 +8,7 @@ down_revision = "0001"
 
 
 def upgrade() -> None:
-    """Create the table."""
+    """Create the table of client request tokens."""
     op.create_table(
         "request_token",
         sa.Column("id", sa.String(length=36), nullable=False),
@@ -27,5 +27,5 @@ def upgrade() -> None:
 
 
 def downgrade() -> None:
-    """Drop the table."""
+    """Drop the table of client request tokens."""
     op.drop_table("request_token")

@@ -82,7 +82,7 @@ class Translated(ResourceType):
         return read_properties(self.inner.properties, self.translate(job, properties))
 
     def _unchecked(self, job: Job) -> Job:
-        """Return the job with renamed properties only, so that a bad one cannot stop a deletion."""
+        """Return a job with renamed but unvalidated properties, for use in a deletion."""
         return job.saying(Translated.translate(self, job, job.properties), {})
 
     async def create(self, job: Job) -> str:
@@ -328,7 +328,7 @@ class Eip(ResourceType):
     attributes: Mapping[str, str] = {"AllocationId": "Its id.", "PublicIp": "The address."}
 
     async def create(self, job: Job) -> str:
-        """Allocate a floating IP, tagged with the job's mark."""
+        """Allocate a floating IP, tagged with the unique `job.mark`."""
         listed = await job.ask("network", "GET", "/v2.0/networks?router:external=true")
         if not listed["networks"]:
             raise ConflictError("There is no external network to take an address from.")
@@ -337,7 +337,7 @@ class Eip(ResourceType):
         return str(created["floatingip"]["id"])
 
     async def find(self, job: Job) -> str:
-        """Search for a floating IP that is tagged with the job's mark."""
+        """Search for a floating IP that is tagged with the unique `job.mark`."""
         return await find_tagged(job, "floatingips", job.project_id)
 
     async def settle(self, job: Job) -> bool:

@@ -69,7 +69,7 @@ class Volume(ResourceType):
     }
 
     async def create(self, job: Job) -> str:
-        """Create the volume, with the job's mark in its metadata."""
+        """Create the volume, with the unique `job.mark` in its metadata."""
         names = ("size", "snapshot_id", "source_volid", "volume_type", "availability_zone")
         body = {name: job[name] for name in names if job[name] is not None}
         body |= self._names(job)
@@ -79,7 +79,7 @@ class Volume(ResourceType):
         return str(created["volume"]["id"])
 
     async def find(self, job: Job) -> str:
-        """Search for a volume with the job's mark in its metadata."""
+        """Search for a volume with the unique `job.mark` in its metadata."""
         return await find_marked(job, _SERVICE, f"{volumes_of(job)}/detail", "volumes")
 
     async def settle(self, job: Job) -> bool:
@@ -150,7 +150,7 @@ class Volume(ResourceType):
             raise ConflictError(f"Volume {job.id} has status {status}.")
 
     async def show(self, job: Job) -> Mapping[str, Any]:
-        """Return Cinder's view of the volume, without the mark."""
+        """Return Cinder's view of the volume, without the internal `job.mark`."""
         response = await self._get(job)
         metadata = {k: v for k, v in response["metadata"].items() if k != MARK}
         return {

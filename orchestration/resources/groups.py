@@ -120,7 +120,7 @@ class ResourceGroup(NestedStack):
     }
 
     async def membership(self, job: Job) -> dict[str, Any]:
-        """Return the values for the job's memory, with the members' names under `members`."""
+        """Compute the members' names from `count` and `removal_policies`, for the job's memory."""
         if not 0 <= job["count"] <= COUNT_MAX:
             raise InvalidError(f"A group has from 0 to {COUNT_MAX} members.")
         policies = job["removal_policies"]

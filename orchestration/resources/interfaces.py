@@ -75,7 +75,7 @@ async def check_subnets(job: Job) -> None:
 
 
 async def reconcile_interfaces(job: Job) -> bool:
-    """Detach or attach one interface; return whether none was left to do.
+    """Detach or attach one interface; return True once the server's interfaces match the template.
 
     Raises:
         ConflictError: an interface could not be detached, or is in the wrong subnet.
@@ -123,7 +123,7 @@ async def apply_security_groups(job: Job) -> None:
 def _match(
     entries: Sequence[Entry], interfaces: Sequence[Interface]
 ) -> tuple[dict[str, Entry], list[Entry]]:
-    """Return port id → entry, and the entries without an interface. Specific ones choose first."""
+    """Match `networks` entries to interfaces; return the matches by port id, and the rest."""
     matched: dict[str, Entry] = {}
     missing = []
     for entry in sorted(

@@ -1,4 +1,4 @@
-"""Finds the resource of an interrupted `create` by its mark.
+"""Finds the resource of an interrupted `create` by its mark, a unique string from the job.
 
 A mark is a tag or a metadata item, so any tenant who sees one can copy it. It therefore counts
 only in the stack's own project, and only on the oldest resource that has it: copies come later.
@@ -17,7 +17,7 @@ MARK: Final = "stack_resource"
 
 
 async def find_tagged(job: Job, members: str, project_id: str) -> str:
-    """Return the id of the project's Neutron resource that has the job's mark as a tag."""
+    """Return the id of the project's Neutron resource that has the unique `job.mark` as a tag."""
     query = urlencode({"tags": job.mark, "project_id": project_id})
     listed = await job.ask("network", "GET", f"/v2.0/{members.replace('_', '-')}?{query}")
     return _oldest(listed[members])

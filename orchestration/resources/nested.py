@@ -29,7 +29,7 @@ _RESOURCES: Final = "OS::resources"
 
 
 def own_attributes(attributes: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a resource's stored attributes, without those kept for `resource.NAME`."""
+    """Return a nested stack's stored attributes, without the data about its inner resources."""
     return {name: value for name, value in attributes.items() if name != _RESOURCES}
 
 
@@ -205,7 +205,7 @@ class TemplateResource(NestedStack):
         return {**child.outputs, _RESOURCES: resources}
 
     def has_attribute(self, _name: str) -> bool:
-        """Return True; a name that is neither an output nor an inner resource's is null."""
+        """Return True: any attribute name is valid, and an unknown one evaluates to null."""
         return True
 
     def attribute(self, attributes: Mapping[str, Any], name: str) -> Any:

@@ -59,7 +59,7 @@ class NeutronResource(ResourceType):
         return f"/v2.0/{self.members.replace('_', '-')}"
 
     async def create(self, job: Job) -> str:
-        """Create the resource, tagged with the job's mark."""
+        """Create the resource, tagged with the unique `job.mark`."""
         fields = self.body(job, job.properties)
         if self.has_name:
             fields.setdefault("name", job.full_name)
@@ -68,7 +68,7 @@ class NeutronResource(ResourceType):
         return str(created[self.member]["id"])
 
     async def find(self, job: Job) -> str:
-        """Search for a resource that is tagged with the job's mark."""
+        """Search for a resource that is tagged with the unique `job.mark`."""
         specs = job["value_specs"] or {}  # administrators can name another project there
         project_id = specs.get("project_id") or specs.get("tenant_id") or job.project_id
         return await find_tagged(job, self.members, project_id)
@@ -86,7 +86,7 @@ class NeutronResource(ResourceType):
             await job.ask(_SERVICE, "PUT", f"{self.path(job)}/tags", {"tags": tags})
 
     async def show(self, job: Job) -> Mapping[str, Any]:
-        """Return Neutron's view of the resource, without the mark."""
+        """Return Neutron's view of the resource, without the internal `job.mark`."""
         resource: dict[str, Any] = (await job.ask(_SERVICE, "GET", self.path(job)))[self.member]
         return {**resource, "tags": [one for one in resource.get("tags", ()) if one != job.mark]}
 

@@ -125,7 +125,7 @@ class Server(ResourceType):
     }
 
     async def create(self, job: Job) -> str:
-        """Create the server, with the job's mark in its metadata."""
+        """Create the server, with the unique `job.mark` in its metadata."""
         server: dict[str, Any] = {
             "name": job["name"] or job.full_name,
             "flavorRef": job["flavor"],
@@ -154,7 +154,7 @@ class Server(ResourceType):
         return str(created["server"]["id"])
 
     async def find(self, job: Job) -> str:
-        """Search for a server with the job's mark; if there is none, delete its leftover ports."""
+        """Search for a server with `job.mark`; if there is none, delete its leftover ports."""
         server_id = await find_marked(job, _SERVICE, f"{_SERVERS}/detail", "servers")
         if not server_id:
             await interfaces.delete_own_ports(job)
@@ -213,7 +213,7 @@ class Server(ResourceType):
         await job.note(requested=action)
 
     def needs_replacement(self, names: Sequence[str], properties: Mapping[str, Any]) -> bool:
-        """Return whether the server is replaced, which the update policies decide as well."""
+        """Return whether a change replaces the server, also by a `*_update_policy` of REPLACE."""
         defaults = {"flavor": "RESIZE", "image": "REBUILD", "user_data": "REPLACE"}
         return super().needs_replacement(names, properties) or any(
             name in names and properties.get(f"{name}_update_policy", default) == "REPLACE"

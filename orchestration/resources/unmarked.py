@@ -86,5 +86,5 @@ class NamedResource(Unmarked):
         return await self.create_named(job, self.physical_name(job))
 
     def collides(self, former: Mapping[str, Any], properties: Mapping[str, Any]) -> bool:
-        """Return whether the name stays. If not, the old resource is kept for a rollback."""
+        """Return whether a replacement keeps the unique name, which the old resource must free."""
         return any(former.get(one) and former[one] == properties.get(one) for one in self.unique)

@@ -101,7 +101,7 @@ def apply(tx: Transaction, stack: StackRow, definition: StackDefinition, step: S
 
 
 def _masked(metadata: Mapping[str, Any]) -> dict[str, Any]:
-    """Return metadata for its column, which is not encrypted."""
+    """Return metadata with its secrets masked, because its column is not encrypted."""
     return {masked(name): masked(value) for name, value in metadata.items()}
 
 
@@ -114,7 +114,7 @@ def _retire(tx: Transaction, stack: StackRow, step: Step) -> None:
 
 
 def _remarked(row: StackResource, step: Step) -> dict[str, Any]:
-    """Return the state that hides the values of an unchanged resource which have become secret."""
+    """Return the state to store again when an unchanged resource's properties contain secrets."""
     if step.properties != row.state.properties or not has_secret(step.properties):
         return {}
     return {"properties": step.properties, "attributes": row.state.attributes}

@@ -283,7 +283,7 @@ class StackDefinition:
             yield evaluate
 
     def _mapping(self, name: str, part: str, scope: _Scope) -> dict[str, Any]:
-        """Return a resource's properties or metadata."""
+        """Evaluate a resource's properties or metadata, and check that the result is a mapping."""
         word = part if self.template.is_hot else part.capitalize()
         with self._evaluating(scope, "resources", name, word) as evaluate:
             mapping = check(evaluate(getattr(self.resources[name], part)))

@@ -114,7 +114,7 @@ class Budget:
 
     @contextmanager
     def part(self, key: Hashable) -> Iterator[None]:
-        """Charge the block in place of the previous block with the same key.
+        """Charge the block's cost under a key, replacing the cost last charged under that key.
 
         The engine evaluates a part again as resources complete, and those costs must not add up.
         """

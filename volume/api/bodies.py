@@ -74,7 +74,7 @@ class Changes(Named):
 
 
 class MetadataBody(Closed):
-    """Metadata."""
+    """A request body with metadata key-value pairs."""
 
     metadata: Metadata
 

@@ -121,7 +121,7 @@ def _connected(tx: Transaction, call: Call[Any]) -> list[AttachmentRow]:
 
 
 def _named(tx: Transaction, call: Call[Any]) -> list[str]:
-    """Return the id of the requested attachment, or all ids. A disconnect may have left none."""
+    """Return the id of the attachment that the request names, or else those of all the volume's."""
     ids, requested = [one["id"] for one in _attachments(tx, call)], body_of(call).attachment_id
     if ids and requested and requested not in ids:
         raise StateError("volume", f"The volume has no attachment {requested}.")

@@ -116,7 +116,7 @@ class Lister(Generic[RowT]):
 
 
 def _standard_syntax(query: Query) -> Iterator[tuple[str, str]]:
-    """Yield the parameters, with Cinder's `name~=x` and time ranges as `Listing` reads them."""
+    """Yield the query parameters, with Cinder's `name~=x` and time ranges in `Listing`'s syntax."""
     for name, value in query.multi_items():
         if name in _TIMES:
             yield from ((name, _comparison(part)) for part in value.split(","))

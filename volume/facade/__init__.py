@@ -244,7 +244,7 @@ class Volumes(VolumeRunner):
         return await self.read(SYSTEM, metered.list_usage)
 
     async def host_of(self, volume_id: str) -> str:
-        """Return `Volume.host`, also of a hidden volume."""
+        """Return the host of a volume, which may be a server's hidden root or ephemeral disk."""
         return (await self.read(SYSTEM, _volume, volume_id)).host
 
     async def create(

@@ -176,7 +176,7 @@ def _make_snapshot() -> None:
 
 
 def upgrade() -> None:
-    """Create the tables."""
+    """Create the volume service's initial tables."""
     _make_closed()
     _make_disk()
     _make_host()
@@ -189,7 +189,7 @@ def upgrade() -> None:
 
 
 def downgrade() -> None:
-    """Drop the tables."""
+    """Drop the volume service's initial tables."""
     for table in (
         "snapshot",
         "attachment",

@@ -181,7 +181,7 @@ def _make_volume_upload() -> None:
 
 
 def upgrade() -> None:
-    """Create the tables."""
+    """Create the tables of backups, groups, QoS specs, transfers, uploads and the like."""
     _make_backup()
     _make_image_base()
     _make_default_type()
@@ -194,7 +194,7 @@ def upgrade() -> None:
 
 
 def downgrade() -> None:
-    """Drop the tables."""
+    """Drop the tables of backups, groups, QoS specs, transfers, uploads and the like."""
     op.drop_table("backup")
     op.drop_table("image_base")
     op.drop_table("default_type")

@@ -17,12 +17,12 @@ def _added() -> list[tuple[str, sa.Column[Any]]]:
 
 
 def upgrade() -> None:
-    """Add the columns."""
+    """Add the columns `size_bytes` and `used_ms` of cached image bases."""
     for table, column in _added():
         op.add_column(table, column)
 
 
 def downgrade() -> None:
-    """Drop the columns."""
+    """Drop the columns `size_bytes` and `used_ms` of cached image bases."""
     for table, column in _added():
         op.drop_column(table, column.name)

@@ -26,7 +26,7 @@ def owners(tx: Transaction) -> dict[str, str | None]:
 
 
 def unowned(tx: Transaction, backend: Backend, sizes: Mapping[str, int], disk_id: str) -> Json:
-    """Return the columns for adopting a disk; raises InvalidError if it is missing or managed."""
+    """Return the values for adopting a disk; raises InvalidError if it is missing or managed."""
     if disk_id not in sizes:
         raise InvalidError(f"Invalid backend reference: {backend.name} has no disk {disk_id}.")
     if disk_id in owners(tx):

@@ -62,14 +62,14 @@ def of_volume(tx: Transaction, volume: VolumeRow) -> dict[str, int]:
 
 
 def check(tx: Transaction, type_id: str | None = "", /, **more: int) -> None:
-    """Raise TooLargeError if `more` exceeds the project's quotas, in total or for a volume type."""
+    """Raise TooLargeError if adding the amounts in `more` would exceed a project or type quota."""
     _check(tx, more)
     if type_id:
         check_type(tx, type_id, more)
 
 
 def check_type(tx: Transaction, type_id: str, more: Mapping[str, int]) -> None:
-    """Raise TooLargeError if `more` exceeds the project's quotas for a volume type."""
+    """Raise TooLargeError if adding the amounts in `more` would exceed a volume type's quota."""
     (volume_type,) = tx.where(types, id=type_id)
     _check(tx, {f"{name}_{volume_type['name']}": amount for name, amount in more.items()})
 

@@ -31,7 +31,7 @@ class NewAggregate(AggregateChanges):
 
 
 class Member(Body):
-    """A host."""
+    """The host to add to or remove from an aggregate."""
 
     host: Name
 
@@ -43,7 +43,7 @@ class Labels(Body):
 
 
 class CachedImage(Body):
-    """An image."""
+    """An image to cache on the hosts of an aggregate."""
 
     id: Id
 

@@ -196,7 +196,7 @@ class QemuDriver:
             self._guest_folder(guest_id).grants.revoke(keep)
 
     def grant_first_disks(self) -> None:
-        """Let guests of an earlier release reconnect to their disks before control answers."""
+        """Grant disk access at once to the guests that an earlier release started."""
         for folder in map(self._guest_folder, self._ids()):
             if (spec := folder.read()) and not folder.grants.exists():
                 with suppress(DriverError):  # the agent tries again, and logs the reason
@@ -418,7 +418,7 @@ class QemuDriver:
         )
 
     def _users_of(self, guest_id: str) -> set[int]:
-        """Return the users that a guest occupies. If its spec is damaged, its grants name them."""
+        """Return the host user numbers that a guest holds, from its spec or else its grants."""
         folder = self._guest_folder(guest_id)
         if spec := folder.read():
             return {spec.user}

@@ -77,7 +77,7 @@ class Spec:
     version: Literal[1] = 1
 
     def found(self, phase: Phase, reason: str = "") -> Found:
-        """Return an observed state with the fields that the spec alone determines."""
+        """Return a guest's observed state: a phase, with the cloud, start count and migration."""
         migration = self.guest.migration
         return Found(
             phase=phase,
@@ -126,7 +126,7 @@ class GuestFolder:
             return None
 
     def found(self, phase: Phase, reason: str = "") -> Found:
-        """Return an observed state with the fields that the folder alone determines."""
+        """Return the guest's observed state: a phase, with details from its stored spec."""
         spec = self.read()
         return spec.found(phase, reason) if spec else Found(phase=phase, reason=reason)
 

@@ -54,7 +54,7 @@ def adopt(sent: Spec, here: Spec) -> Spec:
 
 
 async def emit(monitor: Monitor, stream: Buffered) -> None:
-    """Send a guest's memory, which leaves it stopped. On cancel: it runs, or was fully sent.
+    """Migrate a guest's memory to a stream, leaving it stopped. On cancel: it runs, or was sent.
 
     Raises:
         OSError: the stream broke.

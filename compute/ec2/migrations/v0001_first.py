@@ -8,7 +8,7 @@ down_revision = None
 
 
 def upgrade() -> None:
-    """Make the tables."""
+    """Create the EC2 service's initial tables."""
     op.create_table(
         "short_id",
         sa.Column("id", sa.String(length=32), nullable=False),
@@ -37,6 +37,6 @@ def upgrade() -> None:
 
 
 def downgrade() -> None:
-    """Remove them."""
+    """Drop the EC2 service's initial tables."""
     for table in ("fact", "tag", "short_id"):
         op.drop_table(table)

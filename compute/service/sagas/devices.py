@@ -66,7 +66,7 @@ async def close_ports(job: Job, _facts: Facts) -> None:
 
 
 def attachment(row: DiskRow, target: Mapping[str, str]) -> Attachment:
-    """Return the attachment of a disk that has the `attachment_id` and `host` in `target`."""
+    """Build the volume attachment request for a disk, with the id and host in `target`."""
     return Attachment(
         id=target["attachment_id"],
         volume_id=row["volume_id"],
@@ -146,7 +146,7 @@ async def fit_flavor(job: Job, facts: Facts) -> None:
 
 
 async def ensure_spare(job: Job, row: DiskRow, host: str) -> dict[str, str]:
-    """Return a disk's spare attachment for a host. A new id is stored before it is ever used."""
+    """Return a disk's pending attachment on a destination host, storing a new id if it has none."""
     if row["spare"].get("host") == host:
         return dict(row["spare"])
     await drop_spare(job, row)
@@ -160,14 +160,14 @@ async def ensure_spare(job: Job, row: DiskRow, host: str) -> dict[str, str]:
 
 
 async def drop_spare(job: Job, row: DiskRow) -> None:
-    """Delete a disk's spare attachment, if it has one."""
+    """Delete the second attachment that a disk has for a move between hosts, if any."""
     if row["spare"]:
         await job.compute.clients.volumes.detach(row["spare"]["attachment_id"])
         await change(job, DISKS, row, spare={})
 
 
 async def move(job: Job, host: str, *left: str) -> None:
-    """Assign a server to a host, and leave it without a guest.
+    """Move a server's disks and ports to another host, without starting its guest there.
 
     1. Destroy the guest on the old host, unless that host is down.
     2. Record the new host.

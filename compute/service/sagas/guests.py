@@ -74,7 +74,7 @@ async def halt(job: Job, facts: Facts) -> None:
 
 
 async def define(job: Job, facts: Facts) -> None:
-    """Order the server's host to have a guest in the state `facts["power"]`, without waiting."""
+    """Ask the host to create the server's guest in the state `facts["power"]`; do not wait."""
 
     def run(tx: Transaction, server: ServerRow) -> None:
         if server["task_state"] == states.DELETING:
@@ -122,7 +122,7 @@ async def wait_for_tombstones(job: Job) -> None:
 
 
 def follow_power(tx: Transaction, server: ServerRow, _facts: Facts) -> None:
-    """Set `vm_state` at the end of a saga: rescued if there is a rescue disk, or else by power."""
+    """Set `vm_state` after a saga: rescued if it has a rescue disk, else from the power state."""
     roles = {disk["role"] for disk in servers.disks_of(tx, server["id"])}
     state = states.RESCUED if servers.RESCUE in roles else states.OF_POWER[server["power"]]
     servers.change(tx, server["id"], vm_state=state)

@@ -226,7 +226,7 @@ class LdapDirectory:
         ]
 
     def _in_group(self, entries: Sequence[Entry]) -> Iterator[bool]:
-        """Yield for each user whether the user is in the group that may log in."""
+        """Yield for each user entry whether it is in the group of `user_enabled_emulation`."""
         options = self._options
         is_own = options.user_enabled_emulation_use_group_config
         member = options.group_member_attribute if is_own else "member"

@@ -57,7 +57,7 @@ def _url(url: str) -> str:
 
 
 def dn(value: object) -> str:
-    """Return a distinguished name."""
+    """Validate an option's value as a distinguished name, and return it."""
     parsed = text(value)
     if not is_name(parsed):
         raise OptionError(f"must be a distinguished name, not {parsed!r:.100}")

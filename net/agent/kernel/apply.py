@@ -42,7 +42,7 @@ def delete_namespace(place: Place) -> None:
 
 
 def _origin(step: plan.Step, place: Place) -> str:
-    """Return the namespace in which to run a step. A link is created beside its lower link."""
+    """Return the namespace in which to run a step: for a new child link, that of its parent."""
     lower = step.link.lower if isinstance(step, plan.AddLink) else None
     return lower.namespace if lower else place.namespace
 

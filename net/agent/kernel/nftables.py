@@ -53,7 +53,7 @@ def load_rules(rules: str, stamp: Stamp, place: Place) -> None:
 
 
 def loaded_stamp(place: Place) -> Stamp | None:
-    """Return the stamp in this thread's namespace. Its digest is empty if the rules changed."""
+    """Return the version stamp of the loaded rules; its digest is empty if they were altered."""
     words = _listing(place.stamps).split()
     stamp = next(filter(None, map(read_stamp, words)), None)
     return stamp if stamp is None or _seal(place) in words else replace(stamp, digest="")
@@ -65,7 +65,7 @@ def counters() -> dict[str, tuple[int, int]]:
 
 
 def _seal(place: Place) -> str:
-    """Return a chain name that changes with Atoll's rules, but not with other programs' rules."""
+    """Return a fingerprint of the loaded rules as a chain name, to detect later modifications."""
     if place.table:
         return "d" + digest(re.sub(_COUNTED, "", _listing(place.table)))
     return f"g{generation()}"

@@ -1,4 +1,4 @@
-"""Reads the observed shape of a namespace. It uses iproute2, as netlink is slow in Python."""
+"""Reads a namespace's current network state. It uses iproute2, as netlink is slow in Python."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _FALLBACKS = ("gretap0", "erspan0")  # kernel modules add these to every namespa
 
 
 def read(place: Place, settings: Mapping[str, str]) -> Shape:
-    """Return the observed shape of a namespace, including the sysctls named in `settings`."""
+    """Return the current network state of a namespace, including the sysctls in `settings`."""
     is_host = place.namespace == HOST
 
     def there() -> Shape:
@@ -56,7 +56,7 @@ class Unchanged:
     """Tracks which namespaces are unchanged, without reading their interfaces."""
 
     def __init__(self, settings: Mapping[str, str]) -> None:
-        """`settings` are compared by reading them, as the kernel sends no events for sysctls."""
+        """Track no namespace yet. The sysctls in `settings` are polled, as they cause no events."""
         self._settings = settings
         self._marks: dict[str, tuple[Tripwire, object]] = {}
 

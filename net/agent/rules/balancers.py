@@ -29,7 +29,7 @@ def admission(balancer: Balancer, listener: Listener, verdict: str) -> Iterator[
 
 
 def entrances(router: Router, address: Address, port: int) -> Iterator[tuple[Address, range]]:
-    """Yield the addresses and UDP ports that lead to a listener; NAT applies only once."""
+    """Yield the address and UDP ports of a listener: its VIP, floating IPs and port forwardings."""
     for at in (address, *(one.outside for one in router.floating if one.inside == address)):
         yield at, range(port, port + 1)
     for one in router.forwardings:

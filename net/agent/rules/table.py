@@ -18,7 +18,7 @@ _STAMP = re.compile(r"e(\d+)_r(\d+)_([0-9a-f]{16})")
 
 @dataclass(frozen=True, slots=True, order=True)
 class Stamp:
-    """Identifies a rule set and its document. The kernel stores it as an empty chain's name."""
+    """The version of a rule set: epoch, revision and digest, stored as an empty chain's name."""
 
     epoch: int
     revision: int
@@ -51,7 +51,7 @@ def without_table(family: str, name: str) -> str:
 
 
 def named_set(name: str, kind: str, members: Iterable[str], options: str = "") -> str:
-    """Return a set, which may be empty.
+    """Return the nftables definition of a named set, which may be empty.
 
     Args:
         kind: `type …` or `typeof …`.
@@ -74,7 +74,7 @@ def address_sets(name: str, members: Iterable[Address | Range]) -> str:
 
 
 def name_set(name: str, interfaces: Iterable[str]) -> str:
-    """Return a set of interfaces."""
+    """Return the nftables definition of a set of interface names."""
     return named_set(name, "type ifname", (f'"{one}"' for one in interfaces))
 
 
@@ -89,7 +89,7 @@ def hook(name: str, policy: str, priority: str = "filter", kind: str = "filter")
 
 
 def named_map(name: str, kind: str, members: Iterable[str]) -> str:
-    """Return a map; `kind` and members have a colon between key and value."""
+    """Return the nftables definition of a map. `kind` and each member are written "key : value"."""
     return f"map {name} {{ type {kind}; {_elements(members)} }}"
 
 

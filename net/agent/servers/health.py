@@ -96,7 +96,7 @@ def _send(member: Member, monitor: Monitor) -> socket.socket:
 
 
 def _outcome(sock: socket.socket, monitor: Monitor, waited_s: float) -> bool | None:
-    """Return whether a probe passed, or None while it is undecided. Silence passes for UDP."""
+    """Return whether a probe passed, or None while it is pending. A UDP probe passes on timeout."""
     try:
         sock.recv(1)
     except BlockingIOError:

@@ -1,1 +1,1 @@
-"""Computes the desired shape of a namespace from a document. No I/O."""
+"""Computes the desired interfaces, routes, rules and daemons of each namespace. No I/O."""

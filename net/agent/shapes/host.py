@@ -72,6 +72,6 @@ def host_shape(
 
 
 def our_part(machine: Shape, desired: Shape) -> Shape:
-    """Return the part of an observed, shared namespace that a plan may change."""
+    """Return the host namespace's observed state without routes and without others' interfaces."""
     links = {name: link for name, link in machine.links.items() if name in desired.links}
     return replace(machine, links=links, ways=frozenset())

@@ -41,7 +41,7 @@ SETTINGS: Mapping[str, str] = MappingProxyType(
 
 
 def network_shape(site: Site, id_: str, network: Network, wiring: Mapping[str, Link]) -> Shape:
-    """Return the desired shape of a network's namespace, given the plug-in's links in `wiring`."""
+    """Return the desired state of a network's namespace, given the plug-in's links in `wiring`."""
     links = {host_names.LAN: _bridge(id_, network), **wiring}
     cable = Link(kind="veth", mtu=network.mtu, bridge=host_names.LAN)
     for port in network.ports:

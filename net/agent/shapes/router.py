@@ -34,7 +34,7 @@ SETTINGS: Mapping[str, str] = MappingProxyType(
 def router_shape(
     cloud: str, id_: str, router: Router, hosts: Iterable[Address], failing: Collection[str] = ()
 ) -> Shape:
-    """Return the desired shape of a router's namespace.
+    """Return the desired state of a router's namespace: its interfaces, routes and rules.
 
     Args:
         hosts: the addresses of the cloud's hosts.

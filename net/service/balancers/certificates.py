@@ -41,7 +41,7 @@ def bundles(part: Mapping[str, Any]) -> list[str]:
 
 
 def named(part: Mapping[str, Any]) -> dict[str, str]:
-    """Return all of its references: bundles keyed by reference, CAs and CRLs by attribute name."""
+    """Return a listener's or pool's references to TLS bundles, CA certificates and CRLs."""
     others = {name: part[name] for name in _AUTHORITIES + _REVOCATIONS if part.get(name)}
     return others | {one: one for one in bundles(part)}
 
@@ -90,7 +90,7 @@ async def read_bundle(data: bytes) -> str:
 
 
 def seal(tx: Transaction, part: Mapping[str, Any]) -> bytes | None:
-    """Encrypt the referenced certificates, taken from the stored ones and from `fetched`."""
+    """Encrypt the certificates that a listener or pool refers to, for storage; None without any."""
     known = unseal(tx, part) | part.get("fetched", {})
     kept = {key: known[key] for key in named(part)}
     return tx.sealer.seal(json.dumps(kept).encode(), part["id"].encode()) if kept else None

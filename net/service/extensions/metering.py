@@ -101,7 +101,7 @@ def list_usage(tx: Transaction) -> list[Usage]:
 
 
 def _traffic(rule: MeteringRuleRow) -> Traffic:
-    """Return the traffic that a rule matches. As in Neutron, `remote_ip_prefix` is the inside."""
+    """Convert a metering rule to a packet match. `remote_ip_prefix` matches the tenant's side."""
     inner, source, target = (
         ip_network(prefix) if prefix else None for prefix in pick(rule, *_PREFIXES).values()
     )

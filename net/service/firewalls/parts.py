@@ -44,7 +44,7 @@ class Part(ResourceType[ResourceT]):
         return super().change(tx, old, new)
 
     def check_shared(self, row: _Shareable, user: _Shareable) -> None:
-        """Check that `user`, a policy or group, may refer to `row`, a rule or policy."""
+        """Check that sharing lets a firewall policy use a rule, or a group use a policy."""
         is_public = self.table.name == RULES.table.name and user["shared"]
         if not row["shared"] and (is_public or user["project_id"] != row["project_id"]):
             raise FirewallSharing(self.name, row["id"], user["id"])

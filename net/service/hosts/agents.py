@@ -186,7 +186,7 @@ def _store(tx: Transaction, row: HostRow, changes: Json) -> None:
 
 
 def _reschedule(tx: Transaction, name: str, *, is_first: bool) -> None:
-    """Reschedule what is on a host or bound to it, and everything without a working host."""
+    """Reschedule a host's routers, balancers and networks, and those without a working host."""
     hosts, ports = scheduling.all_hosts(tx), model.ports
     out = [key for key, one in hosts.items() if one["is_failed"] or not one["admin_state_up"]]
     for kind, table in (("router", model.routers), ("balancer", model.balancers)):

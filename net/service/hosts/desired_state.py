@@ -166,7 +166,7 @@ def _network(tx: Transaction, row: NetworkRow, host: HostRow) -> Network:
 def _segment(
     tx: Transaction, host: HostRow, network_segments: Sequence[SegmentRow]
 ) -> Segment | None:
-    """Return a network's segment for a host. If none is reachable, the agent reports the first."""
+    """Return the network segment that a host can reach, or else the first; None if it is local."""
     row = scheduling.segment_for(host, network_segments) or next(iter(network_segments), None)
     if row is None or row["network_type"] == "local":
         return None
@@ -302,7 +302,7 @@ def _qos(tx: Transaction, policy_id: str | None) -> Qos | None:
 
 
 def _lone_balancer(tx: Transaction, row: BalancerRow) -> Router:
-    """Return a router that carries only a load balancer, for one that no real router carries."""
+    """Return a synthetic router to carry a load balancer that is not on a Neutron router."""
     subnet: RouterSubnet = {
         **SUBNETS.get(tx, row["vip_subnet_id"] or ""),
         "port_id": row["vip_port_id"],

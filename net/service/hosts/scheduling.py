@@ -48,7 +48,7 @@ def first_host(tx: Transaction) -> str:
 
 
 def bindings_on(host: str, first: str) -> tuple[str, ...]:
-    """Return the `host` values of a host's ports; the first host also has the unbound ones."""
+    """Return the `host` column values that select a host's ports; the first host also gets ""."""
     return (first, "") if host in (first, "") else (host,)
 
 
@@ -131,7 +131,7 @@ def place_router(tx: Transaction, row: RouterRow) -> set[str]:
 
 
 def place_balancer(tx: Transaction, row: BalancerRow) -> set[str]:
-    """Schedule a load balancer on its subnet's router, or else return a host of its own."""
+    """Schedule a load balancer with its subnet's router. Without one, choose and return a host."""
     ports, router = tx.where(model.ports, id=row["vip_port_id"]), _router_of(tx, row)
     host = router["host"] if router else _choose(tx, row, ports)
     router_id = router["id"] if router else None

@@ -29,7 +29,7 @@ _LISTING = Listing(also=("host", "cluster", "offset"), sort=("reference", "size"
 
 
 class Reference(Closed):
-    """A reference to a disk of a back end."""
+    """A reference to an existing disk on a back end."""
 
     disk_id: protocol.Id = Field(validation_alias=AliasChoices("source-name", "source-id"))
 

@@ -29,7 +29,7 @@ AGENT_DEADLINE_S = 20.0
 
 
 class Target(Open):
-    """A service, or a cluster."""
+    """A request body that selects a volume service or a cluster."""
 
     host: OptionalText = None
     cluster: OptionalText = Field(default=None, alias="name")

@@ -44,7 +44,7 @@ class TypeChanges(Open):
 
 
 class Spec(RootModel[Metadata]):
-    """One spec."""
+    """A request body with one extra spec or group spec."""
 
 
 @dataclass(frozen=True, slots=True)

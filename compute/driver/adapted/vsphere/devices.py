@@ -85,7 +85,7 @@ def port_device(group: str, mac: str) -> Any:
 
 
 def group_name(guest_id: str, port_id: str = "") -> str:
-    """Return a port group's name (at most 59 bytes), or without a port the guest's prefix."""
+    """Return a port group's name (at most 59 bytes); without `port_id`, the guest's name prefix."""
     return f"{PREFIX}{guest_id[-12:]}.{port_id}"
 
 
