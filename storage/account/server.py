@@ -13,7 +13,7 @@ from storage.model.account import (
     read_account,
 )
 from storage.model.mutation import ACCEPTED, PutAccount
-from storage.model.row import Counters, rows_digest
+from storage.model.row import rows_digest
 
 
 def put(txn: Transaction, ask: PutAccount) -> Decision:
@@ -25,7 +25,7 @@ def put(txn: Transaction, ask: PutAccount) -> Decision:
 
     def effect() -> None:
         if held is None or held.id != record.id:
-            txn.set_counters(record.id, Counters())
+            txn.start_counters(record.id)
         place = account_range(ask.name_hash)
         for one, count in ((held, -1), (record, 1)):
             if one is not None:

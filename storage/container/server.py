@@ -66,8 +66,8 @@ def put(txn: Transaction, ask: PutContainer) -> Decision:
         if record.latest >= promised != ZERO:
             txn.keep_promise(ask.name_hash)
         if held is None or held.id != record.id:
-            txn.set_counters(record.id, Counters())
-            txn.set_counters(versions_id(record.id), Counters())
+            txn.start_counters(record.id)
+            txn.start_counters(versions_id(record.id))
         _store(txn, ask.account_hash, ask.name_hash, held, record)
 
     return Decision(ACCEPTED, effect)

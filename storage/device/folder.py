@@ -56,6 +56,11 @@ class DeviceDescription:
     format_version: int = FORMAT_VERSION
 
 
+def remedy(number: int) -> str:
+    """Return the advice that follows the refusal of a damaged device."""
+    return f"replace it, or recover what is intact with: atoll device salvage {number}"
+
+
 class DeviceFolder:
     """The folder of one device.
 
@@ -135,7 +140,7 @@ class DeviceFolder:
                 raise RefusedError(f"{self.root}: its {what} is {found}, it should be {wanted}")
         reason = self.failure()
         if reason is not None:
-            raise RefusedError(f"{self.root}: the device was failed: {reason}")
+            raise RefusedError(f"{self.root}: the device was failed: {reason}; {remedy(number)}")
         return description
 
     def open_index(self, description: DeviceDescription, *, writable: bool = False) -> Index:
@@ -188,8 +193,20 @@ class DeviceFolder:
         if description is not None:
             self._describe(replace(description, is_filled=True))
 
+    def renew(self, world: World, *, is_filled: bool) -> None:
+        """Give the device a new id, so that nodes forget how many commits it had made."""
+        description = self.read()
+        if description is not None:
+            device_id = world.random.randbytes(16).hex()
+            self._describe(replace(description, device_id=device_id, is_filled=is_filled))
+
+    def clear_failure(self) -> None:
+        """Allow the use of a failed device again, after it was salvaged."""
+        self._disk.unlink(self.root / _FAILED)
+        self._disk.sync_folder(self.root)
+
     def fail(self, reason: str) -> None:
-        """Take the device out of use permanently."""
+        """Take the device out of use until it is replaced or salvaged."""
         self._disk.replace(self.root / _FAILED, reason.encode()[:_REASON_BYTES_MAX])
 
     def failure(self) -> str | None:

@@ -96,6 +96,11 @@ class Transaction:
         """Store the counters of a collection."""
         self._counters[owner_id] = counters
 
+    def start_counters(self, owner_id: bytes) -> None:
+        """Create the counters of a new collection, unless a salvage kept them with its rows."""
+        if self.batch.get("counters", owner_id) is None:
+            self.set_counters(owner_id, Counters())
+
     def drop_counters(self, owner_id: bytes) -> None:
         """Drop the counters of a collection that was removed."""
         self._counters.pop(owner_id, None)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import sys
 from collections.abc import Awaitable, Callable
 from dataclasses import asdict
 from pathlib import Path
@@ -16,6 +17,7 @@ if TYPE_CHECKING:  # imported when a command runs, so that `atoll --help` is fas
     from storage.fleet.devices import Change, Preview
     from storage.node.running import Running
 
+EXIT_SALVAGED = 3
 _preview_option = click.option("--preview", is_flag=True, help="Show what would move; do nothing.")
 _json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 timeout_option = click.option(
@@ -186,6 +188,33 @@ def weight(
             _say(as_json, f"device {device} has weight {weight:g}")
 
     _run(data, work, timeout_s)
+
+
+@device_group.command()
+@data_option
+@_device_argument
+def salvage(data: Path, device: int) -> None:
+    """Rebuild the damaged index or journal of DEVICE from what is intact, and list what is lost.
+
+    The node must be stopped. The originals are kept, and an interrupted salvage can be repeated.
+    Exits with 0 if nothing is damaged, and with 3 if the index was rebuilt: data may be lost.
+    """
+    from atoll.world import real_world
+    from storage.device.folder import DeviceFolder
+    from storage.node.stopped import keep_stopped
+    from storage.salvage.salvage import REPORT, salvage_device
+
+    world = real_world()
+    with keep_stopped(world.disk, data.absolute()):
+        kept = salvage_device(world, data.absolute(), device)
+    if kept is None:
+        click.echo(f"the index of device {device} is not damaged")
+        return
+    click.echo((kept / REPORT).read_text(encoding="utf-8"), nl=False)
+    click.echo(f"device {device} is salvaged; the originals and this report are in {kept}")
+    if not DeviceFolder(world.disk, kept.parents[1]).is_filled():
+        click.echo("it has no vote until it has been filled from the other replicas")
+    sys.exit(EXIT_SALVAGED)
 
 
 async def _carry_out(

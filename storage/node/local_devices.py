@@ -14,7 +14,7 @@ from atoll.log import get_logger
 from atoll.ticking import rest
 from atoll.world import DiskError, Threads, World
 from storage.data_folder import StorageFolder
-from storage.device.folder import DeviceFolder, FolderWatch
+from storage.device.folder import DeviceFolder, FolderWatch, remedy
 from storage.device.transaction import read_highest
 from storage.model.index import Index, IndexFailedError, OpenIndex
 from storage.placement.node_file import NodeIdentity
@@ -292,7 +292,7 @@ class LocalDevices:
         except IndexFailedError as error:
             if not description.has_index:
                 raise
-            raise RefusedError(f"{folder.root}: {error}") from error
+            raise RefusedError(f"{folder.root}: {error}; {remedy(number)}") from error
         replica = LocalReplica(number, index, folder.payloads, client, self._world)
         replica.is_filled = description.is_filled
         device_id = description.device_id

@@ -16,6 +16,7 @@ from typing import Any
 from atoll.log import get_logger
 from atoll.world import Disk, DiskError, FileTooLargeError, read_file
 
+SET_BACK = "it was set back"
 _FILE_SIZE_BYTES_MAX = 1024 * 1024
 log = get_logger()
 
@@ -51,7 +52,7 @@ class CommitHistory:
         """
         known_id, known_commits = self._known.get(number, ("", 0))
         if device_id == known_id and commits < known_commits:
-            return f"it was set back: it had {known_commits} commits, now it has {commits}"
+            return f"{SET_BACK}: it had {known_commits} commits, now it has {commits}"
         if device_id != known_id or commits - 1 > known_commits:
             self._known[number] = device_id, commits - 1
         return None

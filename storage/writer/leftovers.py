@@ -6,6 +6,8 @@ this, in the same thread that stores records. So no record for the file can appe
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from atoll.branch import Branch
 from atoll.world import DiskError, World, wall_ms
 from storage.device.payload import PayloadDamagedError, PayloadFolder, read_description
@@ -25,17 +27,24 @@ class Leftovers:
     Args:
         world: clock.
         age_s_min: younger files may belong to a request under way.
+        remove: disposes of a file, given its name; by default it is deleted.
 
     Attributes:
         removed: number of files removed so far.
     """
 
     def __init__(
-        self, index: Index, payloads: PayloadFolder, world: World, age_s_min: float
+        self,
+        index: Index,
+        payloads: PayloadFolder,
+        world: World,
+        age_s_min: float,
+        remove: Callable[[bytes], None] | None = None,
     ) -> None:
         self._index = index
         self._payloads = payloads
         self._world = world
+        self._remove = remove or payloads.remove
         self._age_ms_min = age_s_min * 1000
         self._folder = 0
         self.removed = 0
@@ -72,7 +81,7 @@ class Leftovers:
             return False  # it is unknown whether a record names it, so it stays
         if is_named:
             return False
-        self._payloads.remove(file_name)
+        self._remove(file_name)
         _SWEPT.reached()
         return True
 

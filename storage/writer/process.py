@@ -15,7 +15,7 @@ from atoll.roles import RoleContext
 from atoll.ticking import rest
 from atoll.world import DiskError, World
 from storage.data_folder import StorageFolder
-from storage.device.folder import DeviceFolder, FolderWatch
+from storage.device.folder import DeviceFolder, FolderWatch, remedy
 from storage.device.lmdb_index import AHEAD_SIZE_BYTES, LmdbIndex
 from storage.device.probe import fail_deadly
 from storage.metrics import OUTBOX_ENTRIES, QUARANTINED
@@ -60,7 +60,8 @@ async def main(context: RoleContext, open_index: OpenIndex = LmdbIndex) -> None:
     except* IndexCorruptedError as errors:
         reason = str(_first(errors))
         folder.fail(reason)
-        raise RefusedError(f"{folder.root}: the device was failed: {reason}") from errors
+        advice = remedy(context.index)
+        raise RefusedError(f"{folder.root}: the device was failed: {reason}; {advice}") from errors
 
 
 def _restore_folders(world: World, folder: DeviceFolder) -> None:

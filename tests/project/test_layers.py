@@ -52,6 +52,7 @@ ROOMS = {
         "updater",
         "reaper",
         "ledger",
+        "salvage",
         "fleet",
         "s3",
         "swift",

@@ -1,0 +1,187 @@
+"""Replaces the index of a stopped device by a rebuilt one.
+
+The work happens in the device's folder `salvage/pending`, and resumes after a crash at any step:
+
+1. The new index is built in `rebuilt`. The originals are only read.
+2. The report is written. From now on the new index is complete.
+3. The device is marked as failed. It gets a new id, because its commits are counted anew, and loses
+   its vote if it has peers, because it may have forgotten writes and promises.
+4. The originals move to `index`, and the new index takes their place.
+5. Payload files without a record move to `payloads`; the disk process would delete them.
+6. The mark is removed, and `pending` is renamed to the next free number.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from contextlib import closing
+from functools import partial
+from math import inf
+from pathlib import Path
+
+from atoll.cluster import read_cluster
+from atoll.errors import OperatorError
+from atoll.world import World
+from storage.data_folder import StorageFolder
+from storage.device.folder import DeviceDescription, DeviceFolder
+from storage.device.journal import Change
+from storage.device.lmdb_index import LmdbIndex
+from storage.model.index import Index, IndexFailedError, IndexFullError, Snapshot
+from storage.model.path import PathHasher
+from storage.placement.rings import read_rings
+from storage.placement.rollback import SET_BACK
+from storage.salvage import repairs
+from storage.salvage.originals import read_changes
+from storage.writer.leftovers import Leftovers
+
+REPORT = "report.txt"
+REPORT_LINES_MAX = 1_000_000
+BATCH_BYTES_MAX = 4 * 1024 * 1024
+_UNFINISHED = "its salvage was interrupted"
+
+
+def salvage_device(world: World, data: Path, number: int) -> Path | None:
+    """Salvage a device of a stopped node.
+
+    Returns:
+        The folder with the report and the originals; None if nothing is damaged.
+
+    Raises:
+        OperatorError: the device cannot be salvaged.
+    """
+    disk, node = world.disk, StorageFolder(data)
+    device = DeviceFolder(disk, node.device(number))
+    cluster, description = read_cluster(disk, data), device.read()
+    if cluster is None or description is None:
+        raise OperatorError(f"{device.root}: there is no device, or its node has no cluster.json")
+    if (description.cluster_id, description.number) != (cluster.cluster_id, number):
+        raise OperatorError(f"{device.root}: it is not device {number} of this cluster")
+    if SET_BACK in (device.failure() or ""):
+        raise OperatorError(f"{device.root} is outdated; run: atoll device replace {number}")
+    rings, pending = read_rings(disk, node.rings), device.root / "salvage" / "pending"
+    if REPORT not in disk.entries(pending):
+        hasher = PathHasher(bytes.fromhex(cluster.hash_salt)) if len(rings.devices) == 1 else None
+        try:
+            lines = _rebuild(world, device, description, pending / "rebuilt", hasher)
+        except (IndexFailedError, IndexFullError) as error:
+            raise OperatorError(f"{device.root}: cannot rebuild the index: {error}") from error
+        if not lines:
+            _empty(world, pending / "rebuilt")
+            return None
+        disk.replace(pending / REPORT, "".join(f"{line}\n" for line in lines).encode())
+    if "rebuilt" in disk.entries(pending):
+        voters = (one for ring in rings.placement().voters_of_all() for one in ring)
+        has_peers = any(number in one and len(one) > 1 for one in voters)
+        device.fail(_UNFINISHED)
+        device.renew(world, is_filled=description.is_filled and not has_peers)
+        if "index" not in disk.entries(pending):
+            _move(world, device.root / "index", pending / "index")
+        _move(world, pending / "rebuilt", device.root / "index")
+    if device.failure() == _UNFINISHED:
+        _keep_orphans(world, device, description, pending / "payloads")
+        device.clear_failure()
+    taken = [int(name) for name in disk.entries(pending.parent) if name.isdecimal()]
+    done = pending.with_name(str(max(taken, default=0) + 1))
+    _move(world, pending, done)
+    return done
+
+
+def _rebuild(
+    world: World,
+    device: DeviceFolder,
+    description: DeviceDescription,
+    target: Path,
+    hasher: PathHasher | None,
+) -> list[str]:
+    """Build the new index, and return the lines of the report; none if nothing is damaged.
+
+    Args:
+        hasher: only if the device holds all objects and listings of its cluster.
+    """
+    lines: list[str] = []
+
+    def note(kind: str, text: str) -> None:
+        if len(lines) < REPORT_LINES_MAX:
+            lines.append(f"{kind:8}{text if text.isprintable() else ascii(text)}")
+        elif len(lines) == REPORT_LINES_MAX:
+            lines.append("more is damaged or lost than this report can list")
+
+    damaged, lost = partial(note, "damaged"), partial(note, "lost")
+    if (reason := device.failure()) is not None:
+        note("failed", reason)
+    _empty(world, target)
+    size = description.map_size_bytes
+    with closing(LmdbIndex(target, map_size_bytes=size, writable=True, create=True)) as index:
+        try:
+            _apply(index, read_changes(world.disk, device.root / "index", damaged))
+        except FileNotFoundError as error:
+            raise OperatorError(f"{device.root}: there is no index to salvage") from error
+        _repair(index, partial(repairs.drop_damaged_payloads, note=damaged))
+        if not lines and _opens(device, description, damaged):
+            return []
+        _repair(index, repairs.repair_versions)
+        if hasher is not None:
+            _repair(index, partial(repairs.match_listings, hasher=hasher, lost=lost))
+            _repair(index, repairs.repair_versions)
+        check = partial(repairs.check_objects, payloads=device.payloads, lost=lost)
+        _repair(index, partial(check, has_all=hasher is not None))
+        _repair(index, repairs.recount_rows)
+        _repair(index, repairs.recount_sums)
+    world.disk.sync_folder(target)
+    return lines
+
+
+def _opens(
+    device: DeviceFolder, description: DeviceDescription, note: Callable[[str], None]
+) -> bool:
+    """Tell whether LMDB accepts an index whose entries are all intact."""
+    try:
+        device.open_index(description).close()
+    except IndexFailedError as error:
+        note(f"index: {error}")
+        return False
+    return True
+
+
+def _repair(index: Index, repair: Callable[[Snapshot], Iterable[Change]]) -> None:
+    with index.snapshot() as view:
+        _apply(index, repair(view))
+
+
+def _apply(index: Index, changes: Iterable[Change]) -> None:
+    """Commit changes in batches of limited size."""
+    remaining, size_bytes = iter(changes), BATCH_BYTES_MAX
+    while size_bytes >= BATCH_BYTES_MAX:
+        size_bytes = 0
+        with index.batch() as batch:
+            for table, key, value in remaining:
+                if value is None:
+                    batch.delete(table, key)
+                else:
+                    batch.put(table, key, value)
+                size_bytes += len(key) + len(value or b"")
+                if size_bytes >= BATCH_BYTES_MAX:
+                    break
+
+
+def _keep_orphans(
+    world: World, device: DeviceFolder, description: DeviceDescription, target: Path
+) -> None:
+    def keep(name: bytes) -> None:
+        _move(world, device.payloads.path(name), target / name.hex())
+
+    world.disk.make_folder(target)
+    with closing(device.open_index(description)) as index:
+        Leftovers(index, device.payloads, world, -inf, keep).run_once(256)
+
+
+def _empty(world: World, folder: Path) -> None:
+    world.disk.make_folder(folder)
+    for name in world.disk.entries(folder):
+        world.disk.unlink(folder / name)
+
+
+def _move(world: World, source: Path, target: Path) -> None:
+    world.disk.rename(source, target)
+    world.disk.sync_folder(target.parent)
+    world.disk.sync_folder(source.parent)
