@@ -67,7 +67,7 @@ class Poller:
         Raises:
             trio.ClosedResourceError: the socket was forgotten.
         """
-        if not self.is_crowded:
+        if not self.is_crowded or self._epoll.closed:
             join(1)
             self._unregister(handle)
             await trio.lowlevel.wait_readable(handle)

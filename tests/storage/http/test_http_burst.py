@@ -170,3 +170,17 @@ async def test_no_byte_is_missed_while_a_crowd_comes_and_goes(pair):
         transport.abort()
         nursery.cancel_scope.cancel()
     theirs.close()
+
+
+async def test_a_connection_that_waits_after_its_poller_ended_still_gets_data():
+    """At shutdown the poller's task can end before the connections' tasks do."""
+    poller = Poller(few_max=0)
+    with trio.CancelScope() as scope:
+        scope.cancel()
+        await poller.run()
+    ours, theirs = trio.socket.socketpair()
+    with ours, theirs, trio.fail_after(10):
+        poller.add(ours.fileno())
+        await theirs.send(b"x")
+        await poller.wait(ours.fileno())
+        assert await ours.recv(1) == b"x"
