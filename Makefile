@@ -61,7 +61,7 @@ run-tests: .venv-clients/installed build/tiny.qcow2
 test-long: .venv/compiled .venv-clients/installed build/tiny.qcow2
 	@$(BIN)/python tools/long.py $(ARGS)
 
-lint: .venv/installed-test
+lint: .venv/installed-check
 	$(BIN)/ruff check
 	$(BIN)/ruff format --check
 	$(BIN)/mypy
@@ -83,8 +83,8 @@ clean:
 	find atoll native storage -name '*.so' -delete
 	find . -name __pycache__ -type d -prune -exec rm -rf {} +
 
-# The stamps: what runs a cloud, and what tests it besides.
-.venv/installed-run .venv/installed-test: .venv/installed-%: $(BUILD_INPUTS)
+# One stamp for each kind of installation; see tools/install.sh.
+.venv/installed-run .venv/installed-check .venv/installed-test: .venv/installed-%: $(BUILD_INPUTS)
 	@PYTHON="$(PYTHON)" tools/install.sh $*
 
 # The S3 clients that tests drive.

@@ -2,7 +2,8 @@
 # Makes the environment .venv and builds Atoll into it; `make` calls it when its inputs changed.
 #
 #   tools/install.sh run     what a cloud needs
-#   tools/install.sh test    that, and what the checks and tests need
+#   tools/install.sh check   the environment for checks and quick tests, without any server
+#   tools/install.sh test    both
 #
 # What the machine lacks (Python 3.11 or later with headers, a C compiler) is installed with
 # apt-get, as root or through sudo; root gets what servers need as well. PYTHON names an interpreter
@@ -13,8 +14,8 @@ cd "$(dirname "$0")/.."
 kind=${1:-run}
 case $kind in
     run) target=. ;;
-    test) target='.[test]' ;;
-    *) echo "usage: $0 run|test" >&2; exit 2 ;;
+    check | test) target='.[test]' ;;
+    *) echo "usage: $0 run|check|test" >&2; exit 2 ;;
 esac
 
 say() { echo "install: $*" >&2; }
@@ -64,7 +65,7 @@ if [ -z "$python" ]; then
 else
     missing="$missing $(lacks "$python")"
 fi
-if [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then
+if [ "$kind" != check ] && [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then
     # Networks are root's: nobody else is asked for a password on their account.
     command -v dnsmasq >/dev/null || missing="$missing dnsmasq-base"
     command -v ip >/dev/null || missing="$missing iproute2"
@@ -77,7 +78,7 @@ case $missing in *[!\ ]*) apt_install $missing ;; esac
 
 # The image for the first servers is built while the environment waits for its packages.
 image=
-if [ ! -e build/tiny.qcow2 ] && [ -z "$(tools/servers.sh --missing)" ]; then
+if [ "$kind" != check ] && [ ! -e build/tiny.qcow2 ] && [ -z "$(tools/servers.sh --missing)" ]; then
     tools/servers.sh build/tiny.qcow2 &
     image=$!
 fi
@@ -103,5 +104,5 @@ for path in ROLES.values(): load(path)'
 
 [ -z "$image" ] || wait "$image" || say "there is no image for servers; make build/tiny.qcow2 says why"
 
-touch .venv/installed-run
-[ "$kind" = run ] || touch .venv/installed-test
+[ "$kind" != test ] || touch .venv/installed-run .venv/installed-check
+touch ".venv/installed-$kind"
