@@ -193,19 +193,19 @@ class _Agent:
             )
         receiver = self._receivers[number] = _Receiver()
         deliver = partial(self._deliver, number)
-        work = partial(take, *names, deliver, concurrency)
-        await self._nursery.start(self._stay, number, receiver, work)
+        consume = partial(take, *names, deliver, concurrency)
+        await self._nursery.start(self._stay, number, receiver, consume)
 
     async def _stay(
         self,
         number: int,
         receiver: _Receiver,
-        work: Callable[..., Awaitable[None]],
+        consume: Callable[..., Awaitable[None]],
         task_status: trio.TaskStatus[None],
     ) -> None:
         try:
             with receiver.scope:
-                await work(task_status=task_status)
+                await consume(task_status=task_status)
         finally:
             del self._receivers[number]
             receiver.left.set()

@@ -190,9 +190,9 @@ def _read_values(
         dotted = f"{name}.{key}"
         _refuse_unknown(where, dotted, settings, "setting")
         values[key] = _read_value(settings[key].kind, value, dotted, where)
-        complaint = settings[key].bounds.complaint(values[key])
-        if complaint:
-            raise ConfigError(where, dotted, f"{complaint}, not {value!r}")
+        violation = settings[key].bounds.violation(values[key])
+        if violation:
+            raise ConfigError(where, dotted, f"{violation}, not {value!r}")
     return values
 
 

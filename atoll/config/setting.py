@@ -29,7 +29,7 @@ class Bounds:
     choices: tuple[object, ...] = ()
     check: Callable[[Any], str | None] | None = None
 
-    def complaint(self, value: Any) -> str | None:
+    def violation(self, value: Any) -> str | None:
         """Return what is wrong with the value, or None."""
         if value is None:
             return None

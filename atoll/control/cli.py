@@ -84,11 +84,11 @@ def renew(data: Path) -> None:
     click.echo(f"epoch {epoch} begins with the next start")
 
 
-def _run(data: Path, work: Callable[[Site], Awaitable[None]]) -> None:
-    """Do work with the store of a running node.
+def _run(data: Path, command: Callable[[Site], Awaitable[None]]) -> None:
+    """Run a command with the store of a running node.
 
     Raises:
-        OperatorError: none runs, or the work says so.
+        OperatorError: none runs, or the command fails.
     """
     import trio
 
@@ -111,7 +111,7 @@ def _run(data: Path, work: Callable[[Site], Awaitable[None]]) -> None:
         """Return what failed: leaving a nursery would make a group of it."""
         async with declared.open(world, folder.root, config) as store:
             try:
-                await work(Site(world, folder.root, config, store))
+                await command(Site(world, folder.root, config, store))
             except OperatorError as error:
                 return error
             except (Failure, ConnectionError) as error:

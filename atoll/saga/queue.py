@@ -49,16 +49,16 @@ class LeaseQueue(Generic[T]):
         self._advance = advance
         self._limiter = trio.CapacityLimiter(concurrency)
         self._on_idle = on_idle
-        self._has_new_work: dict[str, bool] = {}
+        self._is_pending: dict[str, bool] = {}
 
     @property
     def running(self) -> frozenset[str]:
         """The keys that this process is working on."""
-        return frozenset(self._has_new_work)
+        return frozenset(self._is_pending)
 
     async def waiting(self) -> list[str]:
         """Return the keys that may have work, except those that this process is working on."""
-        return [key for key in await self._poll() if key not in self._has_new_work]
+        return [key for key in await self._poll() if key not in self._is_pending]
 
     async def resume(self, nursery: trio.Nursery) -> None:
         """Start work on every waiting key."""
@@ -67,9 +67,9 @@ class LeaseQueue(Generic[T]):
 
     def start(self, key: str, nursery: trio.Nursery) -> None:
         """Work on a key in the background. After an error, `resume` tries it again."""
-        if key not in self._has_new_work:
+        if key not in self._is_pending:
             nursery.start_soon(self._run_in_background, key)
-        self._has_new_work[key] = True
+        self._is_pending[key] = True
 
     async def run(
         self, key: str, take: Callable[[str], Awaitable[T | None]] | None = None
@@ -85,23 +85,23 @@ class LeaseQueue(Generic[T]):
         Returns:
             The job's last state; None if it could not be leased.
         """
-        self._has_new_work[key] = False
+        self._is_pending[key] = False
         try:
             return await self._drain(await (take or self._take)(key))
         finally:
-            del self._has_new_work[key]
+            del self._is_pending[key]
 
     async def _run_in_background(self, key: str) -> None:
         try:
             async with self._limiter:
-                while self._has_new_work[key]:  # set again by a `start` that `take` may have missed
-                    self._has_new_work[key] = False
+                while self._is_pending[key]:  # set again by a `start` that `take` may have missed
+                    self._is_pending[key] = False
                     await self._drain(await self._take(key))
         except Exception as error:
             log.error("background work failed and will be resumed", error, work=self._name, id=key)
             return
         finally:
-            del self._has_new_work[key]
+            del self._is_pending[key]
         self._on_idle()
 
     async def _drain(self, job: T | None) -> T | None:

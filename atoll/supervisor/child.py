@@ -272,9 +272,9 @@ class Child:
             now_s = self._clock.monotonic_s()
             if self._process is not None and self._signs.may_be_held(now_s, self._settings):
                 self._signs = self._signs.seen(now_s, waits(self._process.pid))
-            complaint = self._signs.complaint(now_s, self._settings)
-            if complaint is not None and not self._asked_to_stop:
-                self.kill(complaint)
+            reason = self._signs.kill_reason(now_s, self._settings)
+            if reason is not None and not self._asked_to_stop:
+                self.kill(reason)
                 await trio.sleep(KILL_GRACE_S)  # cancelled when the process exits
                 self.life = self.life.held()
                 self._changed()

@@ -171,7 +171,7 @@ class Signs:
         """Return the signs after the process reported that it is ready."""
         return replace(self, ready=True)
 
-    def complaint(self, now_s: float, settings: SupervisorSettings) -> str | None:
+    def kill_reason(self, now_s: float, settings: SupervisorSettings) -> str | None:
         """Return why the process must be killed now, or None."""
         if now_s - self.heard_s >= settings.silence_s_max:
             return f"said nothing for {settings.silence_s_max:g} s"

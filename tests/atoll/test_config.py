@@ -180,7 +180,7 @@ def test_every_setting_is_documented_and_its_default_keeps_its_bounds() -> None:
         for one in settings_of(section).values():
             assert len(one.doc) > 10, f"{name}.{one.name} has no doc"
             value = getattr(config[section], one.name)
-            assert one.bounds.complaint(value) is None, f"{name}.{one.name}"
+            assert one.bounds.violation(value) is None, f"{name}.{one.name}"
 
 
 json_values = st.recursive(

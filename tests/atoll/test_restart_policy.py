@@ -93,21 +93,21 @@ def test_only_a_waiting_life_is_started() -> None:
 
 def test_signs_of_life() -> None:
     signs = Signs(started_s=0.0, heard_s=0.0)
-    assert signs.complaint(29.9, SETTINGS) is None
-    assert signs.complaint(30.0, SETTINGS) == "said nothing for 30 s"
+    assert signs.kill_reason(29.9, SETTINGS) is None
+    assert signs.kill_reason(30.0, SETTINGS) == "said nothing for 30 s"
     signs = signs.heard(25.0)
-    assert signs.complaint(54.9, SETTINGS) is None
-    assert signs.complaint(55.0, SETTINGS) == "said nothing for 30 s"
+    assert signs.kill_reason(54.9, SETTINGS) is None
+    assert signs.kill_reason(55.0, SETTINGS) == "said nothing for 30 s"
 
 
 def test_ready_deadline_counts_from_being_let_in() -> None:
     settings = SupervisorSettings(ready_deadline_s=5.0, silence_s_max=3600)
     waiting = Signs(started_s=0.0, heard_s=0.0)
-    assert waiting.complaint(1000.0, settings) is None
+    assert waiting.kill_reason(1000.0, settings) is None
     inside = waiting.let_in(100.0)
-    assert inside.complaint(104.9, settings) is None
-    assert inside.complaint(105.0, settings) == "not ready after 5 s"
-    assert inside.became_ready().complaint(math.nextafter(3600, 0), settings) is None
+    assert inside.kill_reason(104.9, settings) is None
+    assert inside.kill_reason(105.0, settings) == "not ready after 5 s"
+    assert inside.became_ready().kill_reason(math.nextafter(3600, 0), settings) is None
 
 
 def test_process_that_waits_for_a_disk_all_the_time_is_held() -> None:
@@ -117,11 +117,11 @@ def test_process_that_waits_for_a_disk_all_the_time_is_held() -> None:
     assert silent.may_be_held(12.0, settings)
     one, next_one = frozenset((Wait(7, 1),)), frozenset((Wait(7, 2),))
     held = silent.seen(12.0, one).seen(13.0, one | next_one)
-    assert held.complaint(13.9, settings) is None
-    assert held.complaint(14.0, settings) == "its disk hangs"
-    assert held.heard(13.5).complaint(17.5, settings) is None
-    assert held.seen(13.5, next_one).complaint(15.4, settings) is None  # a slow disk answers
-    assert held.seen(13.5, frozenset()).complaint(30.0, settings) is None
+    assert held.kill_reason(13.9, settings) is None
+    assert held.kill_reason(14.0, settings) == "its disk hangs"
+    assert held.heard(13.5).kill_reason(17.5, settings) is None
+    assert held.seen(13.5, next_one).kill_reason(15.4, settings) is None  # a slow disk answers
+    assert held.seen(13.5, frozenset()).kill_reason(30.0, settings) is None
 
 
 def test_nobody_looks_for_hangs_where_none_is_to_be_found() -> None:
