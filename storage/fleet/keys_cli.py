@@ -62,9 +62,16 @@ def _read_passphrase(path: Path | None, *, confirms: bool) -> str:
         if not sys.stdin.isatty():
             raise OperatorError("there is no terminal to prompt on; pass --passphrase-file")
         return str(click.prompt("Passphrase", hide_input=True, confirmation_prompt=confirms))
+    from atoll.text_files import decode_text
+
     with path.open("rb") as file:
-        line = file.readline(PASSPHRASE_BYTES_MAX + 1)
-    passphrase = line.decode("utf-8-sig", errors="surrogateescape").rstrip("\r\n")
-    if not passphrase or len(line) > PASSPHRASE_BYTES_MAX:
-        raise OperatorError(f"{path}: the first line must have 1 to {PASSPHRASE_BYTES_MAX} bytes")
+        data = file.read(PASSPHRASE_BYTES_MAX + 1)
+    if len(data) > PASSPHRASE_BYTES_MAX:
+        raise OperatorError(f"{path}: a passphrase file has at most {PASSPHRASE_BYTES_MAX} bytes")
+    try:
+        passphrase = decode_text(data).partition("\n")[0]
+    except ValueError as error:
+        raise OperatorError(f"{path}: {error}") from error
+    if not passphrase:
+        raise OperatorError(f"{path}: the first line is empty; it must hold the passphrase")
     return passphrase

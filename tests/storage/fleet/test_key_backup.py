@@ -71,7 +71,7 @@ def test_the_commands_restore_what_was_backed_up(data, tmp_path):
     bootstrap.prepare(read_config(data), data, WORLD)
     assert read_keys(WORLD.disk, data) == keys
     (data / "users.toml").write_text("# newer")
-    assert run("restore-keys", b"secret").output == "nothing is missing\n"
+    assert run("restore-keys", "secret\r\n".encode("utf-16")).output == "nothing is missing\n"
     assert (data / "users.toml").read_text() == "# newer"
 
 
