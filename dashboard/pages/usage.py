@@ -37,19 +37,29 @@ class MeteredType(NamedTuple):
         place: the dashboard path of its pages. The id is appended unless it ends with a slash.
         metric: the metric shown as its usage.
         unit: the metric's unit multiplied by hours.
+        csv_alias: its `kind` in `usage.csv`, if that is not the label. Programs read that file,
+            so a released value must not change with the label.
     """
 
     label: str
     place: str
     metric: str
     unit: str
+    csv_alias: str = ""
+
+    @property
+    def csv_kind(self) -> str:
+        """The value of the column `kind` in `usage.csv`."""
+        return self.csv_alias or self.label
 
 
 KINDS: Final[Mapping[str, MeteredType]] = {
     "instance": MeteredType("Server", "servers", "instance", "hours"),
     "volume": MeteredType("Volume", "volumes", "volume.size", "GB hours"),
     "image": MeteredType("Image", "images/", "image.size", "GB hours"),
-    "floating_ip": MeteredType("Floating IP", "networks/addresses/", "ip.floating", "hours"),
+    "floating_ip": MeteredType(
+        "Floating IP", "networks/addresses/", "ip.floating", "hours", csv_alias="Public address"
+    ),
     "swift_account": MeteredType("Objects", "objects/", "storage.objects.size", "GB hours"),
 }
 
@@ -167,7 +177,7 @@ async def download_usage(context: PageContext) -> Response:
     rows = csv.writer(file)
     rows.writerow(("month", "kind", "name", "id", "amount", "unit", "cost"))
     for one in used:
-        texts = (month, one.kind.label, as_text(one.name), as_text(one.id))
+        texts = (month, one.kind.csv_kind, as_text(one.name), as_text(one.id))
         rows.writerow((*texts, f"{one.amount:.4f}", one.kind.unit, f"{one.cost:.4f}"))
     headers = {**HEADERS, "content-disposition": f"attachment; filename=usage-{month}.csv"}
     return Response(file.getvalue(), 200, headers, "text/csv")
@@ -201,7 +211,7 @@ async def find_usage(context: PageContext, month: str) -> list[Used]:
                     used.days[day] += _paid(hours, meter) * price
                 total = amount if metric == kind.metric else used.amount
                 by_id[id_] = replace(used, amount=total, cost=used.cost + amount * price)
-    return sorted(by_id.values(), key=lambda used: (-used.cost, used.kind.label, used.name))
+    return sorted(by_id.values(), key=lambda used: (-used.cost, used.kind.csv_kind, used.name))
 
 
 def period_of(month: str) -> Mapping[str, str]:

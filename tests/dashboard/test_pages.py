@@ -171,6 +171,14 @@ async def test_networks_addresses_and_rules(cloud: DashboardCloud) -> None:
     assert address not in (await page.delete(address)).text
 
 
+async def test_the_usage_file_keeps_its_released_kinds(cloud: DashboardCloud) -> None:
+    get = (await cloud.signed_in()).get
+    await (await get("networks/addresses")).press("Allocate floating IP")
+    await (await get("usage")).becomes("Floating IP")
+    rows = csv.DictReader((await get("usage.csv")).html.splitlines())
+    assert "Public address" in {row["kind"] for row in rows}
+
+
 async def test_the_network_tab_ignores_ports_that_only_claim_the_server(
     cloud: DashboardCloud,
 ) -> None:
