@@ -174,7 +174,7 @@ class _Forks:
         requester, _ = self._listener.accept()
         data, descriptors, _, _ = socket.recv_fds(requester, ORDER_SIZE_BYTES_MAX, DESCRIPTORS_MAX)
         if not data:
-            requester.close()  # the asker gave up
+            requester.close()  # the requester gave up
             return
         ours, theirs = socket.socketpair()
         pid = os.fork()

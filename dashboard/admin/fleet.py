@@ -33,11 +33,7 @@ async def status(running: Running) -> dict[str, Any]:
     clocks = {at: known.clock_ahead_s for at, known in node.peers.known.items()}
     result = fleet_status(rings, reports, {node.identity.address: 0.0, **clocks})
     roles = {at: report["roles"] for at, report in reports.items() if report is not None}
-    statuses = {
-        node_status["name"]: node_status["status"]
-        for some in roles.values()
-        for node_status in some
-    }
+    statuses = {role["name"]: role["status"] for own in roles.values() for role in own}
     for device in result["devices"]:
         device["total_bytes"] = statuses.get(f"disk-{device['device']}", {}).get("total_bytes", 0)
     for node_status in result["nodes"]:

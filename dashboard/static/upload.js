@@ -266,7 +266,7 @@ class Upload extends HTMLElement {
 
   /** Replace the form with a progress card, and return the function that updates it. */
   showProgress(files) {
-    this.innerHTML = `<section class="card" aria-label="Upload"><div class="row"><h2></h2><button class="btn push" type="button">Stop</button></div><progress value="0" aria-label="Upload"></progress><p class="dim">Beginning</p></section>`;
+    this.innerHTML = `<section class="card" aria-label="Upload"><div class="row"><h2></h2><button class="btn push" type="button">Stop</button></div><progress value="0" aria-label="Upload"></progress><p class="dim">Starting</p></section>`;
     const [title, button, bar, told] = ["h2", "button", "progress", "p"].map((name) => this.querySelector(name));
     title.textContent = `Uploading ${files.length === 1 ? files[0].file.name : `${files.length} files`}`;
     bar.max = sizeOf(files) + files.length;

@@ -44,8 +44,7 @@ class Bucket:
         """Send a request about the bucket, or about an object in it."""
         own = {
             "authorization": f"Keystone {self._session.token}",
-            # S3 bucket names are global, but in Swift each project may have a container of that
-            # name.
+            # The name may be another project's bucket in S3, yet this project's container in Swift.
             "x-amz-expected-bucket-owner": self._session.project_id,
         }
         if method == "PUT" and body and isinstance(body, bytes):

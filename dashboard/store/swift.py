@@ -18,8 +18,7 @@ PIECE_BYTES: Final = 4 * 2**20
 """Objects are downloaded in ranges of this size, one in memory at a time."""
 LISTED_MAX: Final = 1000
 LINK_KEY: Final = "x-container-meta-temp-url-key-2"
-"""The dashboard signs with a bucket's second temporary URL key; the first is left to other clients.
-"""
+"""The dashboard signs with a bucket's second temporary URL key; other clients use the first."""
 
 
 class Account:
@@ -30,9 +29,7 @@ class Account:
         self._session = session
 
     def _path(self, *names: str) -> str:
-        if not all(names) or (
-            names and "/" in names[0]
-        ):  # the path would address a different resource
+        if not all(names) or (names and "/" in names[0]):  # would address another resource
             raise HttpError(404, "There is no bucket or object of that name.")
         return "/".join((f"/v1/AUTH_{self._session.project_id}", *names))
 
@@ -58,8 +55,8 @@ class Account:
 
     async def about(self, *names: str, version: str = "") -> dict[str, str]:
         """Return the headers of the account, a bucket or an object."""
-        entries = (await self.request("HEAD", *names, query={"version-id": version})).headers
-        return {_text(name): _text(value) for name, value in entries.items()}
+        headers = (await self.request("HEAD", *names, query={"version-id": version})).headers
+        return {_text(name): _text(value) for name, value in headers.items()}
 
     async def entries(self, *names: str, **query: str) -> list[Mapping[str, Any]]:
         """Return one page of the account's buckets, or of a bucket's objects."""
