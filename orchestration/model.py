@@ -47,6 +47,7 @@ class StackSummaryRow(TypedDict):
         about: the template's description.
         undone: during a rollback, the action that is rolled back.
         cause: during a rollback, the reason for it.
+        cleanup: a nested stack's `planner.Cleanup`; empty if it has none pending.
         revision: increases with each action; tasks of an older revision stop.
         keeps_failures: Heat's `disable_rollback`.
         rights: the delegation with which the engine calls other services.
@@ -68,6 +69,7 @@ class StackSummaryRow(TypedDict):
     reason: str
     undone: str
     cause: str
+    cleanup: str
     created_at: str
     updated_at: str
     deleted_at: str
@@ -126,6 +128,7 @@ stacks = TypedTable[StackRow](
     Column("sealed_outputs", SEALED),
     text("holder"),
     number("held_until_ms"),
+    text("cleanup", 16),
 )
 
 SUMMARY = tuple(column for column in stacks.columns if not column.name.startswith("sealed_"))

@@ -66,13 +66,16 @@ def _succeed(tx: Transaction, stack: StackRow, snapshot: StackSnapshot, outputs:
         "exports": exported,
         "sealed_outputs": tx.seal({"values": values, "errors": errors}, stack["id"]),
     }
+    if not snapshot.is_deferred:
+        columns["cleanup"] = ""
     if action == Action.DELETE:
         nothing = tx.seal(stacks.stored(EMPTY_STACK), stack["id"])
         columns |= {"deleted_at": tx.now(), "sealed_wanted": nothing, "sealed_settled": None}
         columns |= {"rights": {}, "former_rights": [*stack["former_rights"], stack["rights"]]}
     elif action == Action.ROLLBACK:
         columns["reason"] = f"Stack {stack['undone']} was undone: {stack['cause']}"
-    elif action != Action.CHECK:  # a check does not apply the template of a failed update
+    elif action != Action.CHECK and not snapshot.is_deferred:
+        # A check does not apply a failed update's template; a deferred update may yet be undone.
         columns["sealed_settled"] = stack["sealed_wanted"]
     stacks.change(tx, stack["id"], columns)
 
@@ -97,16 +100,19 @@ def evaluate_outputs(snapshot: StackSnapshot) -> Outputs:
 def reason_of(stack: StackRow, snapshot: StackSnapshot, stop: str) -> str:
     """Return a failed action's status reason; `stop` is why the engine stopped early."""
     if not snapshot.failures:
+        for one in snapshot.nested.values():
+            if one["status"] == Status.FAILED:
+                return f"The cleanup of the nested stack {one['name']} failed: {one['reason']}"
         return stop or f"Stack {stack['action']} stopped before all resources were complete"
     first = min(snapshot.failures, key=lambda row: row.reason.startswith("Stopped"))
     return f"Resource {first.action} failed: {first.reason}"
 
 
-def fail(tx: Transaction, stack: StackRow, reason: str) -> None:
-    """Record that an action failed. Roll back a creation or update unless rollback is disabled."""
+def fail(tx: Transaction, stack: StackRow, reason: str, *, is_final: bool = False) -> None:
+    """Record a failure. Roll back a creation or update, unless that is disabled or `is_final`."""
     action = stack["action"]
     is_undone = action in (Action.CREATE, Action.UPDATE) and not stack["keeps_failures"]
-    if not is_undone:
+    if is_final or not is_undone:
         failed = {"status": Status.FAILED, "reason": reason}
         if action == Action.ROLLBACK:
             failed["reason"] = f"{reason}; the rollback was caused by: {stack['cause']}"

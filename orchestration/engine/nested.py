@@ -7,11 +7,12 @@ from dataclasses import replace
 from sqlalchemy import select
 
 from atoll.failures import ConflictError
-from orchestration.engine.planner import Action, Status
+from orchestration.engine.planner import Action, Cleanup, Status
 from orchestration.errors import EntityNotFound
 from orchestration.facade import Orchestration
 from orchestration.model import StackRow
 from orchestration.model import stacks as table
+from orchestration.resources.nested import AwsStack
 from orchestration.resources.resource_type import Child
 from orchestration.service import resources, stacks, tree
 from orchestration.service.transaction import Transaction
@@ -63,19 +64,36 @@ class NestedStacks:
         """Return the id of the nested stack, or an empty string."""
         return await self._orchestration.read(self._find_id)
 
-    async def update(self, stack_id: str, given: StackInputs) -> None:
+    async def update(
+        self, stack_id: str, given: StackInputs, *, defers_cleanup: bool = False
+    ) -> None:
         """Start updating the nested stack, if its inputs have changed or it has failed."""
+        parent = self._stack
+        action = parent["action"] if parent["status"] == Status.IN_PROGRESS else ""
 
         def run(transaction: Transaction) -> None:
             stack = self._get(transaction, stack_id)
             if stack is None:
                 raise EntityNotFound("Stack", stack_id)
-            old, new = transaction.open(stack["sealed_wanted"], stack_id), stacks.stored(given)
+            is_undoing = action == Action.ROLLBACK and stack["cleanup"] == Cleanup.DEFERRED
+            inputs = self._before_update(transaction, stack, given) if is_undoing else given
+            old, new = transaction.open(stack["sealed_wanted"], stack_id), stacks.stored(inputs)
             is_same = old == new and masked(old) == masked(new)  # a value may have become secret
             # A successful check may have followed a failed update.
             if not is_same or stack["status"] == Status.FAILED or stack["action"] == Action.CHECK:
                 self._check_not_deleting(transaction)
-                stacks.start_action(transaction, stack, Action.UPDATE, self._rights, given)
+                can_defer = action == Action.UPDATE and stack["parent_id"] == parent["id"]
+                is_deferred = is_undoing or (defers_cleanup and can_defer)
+                stacks.start_action(
+                    transaction,
+                    stack,
+                    Action.ROLLBACK if is_undoing else Action.UPDATE,
+                    self._rights,
+                    inputs,
+                    cleanup=Cleanup.DEFERRED if is_deferred else "",
+                    undone=Action.UPDATE if is_undoing else "",
+                    cause=parent["cause"] if is_undoing else "",
+                )
                 tree.check(transaction, stack_id)
 
         await self._orchestration.write(run)
@@ -109,8 +127,10 @@ class NestedStacks:
             if stack is None or stack["deleted_at"]:
                 return None
             members = {}
+            has_leftovers = stack["cleanup"] and stack["status"] == Status.COMPLETE
             for row in resources.of_stack(transaction, stack_id):
-                if row.status == Status.COMPLETE and not row.is_former:
+                is_removed = has_leftovers and row.revision != stack["revision"]
+                if row.status == Status.COMPLETE and not row.is_former and not is_removed:
                     attributes = row.state.attributes
                     reference = row.resource_type.reference(row.thing_id, attributes)
                     members[row.name] = (reference, attributes)
@@ -133,6 +153,14 @@ class NestedStacks:
             return None if stack is None else stacks.inputs_of(transaction, stack)
 
         return await self._orchestration.read(run)
+
+    def _before_update(self, tx: Transaction, stack: StackRow, given: StackInputs) -> StackInputs:
+        """Return the inputs for a rollback. The object at a `TemplateURL` may be overwritten."""
+        row = resources.find(tx, self._resource_id)
+        settled = stacks.inputs_of(tx, stack, "sealed_settled")
+        if row and settled and isinstance(resources.read(tx, row).resource_type, AwsStack):
+            return replace(given, template=settled.template)
+        return given
 
     def _get(self, tx: Transaction, stack_id: str) -> StackRow | None:
         """Return a stack if it is in the parent's project; adoption data can name any id."""

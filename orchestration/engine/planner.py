@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from orchestration.engine.policies import RETAIN_EXCEPT_ON_CREATE, Policies, policies_of
 from orchestration.errors import StackValidationFailed, at
+from orchestration.model import StackSummaryRow
 from orchestration.resources.nested import (
     MEMBER_FAILED,
     NestedStack,
@@ -44,6 +45,17 @@ class Status(StrEnum):
     IN_PROGRESS = "IN_PROGRESS"
     COMPLETE = "COMPLETE"
     FAILED = "FAILED"
+
+
+class Cleanup(StrEnum):
+    """The state of a nested stack's deletion of its replaced and removed resources.
+
+    Its update completes without them, so that a rollback can restore them. When the parent reaches
+    its own cleanup, it resumes that update.
+    """
+
+    DEFERRED = "DEFERRED"
+    STARTED = "STARTED"
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -118,6 +130,7 @@ class StepType(Enum):
     FORGET = "forget"
     CHECK = "check"
     REFUSE = "refuse"
+    CLEAN_NESTED = "clean nested"
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -151,6 +164,8 @@ class StackSnapshot:
         revision: the revision of the current action.
         is_check: whether the action is a stack check, which changes nothing.
         type_of: looks up a resource type by its name in the template.
+        is_deferred: whether the action ends before its cleanup.
+        nested: id → row of the template's nested stacks whose cleanup is pending.
     """
 
     definition: StackDefinition
@@ -159,6 +174,8 @@ class StackSnapshot:
     type_of: Callable[[str], ResourceType]
     is_check: bool = False
     is_rollback: bool = False
+    is_deferred: bool = False
+    nested: Mapping[str, StackSummaryRow] = field(default_factory=dict)
 
     @property
     def failures(self) -> list[StackResource]:
@@ -169,6 +186,14 @@ class StackSnapshot:
     def is_working(self) -> bool:
         """Whether a resource is in progress in this action."""
         return any(row.status == Status.IN_PROGRESS and self.is_current(row) for row in self.rows)
+
+    @property
+    def is_cleaning_nested(self) -> bool:
+        """Whether a nested stack is deleting its old resources."""
+        return any(
+            (one["cleanup"], one["status"]) == (Cleanup.STARTED, Status.IN_PROGRESS)
+            for one in self.nested.values()
+        )
 
     def is_current(self, row: StackResource) -> bool:
         """Return whether the resource's last operation belongs to the current action."""
@@ -209,7 +234,7 @@ def plan(snapshot: StackSnapshot) -> list[Step]:
         ]
     current = {row.name: row for row in snapshot.rows if not row.is_former}
     if is_converged(snapshot):
-        return list(_cleanup(snapshot, current))
+        return [] if snapshot.is_deferred else list(_cleanup(snapshot, current))
     return [] if snapshot.failures else list(_advance(snapshot, current, _done(snapshot)))
 
 
@@ -386,9 +411,35 @@ def _cleanup(snapshot: StackSnapshot, current: Mapping[str, StackResource]) -> I
     desired = {current[name].id for name in snapshot.definition.resources}
     left = [row for row in snapshot.rows if row.id not in desired]
     needed = {id_ for row in left for id_ in row.needs if id_ != row.id}
+    if pending := {row.id for row in snapshot.rows if row.thing_id in snapshot.nested}:
+        # The old resources of a nested stack may use any of ours, except those that depend on it.
+        needs = {row.id: row.needs for row in current.values() if row.id in desired}
+        ready = pending - _reachable(pending, needs)
+        users: dict[str, list[str]] = {}
+        for row in left:
+            for id_ in row.needs:
+                users.setdefault(id_, []).append(row.id)
+        first = _reachable(ready, users)
+        left = [row for row in left if row.id in first]
+        ready -= needed
+        for row in snapshot.rows:
+            if row.id in ready and _is_waiting(snapshot.nested[row.thing_id]):
+                yield Step(type=StepType.CLEAN_NESTED, name=row.name, row=row)
     for row in left:
         if row.id not in needed and not snapshot.is_current(row):
             yield _removal(snapshot, row)
+
+
+def _is_waiting(nested: StackSummaryRow) -> bool:
+    return (nested["cleanup"], nested["status"]) == (Cleanup.DEFERRED, Status.COMPLETE)
+
+
+def _reachable(start: Iterable[str], edges: Mapping[str, Iterable[str]]) -> set[str]:
+    """Return the nodes that are one or more edges away from those in `start`."""
+    found, frontier = set[str](), set(start)
+    while frontier := {end for node in frontier for end in edges.get(node, ())} - found:
+        found |= frontier
+    return found
 
 
 def is_complete(snapshot: StackSnapshot) -> bool:
@@ -397,6 +448,10 @@ def is_complete(snapshot: StackSnapshot) -> bool:
         return all(
             snapshot.is_current(row) or row.is_former or not row.thing_id for row in snapshot.rows
         )
+    if snapshot.is_deferred:
+        return is_converged(snapshot)
+    if snapshot.nested:
+        return False
     desired = snapshot.definition.resources
     return len(snapshot.rows) == len(desired) and all(
         snapshot.is_current(row) and row.status == Status.COMPLETE for row in snapshot.rows

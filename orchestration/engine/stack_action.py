@@ -18,6 +18,7 @@ from orchestration.engine import completion, planner
 from orchestration.engine.health import survivors
 from orchestration.engine.planner import (
     Action,
+    Cleanup,
     StackResource,
     StackSnapshot,
     Status,
@@ -123,7 +124,8 @@ class StackAction:
                     return
                 if steps:
                     continue
-                if not self._working and not snapshot.is_working:
+                is_waiting = snapshot.is_cleaning_nested and not stop
+                if not self._working and not snapshot.is_working and not is_waiting:
                     await self._end(snapshot, stop)
                     return
                 if snapshot.failures and not failing_s:
@@ -197,13 +199,21 @@ class StackAction:
         return _Progress(snapshot=snapshot, started=opened - before, is_late=is_late)
 
     def _snapshot(self, tx: Transaction, stack: StackRow) -> StackSnapshot:
-        inputs = self._definition.inputs
+        inputs, rows = self._definition.inputs, resources.of_stack(tx, stack["id"])
+        desired = {
+            row.thing_id
+            for row in rows
+            if row.name in self._definition.resources and not row.is_former
+        }
+        children = stacks.children(tx, stack["id"])
         return StackSnapshot(
             definition=self._definition,
             revision=stack["revision"],
             is_check=stack["action"] == Action.CHECK,
             is_rollback=stack["action"] == Action.ROLLBACK,
-            rows=resources.of_stack(tx, stack["id"]),
+            is_deferred=stack["cleanup"] == Cleanup.DEFERRED,
+            nested={one["id"]: one for one in children if one["cleanup"] and one["id"] in desired},
+            rows=rows,
             type_of=lambda type_: type_of(type_, inputs),
         )
 
@@ -226,7 +236,9 @@ class StackAction:
         if planner.is_complete(snapshot) and not snapshot.failures:
             snapshot = await self._refreshed(snapshot)
             outputs = await self._compute(completion.evaluate_outputs, snapshot)
-        await self._orchestration.write(self._record_result, snapshot, outputs, stop)
+        # Once the cleanup has begun, a rollback would create the deleted resources again, empty.
+        is_final = self._stack["action"] == Action.UPDATE and planner.is_converged(snapshot)
+        await self._orchestration.write(self._record_result, snapshot, outputs, stop, is_final)
 
     def _record_result(
         self,
@@ -234,6 +246,7 @@ class StackAction:
         snapshot: StackSnapshot,
         outputs: completion.Outputs | None,
         stop: str,
+        is_final: bool = False,
     ) -> None:
         stack = stacks.get(tx, self._stack["id"])
         if stack is None or not is_ours(stack, self._stack, self._holder):
@@ -241,7 +254,9 @@ class StackAction:
         if outputs is not None:
             completion.complete(tx, stack, snapshot, outputs)
         else:
-            completion.fail(tx, stack, completion.reason_of(stack, snapshot, stop))
+            completion.fail(
+                tx, stack, completion.reason_of(stack, snapshot, stop), is_final=is_final
+            )
 
     async def _refreshed(self, snapshot: StackSnapshot) -> StackSnapshot:
         """Read the attributes of the resources that outputs refer to again.

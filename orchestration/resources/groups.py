@@ -206,7 +206,7 @@ class ResourceGroup(NestedStack):
             # Members with the old definition still need the old files.
             files, types = {**present.files, **inputs.files}, {**present.types, **inputs.types}
             inputs = replace(inputs, template=template, files=files, types=types)
-        await job.children.update(job.id, inputs)
+        await job.children.update(job.id, inputs, defers_cleanup=self.rolling_policy(job) is None)
 
     async def show(self, job: Job) -> Mapping[str, Any]:
         """Return the members' references and attributes."""

@@ -56,7 +56,7 @@ class NestedStack(ResourceType):
 
     async def update(self, job: Job) -> None:
         """Start updating the nested stack."""
-        await job.children.update(job.id, await self.inputs_for(job))
+        await job.children.update(job.id, await self.inputs_for(job), defers_cleanup=True)
 
     async def settle(self, job: Job) -> bool:
         """Return whether the nested stack's action is complete.

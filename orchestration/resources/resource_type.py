@@ -71,8 +71,13 @@ class Children(Protocol):
     async def find(self) -> str:
         """Return the id of the nested stack, or an empty string."""
 
-    async def update(self, stack_id: str, given: StackInputs) -> None:
-        """Start updating the nested stack, if its inputs have changed or it has failed."""
+    async def update(
+        self, stack_id: str, given: StackInputs, *, defers_cleanup: bool = False
+    ) -> None:
+        """Start updating the nested stack, if its inputs have changed or it has failed.
+
+        With `defers_cleanup`, replaced and removed resources stay until the parent's cleanup.
+        """
 
     async def delete(self, stack_id: str) -> None:
         """Start deleting the nested stack."""

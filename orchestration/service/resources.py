@@ -18,7 +18,7 @@ from orchestration.engine.planner import (
 )
 from orchestration.model import ResourceRow, StackRow, resources
 from orchestration.resources.registry import resolve
-from orchestration.service import events
+from orchestration.service import events, stacks
 from orchestration.service.transaction import Transaction
 from orchestration.template.design import StackDefinition
 from orchestration.template.secrecy import mark_echoes, masked, redact
@@ -93,6 +93,8 @@ def apply(tx: Transaction, stack: StackRow, definition: StackDefinition, step: S
             change(tx, row.id, _in_progress(Action.DELETE) | begun)
         case Step(type=StepType.FORGET, row=StackResource() as row):
             forget(tx, row.id)
+        case Step(type=StepType.CLEAN_NESTED, row=StackResource() as row):
+            stacks.start_cleanup(tx, stack, row.thing_id)
         case Step(type=StepType.CHECK, row=StackResource() as row):
             change(tx, row.id, _in_progress(Action.CHECK) | begun)
         case Step(type=StepType.REFUSE, row=StackResource() as row):

@@ -9,7 +9,7 @@ from typing import Any, Final, Literal, TypeAlias
 from sqlalchemy import ColumnElement, delete, insert, select, update
 
 from orchestration import model
-from orchestration.engine.planner import Action, Status
+from orchestration.engine.planner import Action, Cleanup, Status
 from orchestration.errors import ActionInProgress, EntityNotFound, StackExists
 from orchestration.model import SUMMARY, StackRow, StackSummaryRow, change_sets, stacks
 from orchestration.service import events, tree
@@ -121,6 +121,7 @@ def start_action(
         "reason": f"Stack {action.value} started",
         "undone": "",
         "cause": "",
+        "cleanup": "",
         "revision": stack["revision"] + 1,
         "deadline_ms": tx.now_ms + minutes * 60_000,
         **columns,
@@ -135,6 +136,20 @@ def start_action(
         changes["sealed_wanted"] = tx.seal(stored(inputs), stack["id"])
     events.prune(tx, stack["id"])
     return change(tx, stack["id"], changes)
+
+
+def start_cleanup(tx: Transaction, parent: StackRow, stack_id: str) -> None:
+    """Resume a nested stack's action, with its revision, so that only the deletions remain."""
+    stack = _require(tx, stack_id)
+    if (stack["cleanup"], stack["status"]) == (Cleanup.DEFERRED, Status.COMPLETE):
+        changes = {
+            "cleanup": Cleanup.STARTED,
+            "status": Status.IN_PROGRESS,
+            "reason": "Stack cleanup started",
+            "deadline_ms": parent["deadline_ms"],
+            "rights": replace(rights_of(parent), is_own=False).stored(),
+        }
+        change(tx, stack_id, changes)
 
 
 def change(tx: Transaction, stack_id: str, changes: Mapping[str, Any]) -> StackRow:

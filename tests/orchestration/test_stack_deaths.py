@@ -16,6 +16,7 @@ from orchestration.declaration import SERVICE, stacks_of
 from orchestration.engine import runner
 from orchestration.facade import Orchestration
 from orchestration.resources import registry
+from orchestration.resources.nested import Stack
 from tests.orchestration.heat_cloud import Heat, heat_cloud
 from tests.orchestration.realm import Fate, Realm, ThingType, live
 
@@ -82,7 +83,8 @@ def dying(work: Callable[..., Any], fate: Fate) -> Callable[..., Any]:
 async def mortal(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Mortal]:
     realm = Realm()
     resource_type = ThingType(realm)
-    monkeypatch.setattr(registry, "all_types", lambda: {resource_type.type: resource_type})
+    types = {resource_type.type: resource_type, Stack.type: Stack()}
+    monkeypatch.setattr(registry, "all_types", lambda: types)
     lives: list[Orchestration] = []
 
     @asynccontextmanager
@@ -156,3 +158,23 @@ async def test_a_life_full_of_deaths(mortal: Mortal, seed: int) -> None:
     await tenant.do("DELETE", path, status=204)
     assert await mortal.settle(path, seed + 300) == "DELETE_COMPLETE"
     assert mortal.there() == []
+
+
+async def test_nested_stacks_keep_old_resources_through_deaths(mortal: Mortal) -> None:
+    def around(inner: dict[str, Any], **others: Any) -> dict[str, Any]:
+        nested = {"type": Stack.type, "properties": {"template": str(inner)}}
+        return {"heat_template_version": "2021-04-16", "resources": {"inner": nested, **others}}
+
+    tenant = mortal.heat.tenant
+    path = await tenant.create("s", around(FIRST), disable_rollback=False)
+    assert await mortal.settle(path, 0) == "CREATE_COMPLETE"
+    things = set(mortal.realm.things)
+
+    cursed = {"type": "Test::Thing", "properties": {"is_cursed": True}, "depends_on": "inner"}
+    await tenant.update(path, around(SECOND, x=cursed))
+    assert await mortal.settle(path, 1) == "ROLLBACK_COMPLETE"
+    assert set(mortal.realm.things) == things
+
+    await tenant.update(path, around(SECOND))
+    assert await mortal.settle(path, 2) == "UPDATE_COMPLETE"
+    assert mortal.there() == [("blue", 1), ("red", 3), ("red", 3), ("red", 4)]
