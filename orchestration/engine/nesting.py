@@ -11,6 +11,7 @@ from dataclasses import replace
 from typing import Any, Final
 
 from orchestration.engine.blueprint import ExpectedResources, check_types
+from orchestration.engine.policies import policies_of
 from orchestration.errors import RequestLimitExceeded, StackValidationFailed, at
 from orchestration.resources.groups import COUNT_MAX
 from orchestration.resources.nested import Stack, TemplateResource
@@ -31,10 +32,10 @@ _GROUPS: Final = {
 
 
 def check_nesting(definition: StackDefinition) -> None:
-    """Check the limits of a stack's tree, and the resource types in it.
+    """Check the limits of a stack's tree, and the resource types and policies in it.
 
     Raises:
-        StackValidationFailed: a limit is exceeded or a type is unknown; the error names the place.
+        StackValidationFailed: one of them is refused; the error names the place.
     """
     _Walk().visit(definition, depth=0, copies=1)
 
@@ -52,6 +53,8 @@ class _Walk:
             if self._steps > STEPS_MAX:
                 return
             resource_type = type_of(resource.type, definition.inputs)
+            if depth and _has_known_policies(definition, name):
+                policies_of(definition, name, resource_type)
             if isinstance(resource_type, TemplateResource | Stack) or resource_type.type in _GROUPS:
                 with at("resources", name):
                     self._visit_nested(definition, name, resource_type, depth + 1, copies)
@@ -80,6 +83,16 @@ class _Walk:
         self._steps += definition.budget.steps + definition.budget.characters // CHARACTERS_PER_STEP
         check_types(definition)
         self.visit(definition, depth=depth, copies=copies * count)
+
+
+def _has_known_policies(definition: StackDefinition, name: str) -> bool:
+    """Return False if a policy may depend on a parameter whose value is not known yet."""
+    resource = definition.resources[name]
+    written = [resource.deletion, resource.replacement, resource.update_policy]
+    try:
+        return not any(has_unknown(definition.policy(name, "policy", one)) for one in written)
+    except StackValidationFailed:
+        return False
 
 
 def _reading_steps(inputs: StackInputs) -> int:

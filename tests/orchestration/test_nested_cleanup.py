@@ -2,6 +2,10 @@
 
 import pytest
 
+from atoll.failures import ConflictError
+from orchestration.engine.store import StoreClient
+from orchestration.resources.heat import RandomString
+from orchestration.resources.resource_type import StoreAnswer
 from tests.orchestration.stack_driver import Stack, hot, resource, volumes
 
 pytestmark = pytest.mark.slow
@@ -44,3 +48,35 @@ async def test_dependents_are_deleted_first_across_stacks(alone):
     await stack.update(tree("y"))
     deleted = [one for one in await stack.events() if one["resource_status"] == "DELETE_COMPLETE"]
     assert [one["resource_name"] for one in deleted] == ["d", "c", "b", "a"]
+
+
+def words(salt):
+    return {"word": resource("OS::Heat::RandomString", salt=salt)}
+
+
+async def test_a_rollback_does_not_read_an_overwritten_template(alone, monkeypatch):
+    async def download(*_):
+        return StoreAnswer(200, {}, str(hot(words(salt))).encode())
+
+    monkeypatch.setattr(StoreClient, "s3", download)
+    outer = {"inner": resource("AWS::CloudFormation::Stack", TemplateURL="http://store/b/t")}
+    salt = "x"
+    stack = await Stack.create(alone.tenant, hot(outer))
+    before, salt = await stack.ids(), "y"
+    failing = hot({**outer, "broken": BROKEN})
+    await stack.update(failing, "ROLLBACK_COMPLETE", disable_rollback=False)
+    assert await stack.ids() == before
+
+
+async def test_a_failed_cleanup_is_not_rolled_back_and_is_retried(alone, monkeypatch):
+    async def refuse(*_):
+        raise ConflictError("it is in use")
+
+    stack = await Stack.create(alone.tenant, hot({"inner": nested(words("x"))}))
+    changed = hot({"inner": nested(words("y"))})
+    with monkeypatch.context() as patch:
+        patch.setattr(RandomString, "delete", refuse)
+        await stack.update(changed, "UPDATE_FAILED", disable_rollback=False)
+    assert "it is in use" in (await alone.tenant.show(stack.path))["stack_status_reason"]
+    await stack.update(changed)
+    assert [one["resource_status"] for one in await stack.events()].count("DELETE_COMPLETE") == 1

@@ -201,6 +201,19 @@ async def test_what_would_be_ignored_is_refused(alone):
     await stack.refuses(hot({}), "event_sinks", environment={"event_sinks": [{"type": "x"}]})
 
 
+async def test_policies_in_nested_templates_are_refused_before_creation(alone):
+    def files(policy):
+        word = {**resource("OS::Heat::RandomString"), "deletion_policy": policy}
+        return {"a.yaml": str({**hot({"word": word}), "parameters": {"p": {"type": "string"}}})}
+
+    policy = resource("OS::Heat::Value", value="Delete")
+    outer = hot({"policy": policy, "a": resource("a.yaml", p={"get_attr": ["policy", "value"]})})
+    body = {"stack_name": "s", "template": outer, "files": files("Snapshot")}
+    error = await alone.tenant.refused(400, "POST", "stacks", body)
+    assert "resources.a.resources.word.deletion_policy" in error["message"]
+    await Stack.create(alone.tenant, outer, files=files({"get_param": "p"}))
+
+
 async def test_a_stack_of_an_earlier_release_rolls_back_to_ignored_policies(alone):
     handle = {"Type": "AWS::CloudFormation::WaitConditionHandle"}
     stack = await Stack.create(alone.tenant, {"Resources": {"a": handle}})
