@@ -154,13 +154,13 @@ class NestedStacks:
 
         return await self._orchestration.read(run)
 
-    def _before_update(self, tx: Transaction, stack: StackRow, given: StackInputs) -> StackInputs:
+    def _before_update(self, tx: Transaction, stack: StackRow, inputs: StackInputs) -> StackInputs:
         """Return the inputs for a rollback. The object at a `TemplateURL` may be overwritten."""
         row = resources.find(tx, self._resource_id)
         settled = stacks.inputs_of(tx, stack, "sealed_settled")
         if row and settled and isinstance(resources.read(tx, row).resource_type, AwsStack):
-            return replace(given, template=settled.template)
-        return given
+            return replace(inputs, template=settled.template)
+        return inputs
 
     def _get(self, tx: Transaction, stack_id: str) -> StackRow | None:
         """Return a stack if it is in the parent's project; adoption data can name any id."""
