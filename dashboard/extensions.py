@@ -93,11 +93,11 @@ class Extensions:
         """Return the handlers of those buttons by action name."""
         return {action.name: action.run for action in self.actions_on(path)}
 
-    async def panels_on(self, path: str, context: PageContext) -> list[Markup]:
+    async def panels_on(self, path: str, visit: PageContext) -> list[Markup]:
         """Return the HTML of a page's panels, omitting those whose API requests fail."""
         panels = (one for one in self._all if isinstance(one, Panel) and one.on == path)
-        views = [await optional(one.show(context)) for one in panels]
-        return [Markup(render(context, one)) for one in views if one]  # noqa: S704 - templates escape
+        views = [await optional(one.show(visit)) for one in panels]
+        return [Markup(render(visit, one)) for one in views if one]  # noqa: S704 - templates escape
 
     async def serve_page(self, context: PageContext) -> Response:
         """Respond to a request for an added page."""
@@ -109,9 +109,9 @@ class Extensions:
         return await serve(context, f"/{page.place.path}", page.show, page.actions)
 
 
-async def show_site_page(context: PageContext) -> Response:
+async def show_site_page(visit: PageContext) -> Response:
     """Show a page that an extension added, or handle one of its forms."""
-    return await context.dashboard.extensions.serve_page(context)
+    return await visit.dashboard.extensions.serve_page(visit)
 
 
 ROUTES = tuple(route(method, "/site/{name}", show_site_page) for method in ("GET", "POST"))
