@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from ipaddress import ip_network
 from pathlib import Path
 
 from atoll.config.setting import setting
@@ -15,6 +16,16 @@ GIB = 2**30
 def addresses_error(addresses: tuple[str, ...]) -> str | None:
     """Return what is wrong with the first of some addresses that has a fault."""
     return next(filter(None, map(address_error, addresses)), None)
+
+
+def networks_error(networks: tuple[str, ...]) -> str | None:
+    """Return what is wrong with the first invalid IP address or network, or None."""
+    for one in networks:
+        try:
+            ip_network(one)
+        except ValueError:
+            return f'must be addresses and networks such as "10.0.0.0/8", not {one!r}'
+    return None
 
 
 def address_error(address: str) -> str | None:
@@ -154,6 +165,16 @@ class MetricsSettings:
     enabled: bool = setting(True, "Whether metrics are collected.")
     publish_interval_s: float = setting(
         1.0, "How often a process publishes its counts.", low=0.1, high=60
+    )
+    allowed_networks: tuple[str, ...] = setting(
+        (),
+        "Addresses and networks that may scrape `/-/metrics`, besides this machine.",
+        check=networks_error,
+    )
+    token_file: Path | None = setting(
+        None,
+        "File with a bearer token of at least 16 characters that allows scraping from anywhere. "
+        "`atoll reload` reads it again.",
     )
 
 

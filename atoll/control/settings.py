@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass
-from ipaddress import ip_network
 from pathlib import Path
 
 from atoll.config.setting import setting
-from atoll.config.settings import address_error
+from atoll.config.settings import address_error, networks_error
 
 
 def _address_error(address: str) -> str | None:
@@ -18,15 +17,6 @@ def _address_error(address: str) -> str | None:
 def _url_error(url: str) -> str | None:
     if url and not re.fullmatch(r"https?://[^/?#@\s]+", url):
         return 'must be "https://host" or "https://host:port", without a path'
-    return None
-
-
-def _networks_error(networks: tuple[str, ...]) -> str | None:
-    for one in networks:
-        try:
-            ip_network(one)
-        except ValueError:
-            return f'must be addresses and networks such as "10.0.0.0/8", not {one!r}'
     return None
 
 
@@ -60,7 +50,7 @@ class ControlSettings:
         ("127.0.0.1", "::1"),
         "Addresses and networks of proxies whose `X-Forwarded-Proto` and `X-Forwarded-Host` count: "
         "links in answers follow them.",
-        check=_networks_error,
+        check=networks_error,
     )
     policy_file: Path | None = setting(
         None,

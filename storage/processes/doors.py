@@ -9,10 +9,12 @@ from typing import Any
 
 import trio
 
+from atoll.config import MetricsSettings
 from atoll.data_folder import DataFolder
 from atoll.http import App
 from atoll.metrics import exposition
 from atoll.metrics import read as read_metric
+from atoll.metrics.access import read_access
 from atoll.registry import USERS, load
 from atoll.roles import RoleContext
 from atoll.world import World
@@ -147,6 +149,7 @@ def _open(
         swift.claims,
         iam,
         node.clock,
+        read_access(config[MetricsSettings], world.disk),
     )
     return _with_aliases(front, swift_settings, world)
 

@@ -13,10 +13,10 @@ from collections.abc import Callable
 from typing import Final
 
 from atoll.http import App, Receive, Scope, Send
+from atoll.metrics.access import ScrapeAccess
 from storage.model.timestamp import HybridClock
 
 METRICS_PATH: Final = b"/-/metrics"
-_LOOPBACK: Final = frozenset(("127.0.0.1", "::1"))
 _SWIFT_PREFIXES: Final = (b"/v1/", b"/v1.0/", b"/auth/v1.0/")
 _SWIFT_PATHS: Final = frozenset((b"/v1", b"/v1.0", b"/auth/v1.0", b"/info", b"/healthcheck"))
 _S3_SCHEMES: Final = (b"AWS ", b"AWS4-")
@@ -35,6 +35,7 @@ class Front:
         swift_claims: tells whether Swift claims a request for any other path.
         iam: IAM and STS, if enabled.
         clock: the clock of the node; while it is off, all clients are refused.
+        scrape_access: who may read the metrics; by default, only this machine.
     """
 
     def __init__(
@@ -46,6 +47,7 @@ class Front:
         swift_claims: Callable[[Scope], bool] = lambda _scope: False,
         iam: App | None = None,
         clock: HybridClock | None = None,
+        scrape_access: ScrapeAccess | None = None,
     ) -> None:
         self._swift = swift
         self._s3 = s3
@@ -54,6 +56,7 @@ class Front:
         self._swift_claims = swift_claims
         self._iam = iam
         self._clock = clock
+        self._scrape_access = ScrapeAccess() if scrape_access is None else scrape_access
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Answer one request."""
@@ -94,11 +97,10 @@ class Front:
         return is_query
 
     async def _metrics(self, scope: Scope, send: Send) -> None:
-        """Answer with the metrics, but only to clients on this machine."""
-        client = scope.get("client")
-        is_local = client is None or client[0] in _LOOPBACK
-        body = self._exposition() if is_local else b"Metrics are for this machine.\n"
-        await self._send(send, 200 if is_local else 403, body)
+        if self._scrape_access.allows(scope):
+            await self._send(send, 200, self._exposition())
+        else:
+            await self._send(send, 403, b"See metrics.allowed_networks and metrics.token_file.\n")
 
     async def _send(self, send: Send, status: int, body: bytes) -> None:
         headers = [
