@@ -7,13 +7,16 @@ from contextlib import asynccontextmanager
 from itertools import chain
 from typing import Any
 
+from atoll.agent import census
 from atoll.cluster import read_cluster
 from atoll.control.agents import host_name
 from atoll.errors import RefusedError
+from atoll.reconciler import Report
 from atoll.sql.transaction import SYSTEM
 from atoll.web import (
     Call,
     CatalogEntry,
+    Duty,
     Problem,
     ResponseBody,
     Route,
@@ -39,9 +42,11 @@ from net.defaults.first_start import create_defaults
 from net.facade import Net
 from net.model import SCHEMA
 from net.preflight import lack_of_networks
+from net.service.hosts import scheduling
 from net.service.hosts.rpc import answer
 from net.service.purge import purge_project
 from net.service.quotas import DEFAULTS, TABLES
+from net.service.transaction import Transaction
 
 PERMISSIONS = {
     "network:look": "public",
@@ -124,6 +129,16 @@ async def purge(net: Net, project_id: str) -> None:
     await net.write(SYSTEM, purge_project, project_id)
 
 
+async def _take_census(net: Net) -> Report:
+    def run(tx: Transaction) -> Report:
+        hosts = scheduling.all_hosts(tx).values()
+        # The first host's row is created before its agent has ever reported.
+        enabled = [host for host in hosts if host["admin_state_up"] and host["heard_s"]]
+        return census.count_agents([scheduling.is_alive(tx, host) for host in enabled])
+
+    return await net.read(SYSTEM, run)
+
+
 SERVICE = Service(
     kind="network",
     open=_open,
@@ -137,4 +152,5 @@ SERVICE = Service(
     purge=purge,
     quotas=DEFAULTS,
     agents={"net": answer},
+    duties=(Duty(census.NAME, _take_census, interval_s=census.INTERVAL_S),),
 )

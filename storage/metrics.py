@@ -10,8 +10,9 @@ REQUESTS = Metric(
 REQUEST_SECONDS = Metric(
     "atoll_request_seconds",
     "histogram",
-    "Time from a request's head to the end of its response.",
-    ("method",),
+    "Time from a request's head to the end of its response. The operation is named for S3's "
+    "common object and listing requests, and is `other` for the rest and for Swift.",
+    ("method", "operation"),
     LATENCY_BOUNDS_S,
 )
 RECEIVED_BYTES = Metric(
@@ -53,8 +54,111 @@ OUTBOX_ENTRIES = Metric(
 QUARANTINED = Metric(
     "atoll_quarantined_payloads", "gauge", "Payloads in a device's quarantine.", ("device",)
 )
+PARTITIONS_UNREADABLE = Metric(
+    "atoll_partitions_unreadable", "gauge", "Partitions of which no device can be read."
+)
+OBJECTS_BY_REDUNDANCY = Metric(
+    "atoll_objects_by_redundancy",
+    "gauge",
+    "Objects of the cluster, by how many more device failures would lose them.",
+    ("failures",),
+)
+RINGS_CHANGING = Metric(
+    "atoll_rings_changing", "gauge", "1 while a change of the rings is in progress."
+)
+NODES = Metric("atoll_nodes", "gauge", "Nodes of the cluster, including this one.")
+CLOCK_OFF = Metric(
+    "atoll_clock_off",
+    "gauge",
+    "1 while this node refuses clients because its clock differs from the others'.",
+)
+
+DEVICE_DOWN = Metric(
+    "atoll_device_down",
+    "gauge",
+    "1 if a device of this node has failed or cannot be read.",
+    ("device",),
+)
+DEVICE_FILLING = Metric(
+    "atoll_device_filling",
+    "gauge",
+    "1 while a new device waits for its first copy of the data.",
+    ("device",),
+)
+DEVICE_SIZE = Metric(
+    "atoll_device_size_bytes", "gauge", "Size of a device's file system.", ("device",)
+)
+DEVICE_FREE = Metric(
+    "atoll_device_free_bytes", "gauge", "Free space in a device's file system.", ("device",)
+)
+DEVICE_FULL = Metric(
+    "atoll_device_full",
+    "gauge",
+    "1 while a device has less free space than `device.reserve_size_bytes`.",
+    ("device",),
+)
+
+KEEPER_PAUSED = Metric(
+    "atoll_keeper_paused", "gauge", "1 while a duty of the keeper is paused.", ("duty",)
+)
+KEEPER_PROGRESS = Metric(
+    "atoll_keeper_progress_ratio",
+    "gauge",
+    "Completed part of a duty's current round; 1 if it has no work.",
+    ("duty",),
+)
+KEEPER_REMAINING = Metric(
+    "atoll_keeper_remaining_seconds", "gauge", "Estimated time until that round ends.", ("duty",)
+)
+
+VOLUMES_OPEN = Metric("atoll_volumes_open", "gauge", "Volumes that this node has open.")
+VOLUME_CLIENTS = Metric("atoll_volume_clients", "gauge", "NBD connections to this node.")
+VOLUME_SEGMENTS = Metric(
+    "atoll_volume_open_segments",
+    "gauge",
+    "Copies of volumes' open segments on a device.",
+    ("device",),
+)
+VOLUMES_SHORT = Metric(
+    "atoll_volumes_short",
+    "gauge",
+    "Volumes with segments on this node whose newest writes lack a copy.",
+)
+BACKUPS = Metric(
+    "atoll_volume_backups", "gauge", "Backups that `atoll volume backup` has stored in the cluster."
+)
+BACKUP_NEWEST = Metric(
+    "atoll_volume_backup_newest_seconds",
+    "gauge",
+    "When the newest of them was stored, in seconds since 1970; 0 if there is none.",
+)
+REHEARSALS_FAILED = Metric(
+    "atoll_volume_backup_rehearsals_failed",
+    "gauge",
+    "Backups that could not be restored in the last round of rehearsals.",
+)
 
 METRICS = (
+    PARTITIONS_UNREADABLE,
+    OBJECTS_BY_REDUNDANCY,
+    RINGS_CHANGING,
+    NODES,
+    CLOCK_OFF,
+    DEVICE_DOWN,
+    DEVICE_FILLING,
+    DEVICE_SIZE,
+    DEVICE_FREE,
+    DEVICE_FULL,
+    KEEPER_PAUSED,
+    KEEPER_PROGRESS,
+    KEEPER_REMAINING,
+    VOLUMES_OPEN,
+    VOLUME_CLIENTS,
+    VOLUME_SEGMENTS,
+    VOLUMES_SHORT,
+    BACKUPS,
+    BACKUP_NEWEST,
+    REHEARSALS_FAILED,
     RINGS_EPOCH,
     NODES_SILENT,
     OUTBOX_ENTRIES,
@@ -72,3 +176,20 @@ METRICS = (
 )
 METHODS = frozenset(("GET", "HEAD", "PUT", "POST", "DELETE", "COPY", "OPTIONS"))
 OTHER_METHOD = "other"
+OPERATIONS = frozenset(
+    (
+        "GetObject",
+        "HeadObject",
+        "PutObject",
+        "CopyObject",
+        "DeleteObject",
+        "DeleteObjects",
+        "ListObjects",
+        "ListObjectsV2",
+        "CreateMultipartUpload",
+        "UploadPart",
+        "CompleteMultipartUpload",
+    )
+)
+"""The S3 operations with a histogram of their own; each costs 18 series."""
+OTHER_OPERATION = "other"

@@ -8,6 +8,7 @@ from itertools import chain
 
 import trio
 
+from atoll.agent import census
 from atoll.bus import Body, Message
 from atoll.cluster import read_cluster
 from atoll.errors import RefusedError
@@ -37,6 +38,7 @@ from volume.api.types import access, encryption, qos, types
 from volume.facade import Volumes
 from volume.model import SCHEMA
 from volume.protocol import BYTES, REPORTS, Report
+from volume.service import backends
 from volume.service import backups as backup_service
 from volume.service import snapshots as snapshot_service
 from volume.service import volumes as volume_service
@@ -167,6 +169,15 @@ async def open_volumes(context: ServiceContext) -> AsyncIterator[Volumes]:
         nursery.cancel_scope.cancel()
 
 
+async def _take_census(service: Volumes) -> dict[str, int]:
+    def run(tx: Transaction) -> dict[str, int]:
+        are_up = [one.is_up for one in backends.by_name(tx).values() if one.is_enabled]
+        failed = tx.count(model.backups, status="error")
+        return {**census.count_agents(are_up), "backups_failed": failed}
+
+    return await service.read(SYSTEM, run)
+
+
 SERVICE: Service[Volumes] = Service(
     kind=quotas.KIND,
     open=open_volumes,
@@ -183,6 +194,7 @@ SERVICE: Service[Volumes] = Service(
     duties=(
         Duty("end_states", Volumes.end_states, interval_s=ENDING_INTERVAL_S),
         Duty("keep_bases", Volumes.keep_bases, interval_s=BASES_INTERVAL_S),
+        Duty(census.NAME, _take_census, interval_s=census.INTERVAL_S),
         Duty("rehearse", Volumes.rehearse, interval_s=REHEARSAL_INTERVAL_S),
     ),
 )

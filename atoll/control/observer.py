@@ -3,14 +3,45 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from typing import Any
 
 from starlette.types import Scope
 
 from atoll.access_log import AccessLog
+from atoll.agent import census
 from atoll.config import LogSettings
 from atoll.log import Sink, logs_json
-from atoll.metrics.table import CONTROL_REQUEST_SECONDS, CONTROL_REQUESTS
+from atoll.metrics import Metrics
+from atoll.metrics.table import (
+    AGENTS_DOWN,
+    AGENTS_UP,
+    BACKUPS_FAILED,
+    CONTROL_REQUEST_SECONDS,
+    CONTROL_REQUESTS,
+    DUTY_FAILURES,
+    SAGAS,
+)
 from atoll.roles import RoleContext
+
+_GAUGES = {
+    "agents_up": AGENTS_UP,
+    "agents_down": AGENTS_DOWN,
+    "sagas": SAGAS,
+    "backups_failed": BACKUPS_FAILED,
+}
+"""The counts that a service's duty `census` may report, and their gauges."""
+
+
+def report_duties(metrics: Metrics, duties: Mapping[str, Any]) -> None:
+    """Set the gauges of the services from `atoll.reconciler.Duties.status`."""
+    for name, report in duties.items():
+        metrics.gauge(DUTY_FAILURES)[name,] = report.get("failures", 0)
+        service, _, duty = name.partition(".")
+        if duty == census.NAME:
+            for key in _GAUGES.keys() & report.keys():
+                metrics.gauge(_GAUGES[key])[service,] = report[key]
+        elif name == "sagas" and "left" in report:
+            metrics.gauge(SAGAS)["shared",] = report["left"] - report["ended"]
 
 
 class Observer:

@@ -19,7 +19,7 @@ from atoll.control.agents import serve_agents
 from atoll.control.backups.duty import copy_tables
 from atoll.control.chassis import open_chassis
 from atoll.control.gateway import Gateway
-from atoll.control.observer import Observer
+from atoll.control.observer import Observer, report_duties
 from atoll.control.opening import open_services
 from atoll.control.proxies import BehindProxies
 from atoll.control.settings import ControlSettings
@@ -62,7 +62,9 @@ async def main(context: RoleContext) -> None:
             doors.append((_door(context, Gateway(apps, {}), ""), of_administrators))
 
         def status() -> Mapping[str, object]:
-            return {**observer.status(), "duties": chassis.duties.status()}
+            duties = chassis.duties.status()
+            report_duties(context.metrics, duties)
+            return {**observer.status(), "duties": duties}
 
         context.status = status
         copy_tables(context, chassis, url_of_services(context.config, ports[0]))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_left
+from collections.abc import Mapping
 from typing import Final
 
 from atoll.invariant import invariant
@@ -40,6 +41,13 @@ class Gauge(Counter):
     """Holds a current value: ``connections[()] = n``."""
 
     __slots__ = ()
+
+    def set_all(self, values: Mapping[Labels, float]) -> None:
+        """Replace all values. Other label sets become 0: a published series is permanent."""
+        for labels in list(self.keys()):
+            self[labels] = 0.0
+        for labels, value in values.items():
+            self[labels] = value
 
 
 class Histogram:

@@ -86,7 +86,36 @@ CONTROL_REQUEST_SECONDS = Metric(
     ("service",),
     LATENCY_BOUNDS_S,
 )
+DUTY_FAILURES = Metric(
+    "atoll_control_duty_failures",
+    "gauge",
+    "Consecutive failures of a service's background duty; `copies` backs up the tables.",
+    ("duty",),
+)
+AGENTS_UP = Metric(
+    "atoll_agents_up", "gauge", "Enabled agents that report to a service.", ("service",)
+)
+AGENTS_DOWN = Metric(
+    "atoll_agents_down", "gauge", "Enabled agents that have stopped reporting.", ("service",)
+)
+SAGAS = Metric(
+    "atoll_sagas",
+    "gauge",
+    "Unfinished sagas of servers (`compute`), and interrupted ones of other services (`shared`).",
+    ("service",),
+)
+BACKUPS_FAILED = Metric(
+    "atoll_service_backups_failed",
+    "gauge",
+    "Backups of the block storage API in the state `error`.",
+    ("service",),
+)
 METRICS = (
+    DUTY_FAILURES,
+    AGENTS_UP,
+    AGENTS_DOWN,
+    SAGAS,
+    BACKUPS_FAILED,
     ROLE_RUNNING,
     ROLE_DEATHS,
     PROCESS_CPU,

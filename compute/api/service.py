@@ -9,6 +9,7 @@ from functools import partial
 
 import trio
 
+from atoll.agent import census
 from atoll.bus import Body, Message
 from atoll.cluster import read_cluster
 from atoll.errors import RefusedError
@@ -119,6 +120,7 @@ def service(
         duties=(
             Duty("watch", duties.watch, interval_s=5),
             Duty("reopen_disks", duties.reopen_disks, interval_s=3),
+            Duty(census.NAME, duties.take_census, interval_s=census.INTERVAL_S),
             Duty("reclaim", duties.reclaim, interval_s=60),
             Duty("check_ports", duties.check_ports, interval_s=30),
         ),

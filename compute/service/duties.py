@@ -5,6 +5,7 @@ from __future__ import annotations
 import trio
 from sqlalchemy import select
 
+from atoll.agent.census import count_agents
 from atoll.failures import Failure
 from atoll.log import get_logger
 from atoll.reconciler import Report
@@ -41,6 +42,17 @@ async def watch(compute: Compute) -> Report:
     for server_id in stranded:
         await compute.write(SYSTEM, evacuate.evacuate_stranded, server_id)
     return {"overdue": len(late), "stranded": len(stranded)}
+
+
+async def take_census(compute: Compute) -> Report:
+    """Count the enabled hosts that are up and down, and the unfinished sagas."""
+
+    def run(tx: Transaction) -> Report:
+        enabled = hosts.list_hosts(tx, model.hosts.c.is_enabled)
+        agents = count_agents([host["is_up"] for host in enabled])
+        return {**agents, "sagas": tx.count(model.sagas)}
+
+    return await compute.read(SYSTEM, run)
 
 
 async def reclaim(compute: Compute) -> Report:

@@ -20,22 +20,14 @@ from storage.fleet.container_mover import ContainerMover
 from storage.fleet.fence import Fence
 from storage.fleet.mover import Mover
 from storage.ledger.ledger import Ledger
-from storage.metrics import (
-    KEEPER_ACTIONS,
-    KEEPER_ROUND_ENDED,
-    KEEPER_ROUND_SECONDS,
-    NODES_SILENT,
-    OBJECTS,
-    OBJECTS_LOST,
-    PARTITIONS_SHORT,
-    RINGS_EPOCH,
-)
+from storage.metrics import KEEPER_ACTIONS
 from storage.model.errors import StoreError
 from storage.model.event import EXPIRATION, occasion
 from storage.model.index import IndexFailedError
 from storage.model.timestamp import ClockDriftError
 from storage.node.node import KEEPER_SLOT, Node, open_node
 from storage.node.report import ask_supervisor
+from storage.processes.keeper_metrics import report_duties, report_node, report_stock
 from storage.proxy.multipart.multipart import Multipart, MultipartSettings
 from storage.proxy.payloads.fanout import FAILURES
 from storage.reaper.due import settle_due
@@ -151,16 +143,10 @@ class Keeper:
             self._budget,
             self._settings.audit_bytes_per_s_max,
         )
+        self._metrics = context.metrics
         self._actions = context.metrics.counter(KEEPER_ACTIONS)
-        self._rounds_ended = context.metrics.gauge(KEEPER_ROUND_ENDED)
-        self._rounds = context.metrics.gauge(KEEPER_ROUND_SECONDS)
         self._facts: dict[str, object] = {}
         self._durability: Mapping[str, object] = {}
-        self._partitions_short = context.metrics.gauge(PARTITIONS_SHORT)
-        self._objects = context.metrics.gauge(OBJECTS)
-        self._rings_epoch = context.metrics.gauge(RINGS_EPOCH)
-        self._nodes_silent = context.metrics.gauge(NODES_SILENT)
-        self._objects_lost = context.metrics.gauge(OBJECTS_LOST)
         self._replication: ReplicationDuty | None = None
         self._reconstruction: ReconstructionDuty | None = None
         self._ask = ask_supervisor(context.world, DataFolder(context.data))
@@ -173,13 +159,8 @@ class Keeper:
     def status(self) -> Mapping[str, object]:
         """Return what the duties have done, for `atoll status`."""
         actions = {labels[0]: count for labels, count in self._actions.items()}
-        self._rings_epoch[()] = self._node.epochs.current
-        for duty in self.duties:
-            if duty.round_ended_s:
-                self._rounds_ended[(duty.name,)] = duty.round_ended_s
-                self._rounds[(duty.name,)] = duty.round_s
-        known = self._node.peers.known.values()
-        self._nodes_silent[()] = sum(not one.peer.is_up for one in known)
+        report_node(self._metrics, self._node)
+        report_duties(self._metrics, self.duties)
         rings: dict[str, object] = {"rings": self._node.epochs.oldest}
         if self._replication is not None:
             rings["complete"] = self._replication.complete
@@ -210,9 +191,7 @@ class Keeper:
                 coded = {f"objects-{one.number}" for one in self._node.placement.erasure_policies}
                 short = sum(len(ring.short) for ring in stock.rings if ring.name in coded)
                 self._reconstruction.short = short
-            self._partitions_short[()] = stock.short
-            self._objects[()] = stock.distances.total()
-            self._objects_lost[()] = stock.lost
+            report_stock(self._metrics, self._node, stock)
             spent_s = clock.monotonic_s() - begin_s
             pauses = LEDGER_PAUSES_SHORT if stock.short else LEDGER_PAUSES
             with trio.move_on_after(max(LEDGER_INTERVAL_S_MIN, pauses * spent_s)):

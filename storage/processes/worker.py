@@ -28,7 +28,9 @@ from storage.data_folder import StorageFolder
 from storage.device.probe import fail_deadly
 from storage.metrics import (
     METHODS,
+    OPERATIONS,
     OTHER_METHOD,
+    OTHER_OPERATION,
     RECEIVED_BYTES,
     REQUEST_SECONDS,
     REQUESTS,
@@ -191,11 +193,15 @@ class _Observer:
         self._answered[kind] = self._answered.get(kind, 0) + 1
         self._received_bytes += received
         self._sent_bytes += sent
-        if self._is_counting:
-            self._seconds.observe(duration_s, kind[0])
         request = scope["atoll"].pop("s3", None) if "atoll" in scope else None
+        name: str = OTHER_OPERATION
         if request is not None:  # removed from the scope, because it refers back to the scope
             self._access_logs.record(request, status, sent, duration_s)
+            operation = getattr(request, "operation", None)  # unset if no route matched
+            if operation is not None and operation.name in OPERATIONS:
+                name = operation.name
+        if self._is_counting:
+            self._seconds.observe(duration_s, kind[0], name)
         if status < 400:
             bucket = None if request is None else request.container
             account = account_of(scope["raw_path"]) if bucket is None else bucket.account

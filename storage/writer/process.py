@@ -18,7 +18,14 @@ from storage.data_folder import StorageFolder
 from storage.device.folder import DeviceFolder, FolderWatch, remedy
 from storage.device.lmdb_index import AHEAD_SIZE_BYTES, LmdbIndex
 from storage.device.probe import fail_deadly
-from storage.metrics import OUTBOX_ENTRIES, QUARANTINED
+from storage.metrics import (
+    DEVICE_FILLING,
+    DEVICE_FREE,
+    DEVICE_FULL,
+    DEVICE_SIZE,
+    OUTBOX_ENTRIES,
+    QUARANTINED,
+)
 from storage.model.index import Index, IndexCorruptedError, IndexFailedError, OpenIndex
 from storage.settings import StorageSettings
 from storage.writer.leftovers import Leftovers
@@ -86,11 +93,12 @@ def _first(errors: BaseExceptionGroup[IndexCorruptedError]) -> BaseException:
 async def _serve(context: RoleContext, folder: DeviceFolder, index: Index, device_id: str) -> None:
     world = context.world
     settings = context.config[StorageSettings]
+    reserve_bytes = context.config[DeviceSettings].reserve_size_bytes
     writer = Writer(
         index,
         folder.payloads,
         reclaim_age_s=settings.reclaim_age_s,
-        reserve_bytes=context.config[DeviceSettings].reserve_size_bytes,
+        reserve_bytes=reserve_bytes,
         clock=world.clock,
         drift_ms_max=settings.clock_drift_ms_max,
     )
@@ -110,11 +118,21 @@ async def _serve(context: RoleContext, folder: DeviceFolder, index: Index, devic
             "is_filled": folder.is_filled(),
             "quarantined": int(quarantined[number]),
         }
+        context.metrics.gauge(DEVICE_FILLING)[number] = int(not facts["is_filled"])
         try:
             measured = index.measure()
             owed[number] = float(measured["outbox"])
-            facts["total_bytes"] = world.disk.total_bytes(folder.root)
-            return {**facts, "free_bytes": world.disk.free_bytes(folder.root), **measured}
+            size, free = world.disk.total_bytes(folder.root), world.disk.free_bytes(folder.root)
+            is_full = free < reserve_bytes
+            for metric, value in (DEVICE_SIZE, size), (DEVICE_FREE, free), (DEVICE_FULL, is_full):
+                context.metrics.gauge(metric)[number] = float(value)
+            return {
+                **facts,
+                "total_bytes": size,
+                "free_bytes": free,
+                "is_full": is_full,
+                **measured,
+            }
         except (DiskError, IndexFailedError) as error:
             return {**facts, "trouble": str(error)}
 

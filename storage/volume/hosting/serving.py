@@ -8,17 +8,20 @@ from typing import Final
 
 import trio
 
-from atoll.config import DeviceSettings
+from atoll.config import DeviceSettings, MetricsSettings
 from atoll.log import get_logger
+from atoll.metrics import Metrics
 from atoll.node_tls import NodesSettings
 from atoll.roles import RoleContext
 from atoll.supervisor.answer import Answer
+from storage.metrics import VOLUME_CLIENTS, VOLUME_SEGMENTS, VOLUMES_OPEN, VOLUMES_SHORT
 from storage.node.node import Node, open_node
 from storage.node.peers import VOLUME_PORT
 from storage.settings import StorageSettings
 from storage.volume.errors import VolumeError
 from storage.volume.hosting import operations
 from storage.volume.hosting.address import reachable
+from storage.volume.hosting.backup_metrics import count_backups
 from storage.volume.hosting.doors import Doors
 from storage.volume.hosting.links import Links
 from storage.volume.hosting.node_cluster import NodeCluster
@@ -50,7 +53,7 @@ async def serve(context: RoleContext, task_status: trio.TaskStatus[Answering]) -
         reserve_bytes = config[DeviceSettings].reserve_size_bytes
         volumes = Volumes(world, cluster, nursery, Layout(), reserve_bytes)
         exports, upkeep, is_ready = Exports(volumes), Upkeep(volumes), trio.Event()
-        context.status = partial(_status, node, volumes, exports, upkeep)
+        context.status = partial(_status, context.metrics, node, volumes, exports, upkeep)
         host, port = node.identity.address.rpartition(":")[0], 0
         if host:
             memory = node.folder.volumes / "port"
@@ -75,15 +78,28 @@ async def serve(context: RoleContext, task_status: trio.TaskStatus[Answering]) -
             is_ready.set()
             nursery.start_soon(upkeep.run)
             nursery.start_soon(drop_scratch, volumes, exports)
+            if config[MetricsSettings].enabled:
+                nursery.start_soon(count_backups, world, node, context.metrics)
             if interval_s := settings.volume_rehearsal_interval_s:
-                nursery.start_soon(rehearse_backups, world, node, cluster, interval_s)
+                nursery.start_soon(
+                    rehearse_backups, world, node, cluster, interval_s, context.metrics
+                )
             await context.stopping.wait()
             with trio.move_on_after(min(CLOSE_S_MAX, context.stop_deadline_s / 2)):
                 await volumes.owner.close()
             nursery.cancel_scope.cancel()
 
 
-def _status(node: Node, volumes: Volumes, exports: Exports, upkeep: Upkeep) -> Mapping[str, object]:
+def _status(
+    metrics: Metrics, node: Node, volumes: Volumes, exports: Exports, upkeep: Upkeep
+) -> Mapping[str, object]:
+    """Set the gauges of volumes, and return the facts for `atoll status`."""
+    metrics.gauge(VOLUMES_OPEN)[()] = len(volumes.owner.open)
+    metrics.gauge(VOLUME_CLIENTS)[()] = exports.clients()
+    metrics.gauge(VOLUMES_SHORT)[()] = len(upkeep.short)
+    metrics.gauge(VOLUME_SEGMENTS).set_all(
+        {(str(device),): count for device, count in upkeep.held.items()}
+    )
     return {
         "rings": node.epochs.oldest,
         "open": len(volumes.owner.open),

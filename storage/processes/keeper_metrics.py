@@ -1,0 +1,53 @@
+"""The keeper's gauges: the state of nodes and devices, missing copies, and repair progress."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from atoll.metrics import Metrics
+from storage import metrics as table
+from storage.duties.duty import Duties
+from storage.ledger.copy_count import Stock
+from storage.node.node import Node
+from storage.placement.rings_file import Stage
+
+
+def report_node(metrics: Metrics, node: Node) -> None:
+    """Set the gauges of the rings and of the other nodes."""
+    peers = node.peers.known
+    metrics.gauge(table.RINGS_EPOCH)[()] = node.epochs.current
+    metrics.gauge(table.RINGS_CHANGING)[()] = int(node.follower.rings.file.stage is not Stage.REST)
+    metrics.gauge(table.NODES)[()] = len(peers.keys() | {node.identity.address})
+    metrics.gauge(table.NODES_SILENT)[()] = sum(not one.peer.is_up for one in peers.values())
+    metrics.gauge(table.CLOCK_OFF)[()] = int(bool(node.clock.drift_ms))
+
+
+def report_duties(metrics: Metrics, duties: Duties) -> None:
+    """Set the gauges of the background duties."""
+    for duty in duties:
+        labels = (duty.name,)
+        progress: dict[str, Any] = duty.progress.facts()
+        metrics.gauge(table.KEEPER_PAUSED)[labels] = int(duty.is_paused)
+        metrics.gauge(table.KEEPER_PROGRESS)[labels] = progress.get("percent", 100) / 100
+        metrics.gauge(table.KEEPER_REMAINING)[labels] = progress.get("remaining_s", 0)
+        if duty.round_ended_s:
+            metrics.gauge(table.KEEPER_ROUND_ENDED)[labels] = duty.round_ended_s
+            metrics.gauge(table.KEEPER_ROUND_SECONDS)[labels] = duty.round_s
+
+
+def report_stock(metrics: Metrics, node: Node, stock: Stock) -> None:
+    """Set the gauges of the copies that the ledger counts, and of this node's devices."""
+    metrics.gauge(table.PARTITIONS_SHORT)[()] = stock.short
+    metrics.gauge(table.PARTITIONS_UNREADABLE)[()] = stock.unreadable
+    metrics.gauge(table.OBJECTS)[()] = stock.distances.total()
+    metrics.gauge(table.OBJECTS_LOST)[()] = stock.lost
+    metrics.gauge(table.OBJECTS_BY_REDUNDANCY).set_all(
+        {(str(failures),): count for failures, count in stock.distances.items()}
+    )
+    metrics.gauge(table.DEVICE_DOWN).set_all(
+        {
+            (str(number),): int(number in stock.silent)
+            for number, device in node.follower.rings.devices.items()
+            if node.identity.owns(device)
+        }
+    )
