@@ -171,6 +171,7 @@ COMMANDS: Mapping[str, tuple[str, str]] = MappingProxyType(
             "storage.fleet.status_cli:status",
             "Show all nodes, and the processes of one.",
         ),
+        "health": ("storage.health_cli:health", "Print one verdict on the cluster, with reasons."),
         "cluster": (
             "storage.fleet.node_cli:cluster_group",
             "Create a cluster of several machines, and back up its keys.",

@@ -39,21 +39,14 @@ def durability(data: Path, as_json: bool) -> None:
     import trio
 
     from atoll.world import real_world
-    from storage.ledger.ledger import Ledger
-    from storage.ledger.opened import open_below, reach_others
+    from storage.ledger.opened import open_below
     from storage.node.running import keep_quiet
 
     world = real_world()
     keep_quiet(world)
 
-    async def read(opened: Opened) -> Stock:
-        async with reach_others(world, opened):
-            stock = await Ledger(opened.placement, opened.replicas).read()
-            await _count_open(world, data, opened, stock, reads_blocks=False)
-        return stock
-
     with open_below(world, data.absolute()) as opened:
-        stock = trio.run(read, opened)
+        stock = trio.run(read_stock, world, data, opened)
         _show(stock, opened, wall_s(world.clock), {}, as_json=as_json)
 
 
@@ -109,6 +102,17 @@ def fsck(data: Path, as_json: bool, no_payloads: bool, read_only: bool) -> None:
         findings.stock.silent |= opened.reasons.keys()
         count_unreadable(findings.stock, opened.placement)
         _show(findings.stock, opened, None, facts, as_json=as_json)
+
+
+async def read_stock(world: World, data: Path, opened: Opened) -> Stock:
+    """Count the copies of objects and volumes from the ledgers. On cancel: nothing has changed."""
+    from storage.ledger.ledger import Ledger
+    from storage.ledger.opened import reach_others
+
+    async with reach_others(world, opened):
+        stock = await Ledger(opened.placement, opened.replicas).read()
+        await _count_open(world, data, opened, stock, reads_blocks=False)
+    return stock
 
 
 async def _count_open(

@@ -137,6 +137,8 @@ def _device(rings: Rings, number: int, report: Report | None) -> dict[str, Any]:
         "reason": "" if disk is None else disk["reason"],
         "objects": facts.get("objects", 0),
         "free_bytes": facts.get("free_bytes", 0),
+        "total_bytes": facts.get("total_bytes", 0),
+        "is_full": facts.get("is_full", False),
         "outbox": facts.get("outbox", 0),
         "quarantined": facts.get("quarantined", 0),
         "lacking": compared.get("lacking", 0),

@@ -59,6 +59,7 @@ ROOMS = {
         "services",
         "volume",
         "durability_cli",
+        "health_cli",
         "processes",
         "simulation",
     ),

@@ -1,0 +1,112 @@
+"""Turns the status of a cluster and the count of its copies into one verdict with reasons. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from enum import IntEnum
+from typing import Any, NamedTuple
+
+from storage.fleet.status import FILLING, UP
+from storage.ledger.copy_count import Stock
+
+FREE_RATIO_MIN = 0.1
+"""A device with less free space is nearly full. The alert rules use the same limit."""
+DUTY_FAILURES_MAX = 2
+
+
+class Severity(IntEnum):
+    """How bad a finding is. The values are the exit codes of `atoll health`."""
+
+    OK = 0
+    WARNING = 1
+    CRITICAL = 3
+
+
+class Reason(NamedTuple):
+    """One finding; `check` is a stable name for programs."""
+
+    severity: Severity
+    check: str
+    message: str
+
+
+def verdict(reasons: Iterable[Reason]) -> Severity:
+    """Return the worst severity."""
+    return max((one.severity for one in reasons), default=Severity.OK)
+
+
+def critical(check: str, message: str) -> Reason:
+    """Return a finding that means lost or unavailable data, or the immediate risk of it."""
+    return Reason(Severity.CRITICAL, check, message)
+
+
+def _warning(check: str, message: str) -> Reason:
+    return Reason(Severity.WARNING, check, message)
+
+
+def check_copies(stock: Stock) -> Iterator[Reason]:
+    """Yield what is wrong with the copies of objects and volumes."""
+    if stock.lost:
+        yield critical("objects_lost", f"objects without a readable copy: {stock.lost}")
+    if stock.unreadable:
+        yield critical("unreadable", f"partitions without a readable device: {stock.unreadable}")
+    # While all devices answer, an object with a single copy may just be a write in progress.
+    if stock.short and stock.silent and stock.distances[1]:
+        yield critical("last_copy", f"objects one failure from loss: {stock.distances[1]}")
+    if stock.short:
+        yield _warning("copies_missing", f"partitions that lack a copy or fragment: {stock.short}")
+    for volume, copies in sorted(stock.open.short.items()):
+        if copies:
+            yield _warning("volume_short", f"recent writes to volume {volume} lack a copy")
+        else:
+            yield critical("volume_lost", f"recent writes to volume {volume} have no readable copy")
+    if stock.open.unknown:
+        yield _warning("volumes_unknown", f"volumes cannot be checked: {stock.open.unknown}")
+
+
+def check_fleet(fleet: Mapping[str, Any], clock_drift_s_max: float) -> Iterator[Reason]:
+    """Yield what is wrong with the nodes and devices of `storage.fleet.status.fleet_status`."""
+    for node in fleet["nodes"]:
+        name = f"node {node['address']}" if len(fleet["nodes"]) > 1 else "this node"
+        if node["state"] != UP:
+            yield _warning("node_down", f"{name} is {node['state']}")
+        for trouble in node.get("troubles", ()):
+            yield _warning("node_trouble", f"{name}: {trouble}")
+        if abs(offset_s := node.get("clock_ahead_s") or 0) > clock_drift_s_max:
+            yield _warning("clock", f"the clock of {name} is off by {offset_s:+.1f} s")
+        if paused := [duty for duty, facts in node.get("duties", {}).items() if facts["paused"]]:
+            yield _warning("paused", f"{name} has paused duties: {', '.join(paused)}")
+    for device in fleet["devices"]:
+        yield from _check_device(device)
+
+
+def _check_device(device: Mapping[str, Any]) -> Iterator[Reason]:
+    name, free, size = f"device {device['device']}", device["free_bytes"], device["total_bytes"]
+    if device["state"] == FILLING:
+        yield _warning("device_filling", f"{name} is still being filled")
+    elif device["state"] != UP:
+        reason = f": {device['reason']}" if device["reason"] else ""
+        yield _warning("device_down", f"{name} is down ({device['state']}){reason}")
+    elif device["is_full"]:
+        yield critical("device_full", f"{name} is full and refuses writes")
+    elif free < FREE_RATIO_MIN * size:
+        yield _warning("device_nearly_full", f"{name} has only {free / size:.1%} free space")
+
+
+def check_services(roles: Iterable[Mapping[str, Any]]) -> Iterator[Reason]:
+    """Yield what is wrong with the duties and agents of the services in a supervisor's status."""
+    for role in roles:
+        if role["role"] != "control":
+            continue
+        for duty, report in role["status"].get("duties", {}).items():
+            if (failures := report.get("failures", 0)) > DUTY_FAILURES_MAX:
+                yield _warning("duty_failing", f"duty {duty} has failed {failures} times in a row")
+            if down := report.get("agents_down"):
+                yield _warning("agent_down", f"{duty.partition('.')[0]} agents down: {down}")
+
+
+def check_processes(roles: Iterable[Mapping[str, Any]]) -> Iterator[Reason]:
+    """Yield the processes in a supervisor's status that are not running."""
+    for role in roles:
+        if role["phase"] != "running":
+            yield _warning("process_down", f"{role['name']}: {role['reason'] or role['phase']}")

@@ -1,0 +1,69 @@
+"""Each condition gives its reason and severity, and a healthy cluster gives none."""
+
+from collections import Counter
+
+import pytest
+
+from storage.fleet.health import Severity, check_copies, check_fleet, check_services, verdict
+from storage.ledger.copy_count import OpenStock, Stock
+
+OK, WARNING, CRITICAL = Severity
+NODE = {"address": "n1:1", "state": "up", "clock_ahead_s": 0.1, "troubles": [], "duties": {}}
+DEVICE = {
+    "device": 0,
+    "state": "up",
+    "reason": "",
+    "is_full": False,
+    "free_bytes": 10,
+    "total_bytes": 100,
+}
+
+
+def summary(reasons):
+    reasons = list(reasons)
+    return verdict(reasons), [one.check for one in reasons]
+
+
+@pytest.mark.parametrize(
+    ("node", "device", "severity", "checks"),
+    [
+        ({}, {}, OK, []),
+        ({"duties": {"auditor": {"paused": False, "percent": 3}}}, {}, OK, []),
+        ({"duties": {"auditor": {"paused": True}}}, {}, WARNING, ["paused"]),
+        ({"state": "silent"}, {"state": "silent"}, WARNING, ["node_down", "device_down"]),
+        ({"troubles": ["worker-0: starting"]}, {}, WARNING, ["node_trouble"]),
+        ({"clock_ahead_s": -6}, {}, WARNING, ["clock"]),
+        ({}, {"state": "filling"}, WARNING, ["device_filling"]),
+        ({}, {"free_bytes": 9}, WARNING, ["device_nearly_full"]),
+        ({}, {"free_bytes": 1, "is_full": True}, CRITICAL, ["device_full"]),
+    ],
+)
+def test_nodes_and_devices(node, device, severity, checks):
+    fleet = {"nodes": [NODE | node], "devices": [DEVICE | device]}
+    assert summary(check_fleet(fleet, 5)) == (severity, checks)
+
+
+@pytest.mark.parametrize(
+    ("stock", "severity", "checks"),
+    [
+        (Stock(distances=Counter({1: 5})), OK, []),  # a cloud with one replica
+        (Stock(distances=Counter({0: 1})), CRITICAL, ["objects_lost"]),
+        (Stock(unreadable=1), CRITICAL, ["unreadable"]),
+        (Stock(open=OpenStock(short={"default/a": 2})), WARNING, ["volume_short"]),
+        (Stock(open=OpenStock(short={"default/a": 0})), CRITICAL, ["volume_lost"]),
+        (Stock(open=OpenStock(unknown="no majority")), WARNING, ["volumes_unknown"]),
+    ],
+)
+def test_copies(stock, severity, checks):
+    assert summary(check_copies(stock)) == (severity, checks)
+
+
+def test_services():
+    duties = {
+        "copies": {"failures": 3},
+        "sagas": {"failures": 1},
+        "volume.census": {"agents_down": 1},
+        "compute.census": {"agents_down": 0},
+    }
+    roles = [{"role": "control", "status": {"duties": duties}}]
+    assert summary(check_services(roles)) == (WARNING, ["duty_failing", "agent_down"])
