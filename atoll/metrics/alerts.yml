@@ -1,0 +1,175 @@
+# Prometheus alert rules for Atoll; see docs/how-to/monitor.md. The scrape job must be named "atoll".
+groups:
+  - name: atoll
+    rules:
+      - alert: AtollDataLost
+        expr: atoll_objects_lost > 0 or atoll_partitions_unreadable > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} finds data without a readable copy."
+          runbook: docs/how-to/troubleshoot.md#atolldatalost
+
+      - alert: AtollLastCopy
+        expr: >-
+          atoll_objects_by_redundancy{failures="1"} > 0
+          and on (job, instance) atoll_partitions_short > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} finds objects that one more failure would lose."
+          runbook: docs/how-to/troubleshoot.md#atolllastcopy
+
+      - alert: AtollCopiesMissing
+        expr: atoll_partitions_short > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} finds partitions that lack a copy or fragment."
+          runbook: docs/how-to/troubleshoot.md#atollcopiesmissing
+
+      - alert: AtollVolumeCopiesMissing
+        expr: atoll_volumes_short > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Recent writes to volumes on {{ $labels.instance }} lack a copy."
+          runbook: docs/how-to/troubleshoot.md#atollvolumecopiesmissing
+
+      - alert: AtollDeviceDown
+        expr: atoll_device_down == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Device {{ $labels.device }} on {{ $labels.instance }} is down."
+          runbook: docs/how-to/troubleshoot.md#atolldevicedown
+
+      - alert: AtollDeviceNearlyFull
+        expr: atoll_device_free_bytes / atoll_device_size_bytes < 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Device {{ $labels.device }} on {{ $labels.instance }} has less than 10% free space."
+          runbook: docs/how-to/troubleshoot.md#atolldevicenearlyfull
+
+      - alert: AtollDeviceFull
+        expr: atoll_device_full == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Device {{ $labels.device }} on {{ $labels.instance }} is full."
+          runbook: docs/how-to/troubleshoot.md#atolldevicefull
+
+      - alert: AtollDeviceCorruption
+        expr: delta(atoll_quarantined_payloads[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Device {{ $labels.device }} on {{ $labels.instance }} returned corrupt data."
+          runbook: docs/how-to/troubleshoot.md#atolldevicecorruption
+
+      - alert: AtollScrapeFailing
+        expr: up{job="atoll"} == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot be scraped."
+          runbook: docs/how-to/troubleshoot.md#atollscrapefailing
+
+      - alert: AtollNodeSilent
+        expr: atoll_nodes_silent > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot reach another node."
+          runbook: docs/how-to/troubleshoot.md#atollnodesilent
+
+      - alert: AtollClockOff
+        expr: atoll_clock_off == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} refuses clients because its clock is off."
+          runbook: docs/how-to/troubleshoot.md#atollclockoff
+
+      - alert: AtollProcessDown
+        expr: atoll_role_running == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Process {{ $labels.name }} on {{ $labels.instance }} is not running."
+          runbook: docs/how-to/troubleshoot.md#atollprocessdown
+
+      - alert: AtollProcessCrashing
+        expr: increase(atoll_role_deaths_total[15m]) > 2
+        labels: {severity: warning}
+        annotations:
+          summary: "Process {{ $labels.name }} on {{ $labels.instance }} keeps crashing."
+          runbook: docs/how-to/troubleshoot.md#atollprocesscrashing
+
+      - alert: AtollKeeperPaused
+        expr: max by (job, instance) (atoll_keeper_paused) == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "Background work on {{ $labels.instance }} is paused."
+          runbook: docs/how-to/troubleshoot.md#atollkeeperpaused
+
+      - alert: AtollRingChangeStuck
+        expr: atoll_rings_changing == 1
+        for: 6h
+        labels: {severity: warning}
+        annotations:
+          summary: "A ring change on {{ $labels.instance }} has not finished."
+          runbook: docs/how-to/troubleshoot.md#atollringchangestuck
+
+      - alert: AtollStoreErrors
+        expr: >-
+          sum by (job, instance) (rate(atoll_requests_total{status=~"5.."}[5m]))
+          / sum by (job, instance) (rate(atoll_requests_total[5m])) > 0.05
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The store on {{ $labels.instance }} fails over 5% of requests."
+          runbook: docs/how-to/troubleshoot.md#atollstoreerrors
+
+      - alert: AtollServiceErrors
+        expr: >-
+          sum by (job, instance, service) (rate(atoll_control_requests_total{status=~"5.."}[5m]))
+          / sum by (job, instance, service) (rate(atoll_control_requests_total[5m])) > 0.05
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Service {{ $labels.service }} fails over 5% of requests."
+          runbook: docs/how-to/troubleshoot.md#atollserviceerrors
+
+      - alert: AtollAgentDown
+        expr: atoll_agents_down > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "An agent of service {{ $labels.service }} is down."
+          runbook: docs/how-to/troubleshoot.md#atollagentdown
+
+      - alert: AtollDutyFailing
+        expr: atoll_control_duty_failures > 2
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Duty {{ $labels.duty }} on {{ $labels.instance }} keeps failing."
+          runbook: docs/how-to/troubleshoot.md#atolldutyfailing
+
+      - alert: AtollSagaStuck
+        expr: atoll_sagas{service="shared"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "An interrupted operation on {{ $labels.instance }} cannot finish."
+          runbook: docs/how-to/troubleshoot.md#atollsagastuck
+
+      - alert: AtollBackupFailed
+        expr: atoll_volume_backup_rehearsals_failed > 0 or atoll_service_backups_failed > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A volume backup has failed, or cannot be restored."
+          runbook: docs/how-to/troubleshoot.md#atollbackupfailed
