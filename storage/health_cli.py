@@ -78,7 +78,11 @@ async def _examine(world: World, data: Path) -> list[Reason]:
             reasons += health.check_fleet(fleet, config[StorageSettings].clock_drift_ms_max / 1000)
             with open_below(world, data) as opened:
                 reasons += health.check_copies(await read_stock(world, data, opened))
-        except (OperatorError, ConnectionError) as error:
-            reasons.append(health.critical("unknown", f"the cluster cannot be examined: {error}"))
+        except* (OperatorError, OSError, trio.TooSlowError) as group:
+            error: BaseException = group
+            while isinstance(error, BaseExceptionGroup):
+                error = error.exceptions[0]
+            cause = str(error) or "the node does not answer"
+            reasons.append(health.critical("unknown", f"the cluster cannot be examined: {cause}"))
         return reasons
     return [*reasons, health.critical("unknown", f"no answer within {DEADLINE_S:.0f} s")]

@@ -3,8 +3,12 @@
 from collections import Counter
 
 import pytest
+import trio
+from click.testing import CliRunner
 
+from atoll.data_folder import DataFolder
 from storage.fleet.health import Severity, check_copies, check_fleet, check_services, verdict
+from storage.health_cli import health
 from storage.ledger.copy_count import OpenStock, Stock
 
 OK, WARNING, CRITICAL = Severity
@@ -67,3 +71,24 @@ def test_services():
     }
     roles = [{"role": "control", "status": {"duties": duties}}]
     assert summary(check_services(roles)) == (WARNING, ["duty_failing", "agent_down"])
+
+
+def test_a_cloud_that_cannot_be_examined_is_critical(tmp_path, monkeypatch):
+    def run():
+        result = CliRunner().invoke(health, ["--data", str(tmp_path)])
+        return result.exit_code, result.stdout.splitlines()
+
+    async def answer(*_):
+        return {"roles": []}
+
+    async def time_out(*_):
+        raise ExceptionGroup("nursery", [trio.TooSlowError()])
+
+    monkeypatch.setattr("storage.node.running.keep_quiet", lambda _: None)  # logs are global
+    assert run() == (3, ["CRITICAL", f"  critical: no cloud runs on {tmp_path}"])
+
+    monkeypatch.setattr("storage.fleet.status_query.look_at_fleet", time_out)
+    monkeypatch.setattr("storage.node.running.find_node", DataFolder)
+    monkeypatch.setattr("atoll.supervisor.answer.ask", answer)
+    reason = "  critical: the cluster cannot be examined: the node does not answer"
+    assert run() == (3, ["CRITICAL", reason])
