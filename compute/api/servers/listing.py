@@ -83,6 +83,8 @@ _STATUSES = {
 }
 _ESCAPED = re.compile(r"\\[\Wdsw]")
 _COSTLY = re.compile(r"[\\{]|\(\?|\)[*+?]|\[\[|\(.*\(|(?:[*+?][^*+?]*){3}", re.DOTALL)
+_SET_OPERATOR = re.compile(r"\[\^?\]?[^\]]*(?:--|&&|~~|\|\|)")
+"""Engines disagree on these inside a character class, and `re` warns of them."""
 _PATTERN_LENGTH_MAX = 512
 _TEXT_SIZE_BYTES_MAX = 4 * 255  # of a name or a description
 
@@ -175,9 +177,13 @@ def _has_tags(tag_filter: TagFilter) -> ColumnElement[bool]:
 
 def _pattern(text: str) -> str:
     """Return a filter as a regular expression. Invalid or costly patterns match literally."""
-    if len(text) <= _PATTERN_LENGTH_MAX and not _COSTLY.search(_ESCAPED.sub("x", text)):
+    plain = _ESCAPED.sub("x", text[:_PATTERN_LENGTH_MAX])
+    is_portable = not (_COSTLY.search(plain) or _SET_OPERATOR.search(plain))
+    if len(text) <= _PATTERN_LENGTH_MAX and is_portable:
         with suppress(InvalidError, re.error):
-            re.compile(text)  # like PostgreSQL and MariaDB, it rejects some patterns that RE2 takes
+            # Like PostgreSQL and MariaDB, `re` rejects some patterns that RE2 takes. On bytes it
+            # does not visit each character of a wide range.
+            re.compile(text.encode(errors="replace"))
             if Pattern(text).size_bytes_max >= _TEXT_SIZE_BYTES_MAX:
                 return text
     return re.escape(text[:_PATTERN_LENGTH_MAX])
