@@ -10,6 +10,7 @@ import sys
 import termios
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -128,5 +129,6 @@ class Cloud:
         """Leave no process behind, whatever happened."""
         for pid in (self.supervisor(), *self.leftovers()):
             if pid is not None:
-                os.kill(pid, signal.SIGKILL)
+                with suppress(ProcessLookupError):  # roles end with their supervisor
+                    os.kill(pid, signal.SIGKILL)
         wait_for(lambda: not self.leftovers())
