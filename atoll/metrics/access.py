@@ -10,6 +10,7 @@ from typing import Any
 
 from atoll.config import MetricsSettings
 from atoll.errors import RefusedError
+from atoll.text_files import decode_text
 from atoll.world import Disk, DiskError
 from atoll.world.small_file import FileTooLargeError, read_file
 
@@ -57,8 +58,9 @@ def read_access(settings: MetricsSettings, disk: Disk) -> ScrapeAccess:
     if path is None:
         return ScrapeAccess(settings.allowed_networks)
     try:
-        token = read_file(disk, path, _TOKEN_FILE_BYTES_MAX).strip()
-    except (OSError, DiskError, FileTooLargeError) as error:
+        text = decode_text(read_file(disk, path, _TOKEN_FILE_BYTES_MAX))
+        token = text.strip().encode(errors="replace")
+    except (OSError, DiskError, FileTooLargeError, ValueError) as error:
         raise RefusedError(f"metrics.token_file: cannot read {path}: {error}") from error
     if not _TOKEN.fullmatch(token):
         raise RefusedError(

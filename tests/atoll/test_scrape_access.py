@@ -33,8 +33,9 @@ def test_addresses(client, by_default, when_listed):
     assert ScrapeAccess(["198.51.100.0/24"]).allows(scope(client)) == when_listed
 
 
-def test_only_the_configured_bearer_token_is_accepted(tmp_path):
-    (tmp_path / "token").write_bytes(TOKEN + b"\n")
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_only_the_configured_bearer_token_is_accepted(tmp_path, encoding):
+    (tmp_path / "token").write_bytes(f"{TOKEN.decode()}\r\n".encode(encoding))
     access = read_access(MetricsSettings(token_file=tmp_path / "token"), real_world().disk)
     assert access.allows(scope("192.0.2.2", b"Bearer " + TOKEN))
     for header in (None, b"Bearer", b"Bearer " + TOKEN[:-1], b"Basic " + TOKEN, b"Bearer \xff"):
