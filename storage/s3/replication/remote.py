@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from base64 import b64encode
 from collections.abc import Mapping
-from hashlib import md5
-from urllib.parse import parse_qs, quote, unquote, urlsplit
+from urllib.parse import parse_qs, unquote, urlsplit
 
-from atoll.aws.signer import Signer, canonical_query
-from atoll.http.client import Body, HttpAnswer, HttpClient, HttpFailedError, OnPiece
-from atoll.world import World, wall_s
+from atoll.aws.s3_client import S3Client, S3Endpoint
+from atoll.http.client import Body, HttpAnswer, HttpFailedError, OnPiece
+from atoll.world import World
 from storage.s3.events.task import (
     ErrandDeclinedError,
     ErrandFailedError,
@@ -17,9 +15,6 @@ from storage.s3.events.task import (
     without_answer,
 )
 
-ANSWER_S_MAX = 3600.0
-"""How long a store may keep sending white space before its answer. AWS does so for minutes."""
-_UNSIGNED = "UNSIGNED-PAYLOAD"
 _ANSWERS = frozenset((404, 412))
 _REFUSALS = frozenset((400, 405, 409, 411, 413, 414, 501))
 """Statuses that refuse this particular request."""
@@ -41,16 +36,14 @@ class RemoteBucket:
 
     def __init__(self, world: World, url: str, timeout_s: float) -> None:
         parts = urlsplit(url)
-        self._clock = world.clock
-        self._client = HttpClient(world, url, timeout_s, answer_s_max=ANSWER_S_MAX)
-        self._path = "/" + parts.path.strip("/")
-        self._signer = Signer(
+        self._bucket = unquote(parts.path.strip("/"))
+        endpoint = S3Endpoint(
+            url=f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}",
             access_key=unquote(parts.username or ""),
             secret=unquote(parts.password or ""),
-            host=self._client.host,
             region=parse_qs(parts.query).get("region", ["us-east-1"])[0],
-            service="s3",
         )
+        self._client = S3Client(world, endpoint, timeout_s, connections_max=1)
 
     async def ask(
         self,
@@ -79,15 +72,10 @@ class RemoteBucket:
             ErrandRefusedError: the other store refuses this request.
             ErrandFailedError: the request may not have been carried out.
         """
-        path = f"{self._path}/{quote(key)}"
-        target = f"{path}?{canonical_query(query)}" if query else path
-        more = dict(headers or {})
-        if isinstance(body, bytes) and body:
-            more["content-md5"] = b64encode(md5(body, usedforsecurity=False).digest()).decode()
-        now_s = wall_s(self._clock)
-        signed = self._signer.signed_headers(method, target, more, _UNSIGNED, now_s).items()
         try:
-            answer = await self._client.request(method, target, signed, body, size_bytes, on_piece)
+            answer = await self._client.send(
+                method, self._bucket, key, query, headers, body, size_bytes, on_piece
+            )
         except HttpFailedError as error:
             raise without_answer(error) from error
         if answer.status not in _ANSWERS and not 200 <= answer.status < 300:
