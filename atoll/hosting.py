@@ -48,7 +48,7 @@ async def host(
     limits = config[Limits]
     limits = replace(
         limits,
-        connections_max=min(limits.connections_max, _room_for_connections()),
+        connections_max=min(limits.connections_max, _connection_limit()),
         body_bytes_max=min(limits.body_bytes_max, body_bytes_max or limits.body_bytes_max),
         stop_timeout_s=min(limits.stop_timeout_s, server.stop_deadline_s),
     )
@@ -77,7 +77,7 @@ def _lending(app: App) -> App:
     return answer
 
 
-def _room_for_connections() -> int:
+def _connection_limit() -> int:
     """Return how many connections may be open.
 
     Each takes a descriptor, and its request may need three more: one for each copy of an upload.

@@ -46,8 +46,8 @@ RoleMain = Callable[[RoleContext], Awaitable[None]]
 
 
 @dataclass(frozen=True, slots=True)
-class Order:
-    """The supervisor's order for this process, passed as its command line.
+class LaunchSpec:
+    """What the supervisor starts a process with, passed as its command line.
 
     Attributes:
         role: a key of the registry's ROLES.
@@ -75,8 +75,8 @@ class Order:
         return [self.role, self.name, *rest]
 
     @classmethod
-    def parse(cls, arguments: list[str]) -> Order:
-        """Return the order that `arguments` wrote.
+    def parse(cls, arguments: list[str]) -> LaunchSpec:
+        """Parse the command line that `arguments` returned.
 
         Raises:
             ValueError: the arguments do not have that form.
@@ -91,32 +91,32 @@ class Order:
 def main(arguments: list[str]) -> int:
     """Run one role instance; return the exit code."""
     try:
-        order = Order.parse(arguments)
+        spec = LaunchSpec.parse(arguments)
     except ValueError:
         logging.fatal("atoll.role is started by `atoll up`, not by hand")
         return 2
     signal.signal(signal.SIGHUP, signal.SIG_IGN)  # SIGHUP is meant for the supervisor
-    folder = DataFolder(order.data)
+    folder = DataFolder(spec.data)
     world = real_world()
-    registry = load_registry(order.registry)
-    Path("/proc/self/comm").write_text(f"atoll:{order.name}"[:_COMMAND_NAME_LENGTH_MAX])
+    registry = load_registry(spec.registry)
+    Path("/proc/self/comm").write_text(f"atoll:{spec.name}"[:_COMMAND_NAME_LENGTH_MAX])
     try:
-        text = Path(f"/proc/self/fd/{order.config_fd}").read_bytes()  # with its own file offset
+        text = Path(f"/proc/self/fd/{spec.config_fd}").read_bytes()  # with its own file offset
         config = Config.parse(text, where="the supervisor", sections=registry.CONFIG_SECTIONS)
-        config = settle(config, world.disk, order.data)
-        logging.configure(config[LogSettings], order.name, world.clock)
+        config = settle(config, world.disk, spec.data)
+        logging.configure(config[LogSettings], spec.name, world.clock)
         sys.setswitchinterval(config[ProcessSettings].gil_switch_interval_s)
         gc.set_threshold(config[ProcessSettings].collect_after_objects)
         keep_freed_memory()
         if config[ProcessSettings].large_pages:
             use_large_pages()
-        lock = Lock(folder.role_locks / f"{order.name}.lock")
+        lock = Lock(folder.role_locks / f"{spec.name}.lock")
     except (OperatorError, HeldError, OSError, ValueError) as error:
         log.error("cannot start", error)
         return EXIT_CRASHED
     try:
-        process = RoleProcess(order, config, world)
-        role_main = load(registry.ROLES[order.role])
+        process = RoleProcess(spec, config, world)
+        role_main = load(registry.ROLES[spec.role])
         share_ticks(world.random)
         gc.freeze()  # objects created so far live on, so the garbage collector can skip them
         return trio.run(process.live, role_main)
@@ -130,19 +130,19 @@ def main(arguments: list[str]) -> int:
 class RoleProcess:
     """Runs a role from its supervisor's "enter" to its "stop"."""
 
-    def __init__(self, order: Order, config: Config, world: World) -> None:
+    def __init__(self, spec: LaunchSpec, config: Config, world: World) -> None:
         """Take over the sockets that the supervisor passed on."""
-        self._channel_socket = socket.socket(fileno=order.channel_fd)
+        self._channel_socket = socket.socket(fileno=spec.channel_fd)
         self._enter = trio.Event()
         self._run_scope = trio.CancelScope()
         self._context = RoleContext(
             config=config,
-            data=order.data,
+            data=spec.data,
             world=world,
-            name=order.name,
-            index=order.index,
-            registry=order.registry,
-            sockets=[socket.socket(fileno=fd) for fd in order.socket_fds],
+            name=spec.name,
+            index=spec.index,
+            registry=spec.registry,
+            sockets=[socket.socket(fileno=fd) for fd in spec.socket_fds],
             stop_deadline_s=config[ServerSettings].stop_deadline_s,
         )
         for sock in self._context.sockets:

@@ -54,13 +54,12 @@ class Bootstrap:
     Attributes:
         instances: the processes to run.
         screen: lines of the start screen: endpoints, credentials, an example to copy.
-        lacks: what cannot be on this machine yet, each with what it needs and how to get that. The
-            start screen has all of them in one line.
+        problems: what this machine is missing, each with the remedy. The start screen shows them.
     """
 
     instances: tuple[RoleInstance, ...] = ()
     screen: tuple[str, ...] = ()
-    lacks: tuple[str, ...] = ()
+    problems: tuple[str, ...] = ()
 
 
 Prepare = Callable[[Config, Path, World], Bootstrap]

@@ -18,11 +18,11 @@ from compute.defaults.names import (
     first_image,
     ssh_config,
 )
-from compute.preflight import lack_of_guests
+from compute.preflight import check_qemu
 from net.defaults.names import FIRST_PORT
-from net.preflight import lack_of_networks
+from net.preflight import check_networking
 from storage.data_folder import StorageFolder
-from volume.preflight import lack_of_programs
+from volume.preflight import check_programs
 
 SERVICE = "compute"
 AGENT = RoleInstance("compute", "compute", is_missed=False)
@@ -32,15 +32,15 @@ def prepare(config: Config, data: Path, world: World) -> Bootstrap:
     """Return the agent to start, and either the first commands or the missing prerequisites."""
     if not runs_agent(config, SERVICE):
         return Bootstrap()
-    if lack := lack_of_guests():
-        return Bootstrap(lacks=(lack,))
+    if problem := check_qemu():
+        return Bootstrap(problems=(problem,))
     if not enabled_services(config, SERVICES):  # a host that joined
         return Bootstrap((AGENT,))
-    if lack_of_networks(data, world) or lack_of_programs():  # the other services report these
+    if check_networking(data, world) or check_programs():  # the other services report these
         return Bootstrap((AGENT,))
     if not first_image().exists():
-        lack = f"the image {FIRST_IMAGE} is not built: make -C {_home()} build/tiny.qcow2"
-        return Bootstrap((AGENT,), lacks=(lack,))
+        problem = f"the image {FIRST_IMAGE} is not built: make -C {_home()} build/tiny.qcow2"
+        return Bootstrap((AGENT,), problems=(problem,))
     return Bootstrap((AGENT,), screen=_first_steps(data))
 
 

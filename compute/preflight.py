@@ -7,7 +7,7 @@ from shutil import which
 PROGRAM = "qemu-system-x86_64"
 
 
-def lack_of_guests() -> str:
+def check_qemu() -> str:
     """Return a message if QEMU is not installed, or else an empty string."""
     if which(PROGRAM) is None:
         return f"servers need {PROGRAM}: apt-get install qemu-system-x86"

@@ -9,7 +9,7 @@ from atoll.config import Config
 from atoll.control.agents import runs_agent
 from atoll.roles import Bootstrap, RoleInstance
 from atoll.world import World
-from net.preflight import has_agent, lack_of_networks
+from net.preflight import check_networking, has_agent
 
 SERVICE = "network"
 
@@ -18,8 +18,8 @@ def prepare(config: Config, data: Path, world: World) -> Bootstrap:
     """Return the agent's role, or what the machine lacks; neither if root runs it separately."""
     if not runs_agent(config, SERVICE):
         return Bootstrap()
-    if lack := lack_of_networks(data, world):
-        return Bootstrap(lacks=(lack,))
+    if problem := check_networking(data, world):
+        return Bootstrap(problems=(problem,))
     if os.geteuid() or has_agent(data, world):
         return Bootstrap()
     return Bootstrap((RoleInstance("net", "net", is_missed=False, is_fresh=True),))

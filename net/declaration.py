@@ -41,7 +41,7 @@ from net.api.queries import QUERY_STYLE
 from net.defaults.first_start import create_defaults
 from net.facade import Net
 from net.model import SCHEMA
-from net.preflight import lack_of_networks
+from net.preflight import check_networking
 from net.service.hosts import scheduling
 from net.service.hosts.rpc import answer
 from net.service.purge import purge_project
@@ -118,7 +118,7 @@ async def _open(context: ServiceContext) -> AsyncIterator[Net]:
         bytes.fromhex(cluster.token_secret),
         context,
         identity,
-        lack_of_networks(context.data, context.world),
+        check_networking(context.data, context.world),
     )
     await create_defaults(net, host_name(context.config))
     yield net

@@ -36,7 +36,7 @@ InterfaceNotFound = define_failure(
 SubnetInterfaceNotFound = define_failure(
     _M, "RouterInterfaceNotFoundForSubnet", "Router {} has no interface on subnet {}"
 )
-NoWayOut = define_failure(
+ExternalNetworkUnreachable = define_failure(
     _M,
     "ExternalGatewayForFloatingIPNotFound",
     "External network {} is not reachable from subnet {}.  Therefore, cannot associate Port {} "

@@ -18,17 +18,17 @@ PROGRAMS = {"dnsmasq": "dnsmasq-base", "ip": "iproute2"}
 """The Debian package of each required program."""
 
 
-def lack_of_networks(data: Path, world: World) -> str:
+def check_networking(data: Path, world: World) -> str:
     """Return what this machine lacks for a cloud's networks, with the remedy; "" if nothing."""
     if not os.geteuid():
-        return lack_of_programs()
+        return check_programs()
     if has_agent(data, world):
         return ""
     command = shlex.join((str(Path(sys.argv[0]).absolute()), "net", "install", "--data", str(data)))
     return f"networks need an agent that is root: sudo {command}"
 
 
-def lack_of_programs(programs: Mapping[str, str] = PROGRAMS) -> str:
+def check_programs(programs: Mapping[str, str] = PROGRAMS) -> str:
     """Return the first missing program or kernel feature, with the remedy; "" if none."""
     for program, package in programs.items():
         if which(program) is None:

@@ -11,7 +11,7 @@ from atoll.cluster import read_cluster
 from atoll.world import World
 from net.preflight import has_agent
 from net.protocol.host_names import parse_namespace, run_folder
-from net.protocol.taps import ask_to_withdraw, taps_socket
+from net.protocol.taps import request_teardown, taps_socket
 
 _NAMESPACES = Path("/run/netns")
 
@@ -22,7 +22,7 @@ def remove(data: Path, world: World) -> None:
     if cluster is None:
         return
     if has_agent(data, world):
-        trio.run(ask_to_withdraw, taps_socket(cluster.cluster_id))
+        trio.run(request_teardown, taps_socket(cluster.cluster_id))
         return
     if os.geteuid() or not _NAMESPACES.is_dir():
         return

@@ -8,7 +8,7 @@ from atoll.config import Config
 from atoll.control.agents import runs_agent
 from atoll.roles import Bootstrap, RoleInstance
 from atoll.world import World
-from volume.preflight import lack_of_programs
+from volume.preflight import check_programs
 
 SERVICE = "volume"
 
@@ -17,6 +17,6 @@ def prepare(config: Config, _data: Path, _world: World) -> Bootstrap:
     """Return the agent's role, or the missing requirements."""
     if not runs_agent(config, SERVICE):
         return Bootstrap()
-    if lack := lack_of_programs():
-        return Bootstrap(lacks=(lack,))
+    if problem := check_programs():
+        return Bootstrap(problems=(problem,))
     return Bootstrap((RoleInstance("volume", "volume", is_missed=False),))

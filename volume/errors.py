@@ -65,5 +65,5 @@ class NoCapacityError(TooLargeError, NoHostError):
     """The disk exceeds the free capacity. The status is 413, because clients retry after 503."""
 
 
-class UnfitTypeError(NoHostError):
+class UnmatchedTypeError(NoHostError):
     """No back end matches the volume type's extra specs."""

@@ -8,7 +8,7 @@ PROGRAMS = {"qemu-storage-daemon": "qemu-system-common", "qemu-img": "qemu-utils
 """The required programs, and the Debian package of each."""
 
 
-def lack_of_programs() -> str:
+def check_programs() -> str:
     """Return which programs are missing and how to install them, or ""."""
     missing = [program for program in PROGRAMS if which(program) is None]
     packages = " ".join(PROGRAMS[program] for program in missing)

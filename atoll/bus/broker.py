@@ -21,7 +21,7 @@ from kombu import Exchange, Queue
 from atoll.bus.handling import answer, handle, read_answer
 from atoll.bus.interface import CONCURRENCY, Body, CallTimeoutError, Handler, Message
 from atoll.bus.link import Link, LostError, declare
-from atoll.bus.sending import RECONNECT_DELAY_S, Parcel, Sender
+from atoll.bus.sending import RECONNECT_DELAY_S, OutgoingMessage, Sender
 from atoll.bus.settings import BusSettings
 from atoll.failures import UnavailableError
 from atoll.log import get_logger
@@ -39,7 +39,7 @@ log = get_logger()
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class _Letter:
+class _Delivery:
     """A received message, with the channel on which it must be confirmed."""
 
     raw: Any
@@ -52,7 +52,7 @@ class _Subscription:
 
     queue: Queue
     concurrency: int
-    letters: deque[_Letter] = field(default_factory=deque)
+    deliveries: deque[_Delivery] = field(default_factory=deque)
     came: trio.Event = field(default_factory=trio.Event)
     connection: Any = None
     channel: Any = None
@@ -148,20 +148,20 @@ class BrokerBus:
             task_status.started()
             async with trio.open_nursery() as nursery:
                 while True:
-                    while subscription.letters:
-                        letter = subscription.letters.popleft()
-                        nursery.start_soon(self._handle_letter, letter, handler)
+                    while subscription.deliveries:
+                        delivery = subscription.deliveries.popleft()
+                        nursery.start_soon(self._handle_delivery, delivery, handler)
                     subscription.came = trio.Event()
                     await subscription.came.wait()
         finally:
             self._subscriptions.remove(subscription)
             with trio.move_on_after(self._settings.deadline_s, shield=True), suppress(LostError):
                 await self._link.run(_leave, subscription)
-            self._tell_of_letters()
+            self._wake_receivers()
 
-    async def _handle_letter(self, letter: _Letter, handler: Handler) -> None:
+    async def _handle_delivery(self, delivery: _Delivery, handler: Handler) -> None:
         """Handle one message, and confirm it when it is done."""
-        raw = letter.raw
+        raw = delivery.raw
         properties = raw.properties
         subject = raw.delivery_info["routing_key"].removeprefix("atoll.")
         message = Message(properties["message_id"], subject, json.loads(raw.body))
@@ -172,7 +172,7 @@ class BrokerBus:
                 await self._send(replies, reply_body, message.id, delivery_mode=_TRANSIENT)
             elif not await handle(handler, message):
                 await self._send(_DEAD, message.body, message.id)
-            await self._link.run(_confirm, letter)
+            await self._link.run(_confirm, delivery)
         except (LostError, UnavailableError) as error:  # the broker delivers the message again
             log.warning("a message is left open", subject=subject, reason=str(error))
 
@@ -199,12 +199,12 @@ class BrokerBus:
         except LostError as error:
             log.warning("cannot reach the message broker", reason=str(error))
             await trio.sleep(RECONNECT_DELAY_S)
-        self._tell_of_letters()
+        self._wake_receivers()
 
-    def _tell_of_letters(self) -> None:
+    def _wake_receivers(self) -> None:
         """Wake receivers that have messages; any use of the connection may have received some."""
         for subscription in self._subscriptions:
-            if subscription.letters:
+            if subscription.deliveries:
                 subscription.came.set()
 
     async def _send(
@@ -219,7 +219,7 @@ class BrokerBus:
     ) -> None:
         """Send a message to the broker; by default a durable one for a queue."""
         await self._sender.send(
-            Parcel(
+            OutgoingMessage(
                 where=where,
                 key=key or where.name,
                 body=body,
@@ -264,7 +264,7 @@ def _join(connection: Any, one: _Subscription) -> None:
         one.queue,
         channel=channel,
         auto_declare=False,
-        on_message=lambda raw: one.letters.append(_Letter(raw, channel)),
+        on_message=lambda raw: one.deliveries.append(_Delivery(raw, channel)),
     )
     consumer.consume()
     one.connection, one.channel = connection, channel
@@ -276,10 +276,10 @@ def _leave(connection: Any, one: _Subscription) -> None:
         one.channel.close()
 
 
-def _confirm(_connection: Any, letter: _Letter) -> None:
+def _confirm(_connection: Any, delivery: _Delivery) -> None:
     """Confirm a message to the broker, if the channel that it arrived on is still open."""
-    if letter.channel.is_open:
-        letter.raw.ack()
+    if delivery.channel.is_open:
+        delivery.raw.ack()
 
 
 @asynccontextmanager

@@ -28,7 +28,7 @@ Answer = Callable[[Mapping[str, Any]], Awaitable[Body | None]]
 
 
 @dataclass(slots=True, eq=False)
-class _Question:
+class _PendingCall:
     """A question that this side asked."""
 
     is_over: trio.Event = field(default_factory=trio.Event)
@@ -52,7 +52,7 @@ class Conversation:
         self._wire = wire
         self._answer = answer
         self._number = 0
-        self._asked: dict[int, _Question] = {}
+        self._asked: dict[int, _PendingCall] = {}
         self._answering: dict[int, trio.CancelScope] = {}
         self._answering_bytes = 0
 
@@ -80,7 +80,7 @@ class Conversation:
         if self.ended.is_set():
             raise ConnectionResetError("the connection has ended")
         self._number += 1
-        number, asked = self._number, _Question()
+        number, asked = self._number, _PendingCall()
         self._wire.post("ask", number, question)
         self._asked[number] = asked
         try:

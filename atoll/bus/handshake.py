@@ -22,7 +22,7 @@ _NONCE_SIZE_BYTES = 32
 _AGENT, _HUB = "agent", "hub"
 
 
-class StrangerError(ConnectionError):
+class HandshakeError(ConnectionError):
     """One side could not prove its identity to the other."""
 
 
@@ -30,7 +30,7 @@ async def greet(wire: Wire, credential: Credential, random: Random) -> None:
     """Do the agent's part of the handshake.
 
     Raises:
-        StrangerError: one side refuses the other.
+        HandshakeError: one side refuses the other.
         ConnectionError: the other side is gone, or is not a bus.
     """
     nonce = random.randbytes(_NONCE_SIZE_BYTES).hex()
@@ -41,7 +41,7 @@ async def greet(wire: Wire, credential: Credential, random: Random) -> None:
         case _:
             raise ConnectionAbortedError("there is no bus")
     if not is_proven(proof, credential.prove(_HUB, nonce, theirs)):
-        raise StrangerError("the bus has another secret than this credential")
+        raise HandshakeError("the bus has another secret than this credential")
     await _say(wire, "proof", credential.prove(_AGENT, nonce, theirs))
     if await _hear(wire) != ["welcome"]:
         raise ConnectionAbortedError("there is no bus")
@@ -52,11 +52,11 @@ async def admit(wire: Wire, find: Callable[[str, str], Credential], random: Rand
 
     Args:
         wire: a new connection.
-        find: returns the credential of a role on a host, or raises a `StrangerError`.
+        find: returns the credential of a role on a host, or raises a `HandshakeError`.
         random: for the nonce.
 
     Raises:
-        StrangerError: the other side is not an agent.
+        HandshakeError: the other side is not an agent.
         ConnectionError: the other side is gone.
     """
     nonce = random.randbytes(_NONCE_SIZE_BYTES).hex()
@@ -69,8 +69,8 @@ async def admit(wire: Wire, find: Callable[[str, str], Credential], random: Rand
         await _refuse(wire, f"it speaks version {version} of the bus, it should be {VERSION}")
     try:
         credential = find(role, host)
-    except StrangerError as stranger:
-        await _refuse(wire, str(stranger))
+    except HandshakeError as error:
+        await _refuse(wire, str(error))
     await _say(wire, "hello", VERSION, nonce, credential.prove(_HUB, theirs, nonce))
     wanted = credential.prove(_AGENT, theirs, nonce)
     match await _hear(wire):
@@ -84,7 +84,7 @@ async def admit(wire: Wire, find: Callable[[str, str], Credential], random: Rand
 
 async def _refuse(wire: Wire, reason: str) -> NoReturn:
     await _say(wire, "refused", reason)
-    raise StrangerError(reason)
+    raise HandshakeError(reason)
 
 
 async def _hear(wire: Wire) -> Any:
@@ -96,7 +96,7 @@ async def _hear(wire: Wire) -> Any:
         raise ConnectionAbortedError("it does not wait for answers")
     match message:
         case ["refused", str(reason)]:
-            raise StrangerError(reason)
+            raise HandshakeError(reason)
     return message
 
 

@@ -13,9 +13,9 @@ import trio
 from atoll.bus.conversation import Conversation
 from atoll.bus.credentials import Credential, issue
 from atoll.bus.grant import Grant
-from atoll.bus.handshake import HANDSHAKE_S, HELLO_BYTES_MAX, StrangerError, admit
+from atoll.bus.handshake import HANDSHAKE_S, HELLO_BYTES_MAX, HandshakeError, admit
 from atoll.bus.interface import Body
-from atoll.bus.queues import Letter, Queues
+from atoll.bus.queues import QueuedMessage, Queues
 from atoll.bus.wire import LINE_SIZE_BYTES_MAX, Wire
 from atoll.failures import Failure, InvalidError
 from atoll.log import get_logger
@@ -110,9 +110,9 @@ class Hub:
 
     def _find(self, intruder: str, role: str, host: str) -> Credential:
         if intruder:
-            raise StrangerError(f"{intruder} may not use the bus")
+            raise HandshakeError(f"{intruder} may not use the bus")
         if role not in self._agents:
-            raise StrangerError(f"there are no {role} agents")
+            raise HandshakeError(f"there are no {role} agents")
         return issue(self._secret, role, host)
 
     async def _converse(self, wire: Wire, who: Credential) -> None:
@@ -217,18 +217,18 @@ class _Agent:
             receiver.scope.cancel()
             await receiver.left.wait()
 
-    async def _deliver(self, number: int, letter: Letter) -> None:
+    async def _deliver(self, number: int, delivery: QueuedMessage) -> None:
         """Return when the agent has processed a message.
 
         On cancel: the agent may still process it.
         """
-        message = letter.message
+        message = delivery.message
         question = {
             "to": number,
             "id": message.id,
             "subject": message.subject,
             "body": message.body,
-            "is_call": letter.is_call,
+            "is_call": delivery.is_call,
         }
         while True:
             try:
@@ -239,5 +239,5 @@ class _Agent:
             except Failure as refusal:
                 log.warning("a message waits", subject=message.subject, reason=str(refusal))
                 await trio.sleep(RETRY_DELAY_S)
-        if letter.is_call:
-            letter.settle(reply)
+        if delivery.is_call:
+            delivery.settle(reply)

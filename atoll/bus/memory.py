@@ -6,7 +6,7 @@ import trio
 
 from atoll.bus.handling import answer, handle, read_answer
 from atoll.bus.interface import CONCURRENCY, Body, Handler
-from atoll.bus.queues import Letter, Queues, topic_pattern
+from atoll.bus.queues import QueuedMessage, Queues, topic_pattern
 from atoll.bus.settings import MESSAGE_LIFE_S
 from atoll.world import World
 
@@ -70,13 +70,13 @@ class MemoryBus:
 
 
 class _Worker:
-    """Has a handler process letters."""
+    """Passes queued messages to a handler."""
 
     def __init__(self, handler: Handler) -> None:
         self._handler = handler
 
-    async def do(self, letter: Letter) -> None:
-        if letter.is_call:
-            letter.settle(await answer(self._handler, letter.message))
+    async def do(self, delivery: QueuedMessage) -> None:
+        if delivery.is_call:
+            delivery.settle(await answer(self._handler, delivery.message))
         else:
-            await handle(self._handler, letter.message)
+            await handle(self._handler, delivery.message)

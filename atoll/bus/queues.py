@@ -26,7 +26,7 @@ SWEEP_INTERVAL_S = 60.0
 
 
 @dataclass(slots=True, eq=False)
-class Letter:
+class QueuedMessage:
     """A message in a queue, or with a receiver.
 
     Attributes:
@@ -57,37 +57,37 @@ class Letter:
         self.answered.set()
 
 
-Deliver = Callable[[Letter], Awaitable[None]]
+Deliver = Callable[[QueuedMessage], Awaitable[None]]
 
 
 class _Queue:
     """The messages for the receivers of one name."""
 
     def __init__(self) -> None:
-        self.letters: deque[Letter] = deque()
+        self.deliveries: deque[QueuedMessage] = deque()
         self.receivers = 0
         self.left_at = trio.current_time()
         self._waiting = trio.lowlevel.ParkingLot()
 
-    def put(self, letter: Letter) -> None:
-        self.letters.append(letter)
+    def put(self, delivery: QueuedMessage) -> None:
+        self.deliveries.append(delivery)
         self._waiting.unpark()
 
-    def put_back(self, letter: Letter) -> None:
-        self.letters.appendleft(letter)
+    def put_back(self, delivery: QueuedMessage) -> None:
+        self.deliveries.appendleft(delivery)
         self._waiting.unpark()
 
-    async def take(self) -> Letter:
+    async def take(self) -> QueuedMessage:
         await trio.lowlevel.checkpoint()
-        while not self.letters:
+        while not self.deliveries:
             await self._waiting.park()
-        return self.letters.popleft()
+        return self.deliveries.popleft()
 
     def forget_expired(self) -> int:
         """Drop expired messages; return their size in bytes."""
         now = trio.current_time()
-        expired = sum(len(letter.text) for letter in self.letters if letter.expires <= now)
-        self.letters = deque(letter for letter in self.letters if letter.expires > now)
+        expired = sum(len(delivery.text) for delivery in self.deliveries if delivery.expires <= now)
+        self.deliveries = deque(delivery for delivery in self.deliveries if delivery.expires > now)
         return expired
 
 
@@ -115,14 +115,14 @@ class Queues:
             CallTimeoutError: there was no answer in time.
             UnavailableError: the queues are full.
         """
-        letter = self._letter(id_, address, pack(body), deadline_s, is_call=True)
-        self._put(f"address {address}", letter)
+        delivery = self._wrap(id_, address, pack(body), deadline_s, is_call=True)
+        self._put(f"address {address}", delivery)
         try:
             with trio.move_on_after(deadline_s):
-                await letter.answered.wait()
-                return letter.answer
+                await delivery.answered.wait()
+                return delivery.answer
         finally:
-            letter.expires = -math.inf  # a receiver that gets it now need not start
+            delivery.expires = -math.inf  # a receiver that gets it now need not start
         raise CallTimeoutError(f"{address} did not answer within {deadline_s:g} s.")
 
     def send(self, address: str, body: Body, id_: str) -> None:
@@ -132,7 +132,7 @@ class Queues:
             TooLargeError: it is larger than the limit.
             UnavailableError: the queues are full.
         """
-        self._put(f"address {address}", self._letter(id_, address, pack(body), self._life_s))
+        self._put(f"address {address}", self._wrap(id_, address, pack(body), self._life_s))
 
     def notify(self, topic: str, body: Body, id_: str) -> None:
         """Queue a message for each group that listens to a topic.
@@ -146,7 +146,7 @@ class Queues:
         for group, patterns in list(self._groups.items()):
             if any(pattern.fullmatch(topic) for pattern in patterns.values()):
                 try:
-                    self._put(f"group {group}", self._letter(id_, topic, text, self._life_s))
+                    self._put(f"group {group}", self._wrap(id_, topic, text, self._life_s))
                 except UnavailableError as error:
                     full.append(error)
         if full:
@@ -199,32 +199,32 @@ class Queues:
 
     async def _consume(self, queue: _Queue, deliver: Deliver) -> None:
         while True:
-            letter = await queue.take()
-            if letter.expires > trio.current_time():
+            delivery = await queue.take()
+            if delivery.expires > trio.current_time():
                 try:
-                    await deliver(letter)
+                    await deliver(delivery)
                 except BaseException:  # cancelled, maybe in a group; handlers' errors end before
-                    queue.put_back(letter)
+                    queue.put_back(delivery)
                     raise
-            self._size_bytes -= len(letter.text)
+            self._size_bytes -= len(delivery.text)
 
-    def _letter(
+    def _wrap(
         self, id_: str, subject: str, text: bytes, life_s: float, *, is_call: bool = False
-    ) -> Letter:
-        return Letter(id_, subject, text, trio.current_time() + life_s, is_call)
+    ) -> QueuedMessage:
+        return QueuedMessage(id_, subject, text, trio.current_time() + life_s, is_call)
 
-    def _put(self, name: str, letter: Letter) -> None:
+    def _put(self, name: str, delivery: QueuedMessage) -> None:
         if trio.current_time() >= self._sweep_at:
             self._sweep()
         queue = self._queues.setdefault(name, _Queue())
-        if len(queue.letters) >= self._length_max:
+        if len(queue.deliveries) >= self._length_max:
             self._size_bytes -= queue.forget_expired()
-        if len(queue.letters) >= self._length_max:
-            raise UnavailableError(f"Too many messages wait for {letter.subject}.")
-        if self._size_bytes + len(letter.text) > WAITING_BYTES_MAX:
+        if len(queue.deliveries) >= self._length_max:
+            raise UnavailableError(f"Too many messages wait for {delivery.subject}.")
+        if self._size_bytes + len(delivery.text) > WAITING_BYTES_MAX:
             raise UnavailableError("Too many bytes wait on the bus.")
-        self._size_bytes += len(letter.text)
-        queue.put(letter)
+        self._size_bytes += len(delivery.text)
+        queue.put(delivery)
 
     def _sweep(self) -> None:
         """Drop expired messages, and queues that nobody uses."""
@@ -232,7 +232,7 @@ class Queues:
         self._sweep_at = now + SWEEP_INTERVAL_S
         for name, queue in list(self._queues.items()):
             self._size_bytes -= queue.forget_expired()
-            if queue.receivers or queue.letters:
+            if queue.receivers or queue.deliveries:
                 continue
             kind, _, group = name.partition(" ")
             if kind == "address":

@@ -41,7 +41,7 @@ class HubAddress:
 
 
 @dataclass(slots=True, eq=False)
-class _Work:
+class _ActiveMessage:
     """A message that a handler is processing."""
 
     is_done: trio.Event = field(default_factory=trio.Event)
@@ -55,7 +55,7 @@ class _Receiver:
         self._handler = handler
         self._room = trio.Semaphore(concurrency)
         self._nursery = nursery
-        self._under_way: dict[str, _Work] = {}
+        self._under_way: dict[str, _ActiveMessage] = {}
 
     async def do(self, message: Message, *, is_call: bool) -> Body | None:
         """Return when the message is processed. On cancel: the handler goes on.
@@ -65,12 +65,12 @@ class _Receiver:
         """
         delivery = self._under_way.get(message.id)
         if delivery is None:
-            delivery = self._under_way[message.id] = _Work()
+            delivery = self._under_way[message.id] = _ActiveMessage()
             self._nursery.start_soon(self._do, delivery, message, is_call)
         await delivery.is_done.wait()
         return delivery.reply
 
-    async def _do(self, delivery: _Work, message: Message, is_call: bool) -> None:
+    async def _do(self, delivery: _ActiveMessage, message: Message, is_call: bool) -> None:
         async with self._room:
             if is_call:
                 delivery.reply = await answer(self._handler, message)

@@ -23,7 +23,7 @@ log = get_logger()
 
 
 @dataclass(slots=True, eq=False, kw_only=True)
-class Parcel:
+class OutgoingMessage:
     """A message on its way to the broker.
 
     Attributes:
@@ -49,34 +49,34 @@ class Sender:
     def __init__(self, link: Link) -> None:
         """Use a separate connection for sending."""
         self._link = link
-        self._put, self._take = trio.open_memory_channel[Parcel](WAITING_MAX)
+        self._put, self._take = trio.open_memory_channel[OutgoingMessage](WAITING_MAX)
         self._channel: Any = None
         self._declared: set[str] = set()
 
-    async def send(self, parcel: Parcel) -> None:
+    async def send(self, outgoing: OutgoingMessage) -> None:
         """Return when the broker has the message. On cancel: it may still be sent.
 
         Raises:
             UnavailableError: the broker refuses it, or does not confirm it in time.
         """
-        with trio.move_on_at(parcel.deadline):
-            await self._put.send(parcel)
-            await parcel.is_settled.wait()
-        if not parcel.is_taken:
-            raise UnavailableError(f"The message broker did not take a message for {parcel.key}.")
+        with trio.move_on_at(outgoing.deadline):
+            await self._put.send(outgoing)
+            await outgoing.is_settled.wait()
+        if not outgoing.is_taken:
+            raise UnavailableError(f"The message broker did not take a message for {outgoing.key}.")
 
     async def run(self) -> None:
         """Send for ever."""
-        async for parcel in self._take:
-            while not parcel.is_settled.is_set() and trio.current_time() < parcel.deadline:
+        async for outgoing in self._take:
+            while not outgoing.is_settled.is_set() and trio.current_time() < outgoing.deadline:
                 try:
-                    parcel.is_taken = await self._link.run(self._publish, parcel)
-                    parcel.is_settled.set()
+                    outgoing.is_taken = await self._link.run(self._publish, outgoing)
+                    outgoing.is_settled.set()
                 except LostError as error:
                     log.warning("cannot reach the message broker", reason=str(error))
                     await trio.sleep(RECONNECT_DELAY_S)
 
-    def _publish(self, connection: Any, parcel: Parcel) -> bool:
+    def _publish(self, connection: Any, outgoing: OutgoingMessage) -> bool:
         """Return whether the broker accepted the message.
 
         It refuses messages if its queue is full.
@@ -84,17 +84,17 @@ class Sender:
         channel = connection.default_channel
         if channel is not self._channel or len(self._declared) == DECLARED_MAX:
             self._channel, self._declared = channel, set()
-        if parcel.where.name not in self._declared:
-            declare(connection, parcel.where)
-            self._declared.add(parcel.where.name)
+        if outgoing.where.name not in self._declared:
+            declare(connection, outgoing.where)
+            self._declared.add(outgoing.where.name)
         try:
             connection.Producer(channel).publish(
-                json.dumps(parcel.body),
-                exchange="" if isinstance(parcel.where, Queue) else parcel.where.name,
-                routing_key=parcel.key,
+                json.dumps(outgoing.body),
+                exchange="" if isinstance(outgoing.where, Queue) else outgoing.where.name,
+                routing_key=outgoing.key,
                 content_type="application/json",
                 content_encoding="utf-8",
-                **parcel.properties,
+                **outgoing.properties,
             )
         except MessageNacked:
             return False

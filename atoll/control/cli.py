@@ -29,7 +29,7 @@ def copies(data: Path) -> None:
     from atoll.control.backups.repository import time_of
 
     async def show(site: Site) -> None:
-        for name in sorted(await site.shelf().names(), key=time_of, reverse=True):
+        for name in sorted(await site.repository().names(), key=time_of, reverse=True):
             made = datetime.fromtimestamp(time_of(name) // 1000, UTC)
             click.echo(f"{made.strftime(TIME)}  epoch {int(name.partition('-')[0])}")
 

@@ -1,6 +1,6 @@
 """Which machine runs the cluster's services, once a restore has moved them.
 
-Before the first restore the settings decide. After it the store knows the answer (`Homes`). Each
+The settings decide until the first restore, and the store's `LocationRecords` after it. Each
 node also notes the latest answer in a file of its data folder, which overrides its settings.
 """
 
@@ -130,7 +130,7 @@ def has_home(config: Config) -> bool:
     return False
 
 
-class Homes:
+class LocationRecords:
     """Where the services run, as recorded in the object store.
 
     Args:

@@ -57,9 +57,9 @@ async def main(context: RoleContext) -> None:
         roots = dict(zip(ports, names, strict=False))
         for_all = Gateway(apps, roots, knows_administrators=not of_administrators)
         public_url = context.config[ControlSettings].public_url
-        doors = [(_door(context, for_all, public_url), sockets)]
+        doors = [(_with_middleware(context, for_all, public_url), sockets)]
         if of_administrators:
-            doors.append((_door(context, Gateway(apps, {}), ""), of_administrators))
+            doors.append((_with_middleware(context, Gateway(apps, {}), ""), of_administrators))
 
         def status() -> Mapping[str, object]:
             duties = chassis.duties.status()
@@ -78,7 +78,7 @@ async def main(context: RoleContext) -> None:
         nursery.cancel_scope.cancel()
 
 
-def _door(context: RoleContext, app: ASGIApp, public_url: str) -> ASGIApp:
+def _with_middleware(context: RoleContext, app: ASGIApp, public_url: str) -> ASGIApp:
     """Return the application with support for browsers (CORS) and proxies."""
     settings = context.config[ControlSettings]
     if settings.cors_origins:

@@ -26,7 +26,7 @@ async def lifespan(app: App) -> AsyncIterator[dict[str, Any] | None]:
     Raises:
         ApplicationError: the application reports that its start-up or shutdown failed.
     """
-    life = _Life()
+    life = _Lifespan()
     async with trio.open_nursery() as nursery:
         nursery.start_soon(life.run, app)
         await life.pass_through("startup")
@@ -38,7 +38,7 @@ async def lifespan(app: App) -> AsyncIterator[dict[str, Any] | None]:
         raise ApplicationError(life.failure)
 
 
-class _Life:
+class _Lifespan:
     """The application's side of the protocol: start-up and shutdown, announced and answered."""
 
     def __init__(self) -> None:

@@ -13,7 +13,7 @@ import trio
 from atoll.bus.handling import read_answer
 from atoll.failures import UnavailableError
 from atoll.http.loan import Loan
-from atoll.jobs.job import Order, Sink, Site, perform
+from atoll.jobs.job import JobData, Sink, Site, perform
 from atoll.jobs.wire import receive_message, send_message
 from atoll.together import together
 from atoll.world.unix_address import unix_address
@@ -35,16 +35,16 @@ class Jobs:
         self._site = site
         self._running: Counter[Path] = Counter()
 
-    async def run(self, name: str, order: Order, loan: Loan | None = None) -> Order:
+    async def run(self, name: str, args: JobData, loan: Loan | None = None) -> JobData:
         """Return the result of a job, which may borrow a connection."""
         folder = await self._site.store.workers()
         if folder is None:
-            return await perform(self._site, name, order, loan)
+            return await perform(self._site, name, args, loan)
         with ExitStack() as stack:
             sock = await self._connect(folder, stack)
             try:
                 lent = () if loan is None else (loan.received, loan.size_bytes)
-                await send_message(sock, (name, order, *lent), loan[:1] if loan else ())
+                await send_message(sock, (name, args, *lent), loan[:1] if loan else ())
                 answer, _ = await receive_message(sock, stack)
             except OSError as error:
                 raise UnavailableError(f"The store's worker is lost: {error}.") from error
@@ -54,7 +54,7 @@ class Jobs:
                     await sock.recv(1)
         return read_answer(answer)
 
-    async def feed(self, name: str, order: Order, chunks: AsyncIterable[bytes]) -> Order:
+    async def feed(self, name: str, args: JobData, chunks: AsyncIterable[bytes]) -> JobData:
         """Return the result of a job that reads bytes from this process; a generator is closed."""
         ours, theirs = trio.socket.socketpair()
 
@@ -69,11 +69,11 @@ class Jobs:
         with ours, theirs:
             async with together() as nursery:
                 nursery.start_soon(send)
-                result = await self.run(name, order, Loan(theirs.fileno()))
+                result = await self.run(name, args, Loan(theirs.fileno()))
                 nursery.cancel_scope.cancel()
         return result
 
-    async def drain(self, name: str, order: Order, sink: Sink) -> Order:
+    async def drain(self, name: str, args: JobData, sink: Sink) -> JobData:
         """Return the result of a job that writes bytes to this process."""
         ours, theirs = trio.socket.socketpair()
 
@@ -84,7 +84,7 @@ class Jobs:
         with ours, theirs:
             async with together() as nursery:
                 nursery.start_soon(receive)
-                result = await self.run(name, order, Loan(theirs.fileno()))
+                result = await self.run(name, args, Loan(theirs.fileno()))
                 theirs.shutdown(trio.socket.SHUT_WR)
         return result
 

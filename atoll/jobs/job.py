@@ -1,4 +1,4 @@
-"""What a job gets: the place where it runs, its order, and the connection that its bytes use."""
+"""What a job gets: its process, its arguments, and the connection that its bytes use."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ T = TypeVar("T")
 
 BROKE_OFF: Final = "The transfer broke off"
 
-Order: TypeAlias = Mapping[str, Any]
+JobData: TypeAlias = Mapping[str, Any]
 """The arguments of a job, or its result: anything that JSON can express."""
 Sink: TypeAlias = Callable[[bytes | memoryview], Awaitable[None]]
 """Takes the next bytes. A view is valid only until it returns."""
@@ -100,9 +100,9 @@ class Peer:
                 raise InvalidError(f"{BROKE_OFF}: the client was too slow.")
 
 
-async def perform(site: Site, name: str, order: Order, loan: Loan | None) -> Order:
+async def perform(site: Site, name: str, args: JobData, loan: Loan | None) -> JobData:
     """Do a job in this process. On cancel: see the job."""
-    job: Callable[..., Awaitable[Order]] = load(JOBS[name])
+    job: Callable[..., Awaitable[JobData]] = load(JOBS[name])
     if loan is None:
-        return await job(site, order)
-    return await job(site, order, Peer(loan, site.config[Limits]))
+        return await job(site, args)
+    return await job(site, args, Peer(loan, site.config[Limits]))

@@ -26,12 +26,12 @@ async def _serve(site: Site, sock: trio.socket.SocketType) -> None:
     from atoll.bus.handling import outcome  # a worker that gets no jobs needs no bus
 
     with ExitStack() as stack:
-        (job, order, *lent), descriptors = await receive_message(sock, stack)
+        (job, args, *lent), descriptors = await receive_message(sock, stack)
         loan = Loan(descriptors[0], *lent) if descriptors else None
         answer = None
         async with trio.open_nursery() as nursery:
             nursery.start_soon(_cancel_at_end, sock, nursery.cancel_scope)
-            answer = await outcome(partial(perform, site, job, order, loan), job)
+            answer = await outcome(partial(perform, site, job, args, loan), job)
             nursery.cancel_scope.cancel()
         if answer is not None:
             await send_message(sock, answer)

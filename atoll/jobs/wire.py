@@ -1,4 +1,4 @@
-"""Orders and answers on a Unix socket: magic, version, length, msgpack, and maybe a descriptor."""
+"""Jobs and results on a Unix socket: magic, version, length, msgpack, and maybe a descriptor."""
 
 from __future__ import annotations
 

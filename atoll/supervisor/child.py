@@ -15,12 +15,12 @@ import trio
 from atoll.config import SupervisorSettings
 from atoll.data_folder import DataFolder
 from atoll.log import get_logger
-from atoll.role import Order
+from atoll.role import LaunchSpec
 from atoll.roles import RoleInstance
 from atoll.supervisor.channel import Channel, Message, pair
 from atoll.supervisor.forks import ForkedProcess, fork
 from atoll.supervisor.hung import hang_up, waits
-from atoll.supervisor.policy import ALIVE, Life, Phase, Signs
+from atoll.supervisor.policy import ALIVE, InstanceState, Liveness, Phase
 from atoll.supervisor.sockets import ListeningAddress
 from atoll.ticking import rest
 from atoll.world import Clock
@@ -36,7 +36,7 @@ log = get_logger()
 
 
 @dataclass(frozen=True, slots=True)
-class Surroundings:
+class ChildContext:
     """What all processes of a cloud have in common.
 
     Attributes:
@@ -83,7 +83,7 @@ class Child:
             changed: called after every change of its state.
         """
         self.instance = instance
-        self.life = Life.begin(clock.monotonic_s())
+        self.life = InstanceState.begin(clock.monotonic_s())
         self.status: dict[str, object] = {}
         self.reason = ""
         self.is_retired = False
@@ -94,7 +94,7 @@ class Child:
         self._sockets: list[socket.socket] = []
         self._process: trio.Process | ForkedProcess | None = None
         self._channel: Channel | None = None
-        self._signs = Signs(0.0, 0.0)
+        self._signs = Liveness(0.0, 0.0)
         self._patience = trio.CancelScope()
         self._asked_to_stop = False
         self._reloaded = trio.Event()
@@ -107,7 +107,7 @@ class Child:
         """The process id, or None if no process is running."""
         return None if self._process is None else self._process.pid
 
-    async def run_once(self, surroundings: Surroundings) -> None:
+    async def run_once(self, surroundings: ChildContext) -> None:
         """Start a process and watch it until it has exited. On cancel: it is killed.
 
         Args:
@@ -116,7 +116,7 @@ class Child:
         now_s = self._clock.monotonic_s()
         self.life = self.life.started(now_s)
         self.reason, self.status = "", {}
-        self._signs = Signs(now_s, now_s)
+        self._signs = Liveness(now_s, now_s)
         try:
             self._process, self._channel = await self._spawn(surroundings)
         except OSError as error:
@@ -217,14 +217,14 @@ class Child:
         self.life = self.life.stopped(self._clock.monotonic_s())
         self._changed()
 
-    async def _spawn(self, around: Surroundings) -> tuple[trio.Process | ForkedProcess, Channel]:
+    async def _spawn(self, around: ChildContext) -> tuple[trio.Process | ForkedProcess, Channel]:
         ours, theirs = pair()
         try:
             if not self._sockets:
                 self._sockets = [address.open() for address in self._addresses]
             sockets = tuple(sock.fileno() for sock in self._sockets)
             one = self.instance
-            order = Order(
+            spec = LaunchSpec(
                 one.role,
                 one.name,
                 one.index,
@@ -234,7 +234,7 @@ class Child:
                 theirs.fileno(),
                 sockets,
             )
-            process = await _start(order, None if one.is_fresh else around.forks)
+            process = await _start(spec, None if one.is_fresh else around.forks)
         except BaseException:
             ours.close()
             raise
@@ -270,7 +270,7 @@ class Child:
         while True:
             await rest(WATCH_INTERVAL_S)
             now_s = self._clock.monotonic_s()
-            if self._process is not None and self._signs.may_be_held(now_s, self._settings):
+            if self._process is not None and self._signs.may_be_hung(now_s, self._settings):
                 self._signs = self._signs.seen(now_s, waits(self._process.pid))
             reason = self._signs.kill_reason(now_s, self._settings)
             if reason is not None and not self._asked_to_stop:
@@ -318,19 +318,19 @@ class Child:
         }
 
 
-async def _start(order: Order, forks: Path | None) -> trio.Process | ForkedProcess:
+async def _start(spec: LaunchSpec, forks: Path | None) -> trio.Process | ForkedProcess:
     """Start the process of a role; by fork, if that is possible."""
     if forks is not None:
         try:
-            return await fork(forks, order)
+            return await fork(forks, spec)
         except OSError as error:
-            log.warning("a process is started the slow way", name=order.name, reason=str(error))
+            log.warning("a process is started the slow way", name=spec.name, reason=str(error))
     # -P: a folder in the operator's working directory that has the name of one of our packages must
     # not be imported instead of it. The process gets its own process group, so that Ctrl-C reaches
     # only the supervisor.
     return await trio.lowlevel.open_process(
-        [sys.executable, "-P", "-m", "atoll.role", *order.arguments()],
-        pass_fds=(order.config_fd, order.channel_fd, *order.socket_fds),
+        [sys.executable, "-P", "-m", "atoll.role", *spec.arguments()],
+        pass_fds=(spec.config_fd, spec.channel_fd, *spec.socket_fds),
         process_group=0,
     )
 

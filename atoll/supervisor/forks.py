@@ -4,7 +4,7 @@ A cloud consists of many processes with the same modules. If these are imported 
 share their memory, and four nodes start about as fast as one. The process that forks has a
 single thread and opens nothing of the store, so its children start in a clean state.
 
-Each order is sent over its own connection, with the descriptors that it names. The answers are the
+Each request has its own connection, and carries the descriptors that it names. The answers are the
 process id and, when the process has ended, its exit code.
 """
 
@@ -34,7 +34,7 @@ from atoll.world import Disk, unix_address
 
 PARTING_S_MAX = 5.0
 """A child gets so long to close the server's sockets: who kills a role shuts down all it has."""
-ORDER_SIZE_BYTES_MAX = 64 * 1024
+REQUEST_SIZE_BYTES_MAX = 64 * 1024
 DESCRIPTORS_MAX = 64
 BACKLOG = 256
 EXIT_UNKNOWN = 1
@@ -66,7 +66,7 @@ class ForkedProcess:
         """
         if self._exit_code is None:
             await trio.lowlevel.wait_readable(self._pidfd)
-            data = await self._connection.recv(ORDER_SIZE_BYTES_MAX)
+            data = await self._connection.recv(REQUEST_SIZE_BYTES_MAX)
             self._exit_code = json.loads(data) if data else EXIT_UNKNOWN
             self._connection.close()
             os.close(self._pidfd)
@@ -81,27 +81,27 @@ class ForkedProcess:
                 return
 
 
-async def fork(path: Path, order: role.Order) -> ForkedProcess:
+async def fork(path: Path, spec: role.LaunchSpec) -> ForkedProcess:
     """Start a role process by fork.
 
     Args:
-        path: path of the socket that accepts orders.
-        order: the role process to start.
+        path: path of the socket that accepts requests.
+        spec: the role process to start.
 
     Raises:
-        OSError: no process accepts orders there.
+        OSError: no process accepts requests there.
     """
     connection = trio.socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     try:
         with unix_address(path) as address:
             await connection.connect(address)
-        own = (*STANDARD_STREAMS, order.config_fd, order.channel_fd, *order.socket_fds)
+        own = (*STANDARD_STREAMS, spec.config_fd, spec.channel_fd, *spec.socket_fds)
         descriptors = array.array("i", own)
         rights = [(socket.SOL_SOCKET, socket.SCM_RIGHTS, descriptors)]
-        await connection.sendmsg([json.dumps(order.arguments()).encode()], rights)
-        data = await connection.recv(ORDER_SIZE_BYTES_MAX)
+        await connection.sendmsg([json.dumps(spec.arguments()).encode()], rights)
+        data = await connection.recv(REQUEST_SIZE_BYTES_MAX)
         if not data:
-            raise ConnectionResetError("the order was not carried out")
+            raise ConnectionResetError("the process was not forked")
         return ForkedProcess(json.loads(data), connection)
     except BaseException:
         connection.close()
@@ -112,7 +112,7 @@ async def fork(path: Path, order: role.Order) -> ForkedProcess:
 async def forking(
     path: Path, registry: str, disk: Disk, *, large_pages: bool = False
 ) -> AsyncIterator[Path]:
-    """Accept orders while the context is open; yield the path of the socket. Early orders wait.
+    """Accept requests while the context is open; yield the socket's path. Early requests wait.
 
     Args:
         registry: the module that names the roles.
@@ -142,7 +142,7 @@ async def forking(
 
 
 class _Forks:
-    """Accepts orders until its standard input ends, which means that its starter is gone."""
+    """Accepts requests until its standard input ends, which means that its starter is gone."""
 
     def __init__(self, listener: socket.socket) -> None:
         self._listener = listener
@@ -166,13 +166,15 @@ class _Forks:
                 return
             if self._woken in ready:
                 self._woken.recv(4096)
-                self._tell_ends()
+                self._report_exits()
             if self._listener in ready:
-                self._take_order()
+                self._accept_request()
 
-    def _take_order(self) -> None:
+    def _accept_request(self) -> None:
         requester, _ = self._listener.accept()
-        data, descriptors, _, _ = socket.recv_fds(requester, ORDER_SIZE_BYTES_MAX, DESCRIPTORS_MAX)
+        data, descriptors, _, _ = socket.recv_fds(
+            requester, REQUEST_SIZE_BYTES_MAX, DESCRIPTORS_MAX
+        )
         if not data:
             requester.close()  # the requester gave up
             return
@@ -189,7 +191,7 @@ class _Forks:
         for descriptor in descriptors:
             os.close(descriptor)
         self._requesters[pid] = requester
-        _tell(requester, pid)
+        _send_number(requester, pid)
 
     def _become(self, arguments: list[str], descriptors: list[int]) -> None:
         """Run the role in this process, until it ends."""
@@ -206,30 +208,30 @@ class _Forks:
             for stream in STANDARD_STREAMS:  # the asker's, which may log elsewhere by now
                 os.dup2(descriptors.pop(0), stream)
             config_fd, channel_fd, *socket_fds = descriptors
-            order = replace(
-                role.Order.parse(arguments),
+            spec = replace(
+                role.LaunchSpec.parse(arguments),
                 config_fd=config_fd,
                 channel_fd=channel_fd,
                 socket_fds=tuple(socket_fds),
             )
-            exit_code = role.main(order.arguments())
+            exit_code = role.main(spec.arguments())
             sys.stdout.flush()
             sys.stderr.flush()
         finally:
             os._exit(exit_code)
 
-    def _tell_ends(self) -> None:
+    def _report_exits(self) -> None:
         """Report the exit code of each process that has ended."""
         while self._requesters:
             pid, status = os.waitpid(-1, os.WNOHANG)
             if not pid:
                 return
             requester = self._requesters.pop(pid)
-            _tell(requester, os.waitstatus_to_exitcode(status))
+            _send_number(requester, os.waitstatus_to_exitcode(status))
             requester.close()
 
 
-def _tell(requester: socket.socket, number: int) -> None:
+def _send_number(requester: socket.socket, number: int) -> None:
     try:
         requester.send(json.dumps(number).encode())
     except (BrokenPipeError, ConnectionResetError):
@@ -237,7 +239,7 @@ def _tell(requester: socket.socket, number: int) -> None:
 
 
 def main(registry: str, listener_fd: int, *options: str) -> None:
-    """Import the store's roles, then accept orders."""
+    """Import the store's roles, then accept requests."""
     if _LARGE_PAGES in options:
         use_large_pages()
     known = load_registry(registry)

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from atoll.invariant import invariant
 from atoll.roles import RoleInstance
-from atoll.supervisor.policy import OVER, Life, Phase
+from atoll.supervisor.policy import OVER, InstanceState, Phase
 
 START_DEATHS_MAX = 5
 
@@ -25,7 +25,7 @@ def check_instances(instances: Sequence[RoleInstance]) -> None:
         seen.add(instance.name)
 
 
-def may_enter(instance: RoleInstance, lives: Mapping[str, Life]) -> bool:
+def may_enter(instance: RoleInstance, lives: Mapping[str, InstanceState]) -> bool:
     """Return whether an instance may enter its ``main``.
 
     It may once every instance before it has been ready or has failed once. So one broken disk does
@@ -35,7 +35,7 @@ def may_enter(instance: RoleInstance, lives: Mapping[str, Life]) -> bool:
 
 
 def may_stop(
-    instance: RoleInstance, instances: Iterable[RoleInstance], lives: Mapping[str, Life]
+    instance: RoleInstance, instances: Iterable[RoleInstance], lives: Mapping[str, InstanceState]
 ) -> bool:
     """Return whether all instances that come after this one have stopped."""
     return all(
@@ -43,7 +43,7 @@ def may_stop(
     )
 
 
-def is_up(instances: Iterable[RoleInstance], lives: Mapping[str, Life]) -> bool:
+def is_up(instances: Iterable[RoleInstance], lives: Mapping[str, InstanceState]) -> bool:
     """Return whether the cloud serves: all instances were tried, and each needed role has one."""
     instances = list(instances)
     running = {one.role for one in instances if lives[one.name].phase is Phase.RUNNING}
@@ -51,12 +51,14 @@ def is_up(instances: Iterable[RoleInstance], lives: Mapping[str, Life]) -> bool:
     return all(life.tried for life in lives.values()) and running >= needed
 
 
-def lost_role(instances: Iterable[RoleInstance], lives: Mapping[str, Life]) -> str | None:
+def lost_role(instances: Iterable[RoleInstance], lives: Mapping[str, InstanceState]) -> str | None:
     """Return a needed role whose instances have all refused to serve, or None."""
     return _role_of_which_all(instances, lives, lambda life: life.phase is Phase.REFUSED)
 
 
-def hopeless_role(instances: Iterable[RoleInstance], lives: Mapping[str, Life]) -> str | None:
+def hopeless_role(
+    instances: Iterable[RoleInstance], lives: Mapping[str, InstanceState]
+) -> str | None:
     """Return a needed role whose instances all keep crashing, or None.
 
     Used while a cloud starts.
@@ -66,8 +68,8 @@ def hopeless_role(instances: Iterable[RoleInstance], lives: Mapping[str, Life]) 
 
 def _role_of_which_all(
     instances: Iterable[RoleInstance],
-    lives: Mapping[str, Life],
-    condition: Callable[[Life], bool],
+    lives: Mapping[str, InstanceState],
+    condition: Callable[[InstanceState], bool],
 ) -> str | None:
     all_do: dict[str, bool] = {}
     for one in instances:

@@ -26,7 +26,7 @@ OVER = frozenset((Phase.REFUSED, Phase.STOPPED))
 
 
 @dataclass(frozen=True, slots=True)
-class Life:
+class InstanceState:
     """The state of one role instance. Each event returns the next state.
 
     Attributes:
@@ -47,16 +47,16 @@ class Life:
     tried: bool = False
 
     @classmethod
-    def begin(cls, now_s: float) -> Life:
+    def begin(cls, now_s: float) -> InstanceState:
         """Return the state of a new instance, whose first process is due at once."""
         return cls(Phase.WAITING, now_s, now_s)
 
-    def started(self, now_s: float) -> Life:
+    def started(self, now_s: float) -> InstanceState:
         """Return the state after a process was started."""
         invariant(self.phase is Phase.WAITING, "only who waits is started", phase=self.phase)
         return replace(self, phase=Phase.STARTING, since_s=now_s)
 
-    def became_ready(self, now_s: float) -> Life:
+    def became_ready(self, now_s: float) -> InstanceState:
         """Return the state after the process reported that it is ready.
 
         It may report that twice.
@@ -65,7 +65,7 @@ class Life:
             return self
         return replace(self, phase=Phase.RUNNING, since_s=now_s, tried=True)
 
-    def held(self) -> Life:
+    def held(self) -> InstanceState:
         """Return the state after the kernel kept a killed process from ending.
 
         Other instances then no longer wait for this one to become ready.
@@ -74,7 +74,7 @@ class Life:
 
     def exited(
         self, now_s: float, exit_code: int, *, stopping: bool, settings: SupervisorSettings
-    ) -> Life:
+    ) -> InstanceState:
         """Return the state after the process ended.
 
         Args:
@@ -101,7 +101,7 @@ class Life:
             tried=True,
         )
 
-    def stopped(self, now_s: float) -> Life:
+    def stopped(self, now_s: float) -> InstanceState:
         """Return the state after a stop while there was no process. REFUSED stays as it is."""
         invariant(self.phase not in ALIVE, "a process is stopped first", phase=self.phase)
         if self.phase in OVER:
@@ -129,7 +129,7 @@ class Wait(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Signs:
+class Liveness:
     """The last signs of life of a process.
 
     Attributes:
@@ -148,26 +148,26 @@ class Signs:
     waits: frozenset[Wait] = frozenset()
     held_s: float = 0.0
 
-    def let_in(self, now_s: float) -> Signs:
+    def let_in(self, now_s: float) -> Liveness:
         """Return the signs after the process was allowed to enter its ``main``."""
         return replace(self, let_in_s=now_s)
 
-    def heard(self, now_s: float) -> Signs:
+    def heard(self, now_s: float) -> Liveness:
         """Return the signs after the process sent a message."""
         return replace(self, heard_s=now_s, waits=frozenset())
 
-    def may_be_held(self, now_s: float, settings: SupervisorSettings) -> bool:
+    def may_be_hung(self, now_s: float, settings: SupervisorSettings) -> bool:
         """Return whether the process was silent for so long that its threads must be checked."""
         return 0 < settings.hang_s_max <= 2 * (now_s - self.heard_s)
 
-    def seen(self, now_s: float, waits: frozenset[Wait]) -> Signs:
+    def seen(self, now_s: float, waits: frozenset[Wait]) -> Liveness:
         """Return the signs after a check of which threads of the process wait for a disk."""
         lasting = self.waits & waits
         if lasting:
             return replace(self, waits=lasting)
         return replace(self, waits=waits, held_s=now_s)
 
-    def became_ready(self) -> Signs:
+    def became_ready(self) -> Liveness:
         """Return the signs after the process reported that it is ready."""
         return replace(self, ready=True)
 

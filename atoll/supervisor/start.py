@@ -180,12 +180,13 @@ def _prepare(config: Config, folder: DataFolder, world: World, registry: str) ->
     for path in load_registry(registry).BOOTSTRAP:
         prepare: Prepare = load(path)
         parts.append(prepare(config, folder.root, world))
-    lacks = tuple(lack for part in parts for lack in part.lacks)
-    last = (f"#        {'; '.join(lacks)}",) if lacks else ()  # a comment, for those who paste all
+    problems = tuple(problem for part in parts for problem in part.problems)
+    # A comment, for those who paste the whole screen into a shell.
+    last = (f"#        {'; '.join(problems)}",) if problems else ()
     return Bootstrap(
         instances=tuple(one for part in parts for one in part.instances),
         screen=(*(line for part in parts for line in part.screen), *last),
-        lacks=lacks,
+        problems=problems,
     )
 
 

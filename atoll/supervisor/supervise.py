@@ -18,9 +18,9 @@ from atoll.metrics.table import ROLE_DEATHS, ROLE_RUNNING
 from atoll.roles import Bootstrap, RoleInstance
 from atoll.supervisor import order
 from atoll.supervisor.answer import Answerer
-from atoll.supervisor.child import Child, Surroundings
+from atoll.supervisor.child import Child, ChildContext
 from atoll.supervisor.log_file import limit_log_file, log_files, open_again
-from atoll.supervisor.policy import OVER, Life, Phase
+from atoll.supervisor.policy import OVER, InstanceState, Phase
 from atoll.supervisor.sockets import ListeningAddress
 from atoll.supervisor.terminal import Terminal
 from atoll.ticking import rest
@@ -78,7 +78,7 @@ class Supervisor:
         config_fd = os.memfd_create("atoll-config")
         with os.fdopen(config_fd, "wb", closefd=False) as file:
             file.write(config.dump())
-        self._surroundings = Surroundings(folder.root, registry, config_fd, forks)
+        self._surroundings = ChildContext(folder.root, registry, config_fd, forks)
         self._screen = bootstrap.screen
         self._announce = announce
         self._is_up = False
@@ -177,7 +177,7 @@ class Supervisor:
         return [child.instance for child in self._children.values()]
 
     @property
-    def _lives(self) -> dict[str, Life]:
+    def _lives(self) -> dict[str, InstanceState]:
         return {name: child.life for name, child in self._children.items()}
 
     def _changed(self) -> None:

@@ -94,11 +94,11 @@ class Route(Generic[S, B]):
 
 
 @dataclass(slots=True)
-class _Place:
+class _PathNode:
     """A node in the tree of paths."""
 
-    children: dict[str, _Place] = field(default_factory=dict)
-    any_child: _Place | None = None
+    children: dict[str, _PathNode] = field(default_factory=dict)
+    any_child: _PathNode | None = None
     routes: dict[str, list[Route[Any, Any]]] = field(default_factory=dict)
     names: tuple[str, ...] = ()
 
@@ -128,7 +128,7 @@ class RouteTable:
         Raises:
             InvariantError: two operations are the same.
         """
-        self._root = _Place()
+        self._root = _PathNode()
         for route in routes:
             self._add(route)
 
@@ -137,23 +137,23 @@ class RouteTable:
         segments = raw_path.strip("/").split("/")
         if "%" in raw_path:
             segments = [unquote(segment) for segment in segments]
-        for place, values in _walk(self._root, segments, 0, ()):
-            if place.routes:
-                return Found(place.routes, dict(zip(place.names, values, strict=True)))
+        for node, values in _walk(self._root, segments, 0, ()):
+            if node.routes:
+                return Found(node.routes, dict(zip(node.names, values, strict=True)))
         return None
 
     def _add(self, route: Route[Any, Any]) -> None:
-        place, names = self._root, []
+        node, names = self._root, []
         for segment in route.path.strip("/").split("/"):
             if segment.startswith("{"):
                 names.append(segment[1:-1])
-                place.any_child = place.any_child or _Place()
-                place = place.any_child
+                node.any_child = node.any_child or _PathNode()
+                node = node.any_child
             else:
-                place = place.children.setdefault(segment, _Place())
-        invariant(place.names in ((), tuple(names)), "a place has one set of names", at=route.path)
-        place.names = tuple(names)
-        same = place.routes.setdefault(route.method, [])
+                node = node.children.setdefault(segment, _PathNode())
+        invariant(node.names in ((), tuple(names)), "a place has one set of names", at=route.path)
+        node.names = tuple(names)
+        same = node.routes.setdefault(route.method, [])
         overlaps = any(
             one.since <= route.until and route.since <= one.until and one.action == route.action
             for one in same
@@ -163,15 +163,15 @@ class RouteTable:
 
 
 def _walk(
-    place: _Place, segments: list[str], index: int, values: tuple[str, ...]
-) -> Iterator[tuple[_Place, tuple[str, ...]]]:
+    node: _PathNode, segments: list[str], index: int, values: tuple[str, ...]
+) -> Iterator[tuple[_PathNode, tuple[str, ...]]]:
     """Yield the nodes that match a path. A literal segment takes precedence over a variable."""
     if index == len(segments):
-        yield place, values
+        yield node, values
         return
     segment = segments[index]
-    child = place.children.get(segment)
+    child = node.children.get(segment)
     if child is not None:
         yield from _walk(child, segments, index + 1, values)
-    if place.any_child is not None and segment:
-        yield from _walk(place.any_child, segments, index + 1, (*values, segment))
+    if node.any_child is not None and segment:
+        yield from _walk(node.any_child, segments, index + 1, (*values, segment))

@@ -494,7 +494,7 @@ class RealNetwork:
         return SocketListener(sock)
 
 
-class _Errand:
+class _ThreadJob:
     """Work in a thread, and the task that waits for its result.
 
     Args:
@@ -547,19 +547,19 @@ class TrioThreads:
         """
         await trio.lowlevel.checkpoint_if_cancelled()
         limiter = self._limiter or trio.to_thread.current_default_thread_limiter()
-        errand = _Errand(limiter)
+        job = _ThreadJob(limiter)
         try:
-            limiter.acquire_on_behalf_of_nowait(errand)
+            limiter.acquire_on_behalf_of_nowait(job)
         except trio.WouldBlock:
-            await limiter.acquire_on_behalf_of(errand)
+            await limiter.acquire_on_behalf_of(job)
         try:
             trio.lowlevel.start_thread_soon(
-                partial(copy_context().run, function, *arguments), errand.report
+                partial(copy_context().run, function, *arguments), job.report
             )
         except BaseException:
-            limiter.release_on_behalf_of(errand)
+            limiter.release_on_behalf_of(job)
             raise
-        result: T = await trio.lowlevel.wait_task_rescheduled(errand.abandon)
+        result: T = await trio.lowlevel.wait_task_rescheduled(job.abandon)
         return result
 
     def limited(self, threads_max: int) -> TrioThreads:

@@ -13,7 +13,7 @@ from atoll.agent.liveness import CALL_DEADLINE_S
 from atoll.bus import Bus
 from atoll.log import get_logger
 from compute.agent import plan
-from compute.driver.interface import Driver, DriverError, Found, Granting, Phase, Tap
+from compute.driver.interface import DiskGranter, Driver, DriverError, Found, Phase, Tap
 from compute.driver.streams import Buffered
 from compute.protocol.desired_state import DRIVES, Guest
 
@@ -70,7 +70,7 @@ class Steps:
 
         A failure is only logged, because it must not keep the guest from stopping.
         """
-        if not isinstance(self._driver, Granting):
+        if not isinstance(self._driver, DiskGranter):
             return
         try:
             self._driver.grant_disks(guest)

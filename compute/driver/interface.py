@@ -352,7 +352,7 @@ class Driver(Protocol):
 
 
 @runtime_checkable
-class Granting(Protocol):
+class DiskGranter(Protocol):
     """A driver whose guests run as other users, which need a grant for each disk."""
 
     def grant_disks(self, guest: Guest) -> None:

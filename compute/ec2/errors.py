@@ -67,7 +67,7 @@ CODES: Mapping[type[Failure], str] = MappingProxyType(
         net.errors.GroupNotFound: "InvalidGroup.NotFound",
         net.errors.RuleNotFound: "InvalidSecurityGroupRuleId.NotFound",
         net.errors.FloatingIPNotFound: "InvalidAllocationID.NotFound",
-        net.errors.NoWayOut: "Gateway.NotAttached",
+        net.errors.ExternalNetworkUnreachable: "Gateway.NotAttached",
         net.errors.GroupInUse: "DependencyViolation",
         net.errors.NetworkInUse: "DependencyViolation",
         net.errors.SubnetInUse: "DependencyViolation",

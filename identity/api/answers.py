@@ -7,7 +7,7 @@ from typing import Any
 
 from atoll.json_types import Json
 from atoll.web import Call, QueryStyle, Resource, ResponseBody
-from identity.driver.query import Cut, select
+from identity.driver.query import Truncated, select
 from identity.service.records import AnyRecord
 from identity.service.transaction import ID_SIZE_BYTES
 
@@ -48,7 +48,7 @@ def collection(call: Call[Any], name: str, path: str, refs: Sequence[AnyRecord])
     is_full = bool(refs) and len(refs) >= call.page.limit
     if is_full:
         body["links"] = own_links(call, call.next_url(refs[-1]["id"]))
-    if is_full or isinstance(refs, Cut):
+    if is_full or isinstance(refs, Truncated):
         body["truncated"] = True
     return body
 

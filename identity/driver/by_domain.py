@@ -13,7 +13,7 @@ from typing import TypeVar
 
 from atoll.listing import Page
 from identity.driver.interface import Directory, Group, ReadOnlyError, User
-from identity.driver.query import ALL, Cut, where
+from identity.driver.query import ALL, Truncated, where
 from identity.driver.remote import RemoteDirectory
 from identity.driver.shadow_users import ShadowActor, ShadowActors
 
@@ -151,7 +151,7 @@ class DirectoriesByDomain:
         user = self.user(user_id)
         return None if user is None else (user, self.group_ids(user_id))
 
-    def note_login(self, user: User, now_s: float) -> bool:
+    def record_login(self, user: User, now_s: float) -> bool:
         """Record a login; return whether it changes what is known about the user.
 
         For users that another server keeps, that means their groups.
@@ -207,7 +207,7 @@ class DirectoriesByDomain:
     def _cut(self, domain_id: str, actors: list[T]) -> list[T]:
         """Return a listing, cut to the number of entries that the domain allows."""
         limit = self._limit_of(domain_id) if domain_id else None
-        return Cut(actors[:limit]) if limit is not None and len(actors) > limit else actors
+        return Truncated(actors[:limit]) if limit is not None and len(actors) > limit else actors
 
     def _of_user(self, user_id: str) -> Directory:
         is_usual = self._usual.user(user_id) is not None

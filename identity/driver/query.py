@@ -16,7 +16,7 @@ T = TypeVar("T")
 MappingT = TypeVar("MappingT", bound=Mapping[str, Any])
 
 
-class Cut(list[T]):
+class Truncated(list[T]):
     """An incomplete listing: the directory returns only a limited number of entries at once."""
 
 

@@ -138,7 +138,7 @@ class ServiceEntry(NamedTuple):
     endpoints: tuple[EndpointEntry, ...]
 
 
-class ShownEntry(NamedTuple):
+class VisibleEndpoints(NamedTuple):
     """The only endpoints that a project sees: the listed ones, and those that match a filter.
 
     Attributes:

@@ -7,7 +7,7 @@ from urllib.parse import urlsplit
 
 import trio
 
-from atoll.control.location import SERVICE, Homes, write_home
+from atoll.control.location import SERVICE, LocationRecords, write_home
 from atoll.failures import Failure
 from atoll.http.client import HttpClient, HttpFailedError
 from atoll.log import get_logger
@@ -51,7 +51,7 @@ async def main(context: RoleContext) -> None:
     declared: StoreDeclaration = load(STORE)
     try:
         async with declared.open(world, context.data, context.config) as store:
-            homes = Homes(store.service(SERVICE))
+            homes = LocationRecords(store.service(SERVICE))
             following = _Follower(context, roster, homes)
             context.status = following.status
             context.ready()
@@ -64,7 +64,7 @@ async def main(context: RoleContext) -> None:
 class _Follower:
     """Asks identity for changes, wherever it runs."""
 
-    def __init__(self, context: RoleContext, roster: RosterFile, homes: Homes) -> None:
+    def __init__(self, context: RoleContext, roster: RosterFile, homes: LocationRecords) -> None:
         self._context = context
         self._world = context.world
         self._roster = roster

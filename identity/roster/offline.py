@@ -47,7 +47,7 @@ _READ_ONLY = (
 log = get_logger(part="identity")
 
 
-class _Known(NamedTuple):
+class _CachedResult(NamedTuple):
     """The cached result for a token or key, valid while the roster does not change.
 
     Attributes:
@@ -97,7 +97,7 @@ class RosterUsers:
         self._sealer = Sealer(secret, SECRETS_CONTEXT, world.random)
         self._clock = world.clock
         self._tokens = tokens
-        self._known: dict[str, _Known] = {}
+        self._known: dict[str, _CachedResult] = {}
         self._operator_roles = _lowered(settings.operator_roles)
         self._reader_roles = _lowered(settings.reader_roles)
         self._service_roles = _lowered(settings.service_roles)
@@ -156,7 +156,7 @@ class RosterUsers:
             log.debug("no roster yet", reason=str(error))
         return self._tokens
 
-    def _look_at(self, tokens: Tokens, token: str, now_s: int) -> _Known | None:
+    def _look_at(self, tokens: Tokens, token: str, now_s: int) -> _CachedResult | None:
         state = tokens.roster.state()
         try:
             claim, bearer = tokens.identify(token, now_s)
@@ -172,9 +172,9 @@ class RosterUsers:
             else:
                 identity, names = self._named(view, bearer)
         identity = identity._replace(expires_s=claim.expires_s)
-        return self._remember(token, _Known(state, identity, names, rules=rules))
+        return self._remember(token, _CachedResult(state, identity, names, rules=rules))
 
-    def _look_up(self, roster: RosterFile, access_key: str) -> _Known | None:
+    def _look_up(self, roster: RosterFile, access_key: str) -> _CachedResult | None:
         state = roster.state()
         now_s = int(wall_s(self._clock))
         with roster.view() as view:
@@ -191,9 +191,9 @@ class RosterUsers:
         identity = self._identity(bearer, NEVER_S)
         secret = self._sealer.open(entry.sealed_secret, access_key.encode()).decode()
         key = AccessKey(access_key, secret, identity, _policies(identity), id=bearer.user_id)
-        return self._remember(access_key, _Known(state, identity, key=key))
+        return self._remember(access_key, _CachedResult(state, identity, key=key))
 
-    def _remember(self, name: str, known: _Known) -> _Known:
+    def _remember(self, name: str, known: _CachedResult) -> _CachedResult:
         if len(self._known) >= KNOWN_MAX:
             self._known.clear()
         self._known[name] = known

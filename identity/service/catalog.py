@@ -18,7 +18,7 @@ from identity.model.catalog import (
     regions,
     services,
 )
-from identity.roster.entries import EndpointEntry, ServiceEntry, ShownEntry
+from identity.roster.entries import EndpointEntry, ServiceEntry, VisibleEndpoints
 from identity.service.records import Endpoint, EndpointView, Region, Service
 from identity.service.tables import ENDPOINTS, REGIONS, SERVICES
 from identity.service.transaction import Transaction
@@ -155,7 +155,7 @@ def catalog_entry(tx: Transaction) -> tuple[ServiceEntry, ...]:
     )
 
 
-def shown_entry(tx: Transaction, project_id: str) -> ShownEntry | None:
+def visible_endpoints(tx: Transaction, project_id: str) -> VisibleEndpoints | None:
     """Return the endpoints that a project sees, or None if it sees the whole catalog."""
     direct = select(project_endpoints.c.endpoint_id).where(
         project_endpoints.c.project_id == project_id
@@ -173,4 +173,4 @@ def shown_entry(tx: Transaction, project_id: str) -> ShownEntry | None:
         tuple((name, str(value)) for name, value in one.items())
         for one in tx.connection.scalars(by_group)
     )
-    return ShownEntry(ids, filters) if ids or filters else None
+    return VisibleEndpoints(ids, filters) if ids or filters else None

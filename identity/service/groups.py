@@ -5,7 +5,7 @@ from __future__ import annotations
 from atoll.json_types import Json
 from atoll.listing import Page
 from identity.driver.interface import Group, NameTakenError, ReadOnlyError
-from identity.driver.query import ALL, Cut
+from identity.driver.query import ALL, Truncated
 from identity.errors import ForbiddenError, InvalidError, NotFoundError, duplicate
 from identity.roster.entries import EntryKind
 from identity.service import projects, users
@@ -55,7 +55,7 @@ def list_all(tx: Transaction, page: Page = ALL) -> list[GroupView]:
     """Return groups by name."""
     groups = tx.directory.groups(page)
     views = [show(group) for group in groups]
-    return Cut(views) if isinstance(groups, Cut) else views
+    return Truncated(views) if isinstance(groups, Truncated) else views
 
 
 def create(tx: Transaction, ref: Json) -> GroupView:

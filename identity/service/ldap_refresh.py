@@ -65,7 +65,7 @@ async def _users_of(identity: Identity, domain_id: str) -> list[ShadowActor]:
     """
     known = await identity.read(_known, domain_id)
     if not known:
-        await identity.read(_ask_for_all, domain_id)
+        await identity.read(_query_all, domain_id)
         known = await identity.read(_known, domain_id)
     with identity.roster.view() as view:
         return [
@@ -79,7 +79,7 @@ def _known(tx: Transaction, domain_id: str) -> list[ShadowActor]:
     return ShadowActors(tx.connection).of_domain(domain_id)
 
 
-def _ask_for_all(tx: Transaction, domain_id: str) -> None:
+def _query_all(tx: Transaction, domain_id: str) -> None:
     tx.directory.users(where(domain_id=domain_id))
     tx.directory.groups(where(domain_id=domain_id))
 

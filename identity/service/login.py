@@ -73,7 +73,7 @@ async def log_in(
     await identity.catch_up()
     issued = issue(identity, proof, scope)
     if scope.is_counted:
-        await identity.write(trusts.note_use, scope.trust_id)
+        await identity.write(trusts.record_use, scope.trust_id)
     return issued
 
 

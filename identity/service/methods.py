@@ -261,7 +261,7 @@ def _note_failure(tx: Transaction, user_id: str) -> None:
 
 def _note_success(tx: Transaction, user_id: str) -> None:
     """Record a login, and update the user's entry in the roster."""
-    if tx.directory.note_login(users.find(tx, user_id), tx.now_s):
+    if tx.directory.record_login(users.find(tx, user_id), tx.now_s):
         tx.stale.add(EntryKind.USER + user_id)
 
 

@@ -40,7 +40,7 @@ REVISIONS_SKIPPED = 2**20
 """Larger than the number of revisions that can be lost when a copy replaces the tables."""
 
 
-def note_changes(tx: Transaction) -> None:
+def record_changes(tx: Transaction) -> None:
     """Log the roster entries that the transaction changed, under a new revision. Call it last."""
     if not tx.stale:
         return
@@ -207,7 +207,7 @@ _MAKERS: Mapping[str, Callable[[Transaction, str], Fields | None]] = MappingProx
         EntryKind.REVOCATION: _revocation,
         EntryKind.TOKEN_KEYS: _token_keys,
         EntryKind.CATALOG: _catalog,
-        EntryKind.SHOWN: catalog.shown_entry,
+        EntryKind.SHOWN: catalog.visible_endpoints,
     }
 )
 

@@ -21,7 +21,7 @@ from identity.driver.options import LDAP
 from identity.driver.remote import DirectoryQuery, UnansweredError, translated
 from identity.driver.shadow_users import ShadowActor, ShadowActors
 from identity.roster.entries import SECRETS_CONTEXT, EntryKind
-from identity.service.publisher import note_changes
+from identity.service.publisher import record_changes
 from identity.service.tables import PROJECTS
 from identity.service.transaction import Transaction
 from identity.settings import IdentitySettings
@@ -149,7 +149,7 @@ class Transactions:
     ) -> tuple[T, bool]:
         tx = self._transaction(connection, answers)
         result = function(tx)
-        note_changes(tx)
+        record_changes(tx)
         return result, bool(tx.stale)
 
 

@@ -118,7 +118,7 @@ def get_for_trustee(tx: Transaction, trust_id: str, user_id: str) -> Trust:
     return trust
 
 
-def note_use(tx: Transaction, trust_id: str) -> None:
+def record_use(tx: Transaction, trust_id: str) -> None:
     """Count a use of a trust whose number of uses is limited.
 
     Raises:

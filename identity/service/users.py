@@ -13,7 +13,7 @@ from atoll.listing import Page
 from atoll.times import TimeFormat, format_time
 from identity.credentials.passwords import SECRET_SIZE_BYTES_MAX, is_secret
 from identity.driver.interface import NameTakenError, Password, ReadOnlyError, User
-from identity.driver.query import ALL, Cut
+from identity.driver.query import ALL, Truncated
 from identity.errors import ForbiddenError, InvalidError, NotFoundError, duplicate
 from identity.roster.entries import EntryKind
 from identity.service import projects
@@ -81,7 +81,7 @@ def list_all(tx: Transaction, page: Page = ALL) -> list[UserView]:
     """Return users by name."""
     users = tx.directory.users(page)
     views = [show(user) for user in users]
-    return Cut(views) if isinstance(users, Cut) else views
+    return Truncated(views) if isinstance(users, Truncated) else views
 
 
 def create(tx: Transaction, ref: Json, password_hash: str | None) -> UserView:

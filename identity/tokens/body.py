@@ -14,7 +14,7 @@ from identity.roster.entries import (
     EndpointEntry,
     EntryKind,
     ServiceEntry,
-    ShownEntry,
+    VisibleEndpoints,
     unpack_catalog,
     unpack_fields,
 )
@@ -83,10 +83,10 @@ def catalog_body(view: RosterView, user_id: str, target: str) -> list[Json]:
             project.
     """
     words = {"user_id": user_id}
-    visible: ShownEntry | None = None
+    visible: VisibleEndpoints | None = None
     if target.startswith(PROJECT):
         words |= {"project_id": target[1:], "tenant_id": target[1:]}
-        visible = view.find(EntryKind.SHOWN + target[1:], _read_shown)
+        visible = view.find(EntryKind.SHOWN + target[1:], _read_visible)
     return [
         {
             "endpoints": list(_endpoints(service, visible, words)),
@@ -98,15 +98,15 @@ def catalog_body(view: RosterView, user_id: str, target: str) -> list[Json]:
     ]
 
 
-def _read_shown(data: bytes) -> ShownEntry:
-    return ShownEntry(*unpack_fields(data))  # type: ignore[arg-type]
+def _read_visible(data: bytes) -> VisibleEndpoints:
+    return VisibleEndpoints(*unpack_fields(data))  # type: ignore[arg-type]
 
 
 def _endpoints(
-    service: ServiceEntry, visible: ShownEntry | None, words: Mapping[str, str]
+    service: ServiceEntry, visible: VisibleEndpoints | None, words: Mapping[str, str]
 ) -> Iterable[Json]:
     for one in service.endpoints:
-        if visible is not None and not _is_shown(service, one, visible):
+        if visible is not None and not _is_visible(service, one, visible):
             continue
         if words.keys() >= set(_PLACEHOLDER.findall(one.url)):
             yield {
@@ -118,7 +118,7 @@ def _endpoints(
             }
 
 
-def _is_shown(service: ServiceEntry, endpoint: EndpointEntry, visible: ShownEntry) -> bool:
+def _is_visible(service: ServiceEntry, endpoint: EndpointEntry, visible: VisibleEndpoints) -> bool:
     facts: dict[str, Any] = {**endpoint._asdict(), "service_id": service.id, "enabled": "True"}
     return endpoint.id in visible.endpoint_ids or any(
         all(facts.get(name) == value for name, value in wanted) for wanted in visible.filters

@@ -21,7 +21,7 @@ from starlette.types import Receive, Scope, Send
 from atoll.failures import Failure, ForbiddenError, InvalidError
 from atoll.http import ClientDisconnectedError
 from atoll.http.loan import LEND, Loan
-from atoll.jobs.job import Order
+from atoll.jobs.job import JobData
 from atoll.log import get_logger
 from atoll.object_store import BINARY, PART_SIZE_BYTES_MIN
 from atoll.web import Call, HttpError, Limits, ResponseBody, Route
@@ -29,7 +29,7 @@ from image.api.calls import IMAGE, caller_of, check_media_type, own_image, store
 from image.facade import Images
 from image.model import ImageRow
 from image.service import images as records
-from image.service.transfers import Carry
+from image.service.transfers import JobRunner
 from image.service.uploads import GoneError
 from image.stores.object_store import PART_SIZE_BYTES_MAX
 from storage.swift import ranges
@@ -133,39 +133,39 @@ class _Download(Response):
         async def pass_on(data: bytes | memoryview) -> None:
             await send({"type": "http.response.body", "body": data, "more_body": True})
 
-        carry: Carry = partial(self._images.data.jobs.drain, sink=pass_on)
+        run_job: JobRunner = partial(self._images.data.jobs.drain, sink=pass_on)
         if LEND in scope:
-            carry = partial(_lend, self._images, scope, self._stop - self._start)
+            run_job = partial(_lend, self._images, scope, self._stop - self._start)
         head = {"status": self.status_code, "headers": self.raw_headers}
         await send({"type": "http.response.start", **head})
         try:
             if scope["method"] != "HEAD":
-                await self._images.cache.send(self._image, self._start, self._stop, carry)
+                await self._images.cache.send(self._image, self._start, self._stop, run_job)
         except Failure as failure:
             log.warning("a download broke off", image=self._image["id"], reason=str(failure))
             raise ClientDisconnectedError(str(failure)) from failure
         await send({"type": "http.response.body"})
 
 
-async def _lend(images: Images, scope: Scope, sent_bytes: int, job: str, order: Order) -> Order:
+async def _lend(images: Images, scope: Scope, sent_bytes: int, job: str, args: JobData) -> JobData:
     """Lend the client's socket to a worker job, which sends `sent_bytes`; return its result."""
     result: dict[str, Any] = {}
 
     async def borrow(loan: Loan) -> int:
-        result.update(await images.data.jobs.run(job, order, loan))
+        result.update(await images.data.jobs.run(job, args, loan))
         return sent_bytes
 
     await scope[LEND](borrow)
     return result
 
 
-def _incoming(images: Images, call: Call[None], *media_types: str) -> tuple[Carry, Order]:
+def _incoming(images: Images, call: Call[None], *media_types: str) -> tuple[JobRunner, JobData]:
     """Return the function that delivers a request's body, and job parameters from its headers."""
     check_media_type(call, BINARY, *media_types)
     headers = call.request.headers
     size = headers.get("x-openstack-image-size") or headers.get("content-length")
     expected = {"md5": _md5(headers["content-md5"])} if "content-md5" in headers else {}
-    params: Order = {"size": _number(size, "The size") if size else None, "expected": expected}
+    params: JobData = {"size": _number(size, "The size") if size else None, "expected": expected}
     if headers["content-type"].lower().startswith(FORM):
         params = {"form": headers["content-type"], "expected": expected}
     if LEND in call.request.scope:

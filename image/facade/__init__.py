@@ -16,7 +16,7 @@ from atoll.control.agents import host_name
 from atoll.failures import ConflictError, ForbiddenError, InvalidError, NotFoundError
 from atoll.ids import new_uuid
 from atoll.jobs.client import Jobs
-from atoll.jobs.job import Order, Site
+from atoll.jobs.job import JobData, Site
 from atoll.listing import where
 from atoll.quotas import Limits
 from atoll.sealer import Sealer
@@ -233,8 +233,8 @@ class Images(TransactionRunner[Transaction]):
         if image["size"] is None or not 0 <= start <= stop <= image["size"]:
             raise InvalidError(f"Image {image_id} has no bytes {start} to {stop}.")
 
-        async def carry(_job: str, order: Order) -> Order:
-            return await self.data.jobs.run("image.relay", {**order, "name": name})
+        async def run_job(_job: str, args: JobData) -> JobData:
+            return await self.data.jobs.run("image.relay", {**args, "name": name})
 
-        await self.cache.send(image, start, stop, carry)
+        await self.cache.send(image, start, stop, run_job)
         return RELAYED, name

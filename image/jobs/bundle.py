@@ -23,7 +23,7 @@ from atoll.failures import InvalidError, NotFoundError
 from atoll.jobs.job import Sink
 from atoll.object_store import Account
 from atoll.world import Threads
-from image.jobs.ingest import Blocking, Intake
+from image.jobs.ingest import Blocking, Pipeline
 from image.stores.interface import PIECE_SIZE_BYTES, Chunks, Splitter
 
 OVERHEAD_BYTES_MAX: Final = 4 * 2**20
@@ -91,7 +91,7 @@ async def read_bundle(
 
     # gzip adds far less than a hundredth to what it cannot compress.
     size_bytes_max = bundle.size_bytes + bundle.size_bytes // 100 + 2 * OVERHEAD_BYTES_MAX
-    await Intake(threads, size_bytes_max).run(fetch, [unpack])
+    await Pipeline(threads, size_bytes_max).run(fetch, [unpack])
 
 
 def _unpack(bundle: Bundle, source: Readable, write: Callable[[bytes], object]) -> None:

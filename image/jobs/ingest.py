@@ -25,7 +25,7 @@ Consumer: TypeAlias = Callable[[Chunks], Awaitable[None]]
 
 
 @dataclass(slots=True)
-class Intake:
+class Pipeline:
     """Feeds a stream of image data to concurrent consumers, and holds its size, hashes and format.
 
     Attributes:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 
 from atoll.failures import NotFoundError, UnavailableError
-from atoll.jobs.job import Order, Sink, Site
+from atoll.jobs.job import JobData, Sink, Site
 from atoll.log import get_logger
 from image.settings import OWN_STORE
 from image.stores.loader import open_store
@@ -13,7 +13,7 @@ from image.stores.loader import open_store
 log = get_logger(part="image")
 
 
-async def read_stored(site: Site, stored: Order, start: int, stop: int, sink: Sink) -> list[str]:
+async def read_stored(site: Site, stored: JobData, start: int, stop: int, sink: Sink) -> list[str]:
     """Pass the range `start:stop` of an image to a sink; return the stores that failed.
 
     The object store verifies every block. Other stores do not, so a complete read is checked

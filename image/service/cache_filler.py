@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from atoll.failures import Failure, UnavailableError
-from atoll.jobs.job import Order
+from atoll.jobs.job import JobData
 from atoll.log import get_logger
 from atoll.reconciler import Duties, Report
 from atoll.sql.transaction import SYSTEM
@@ -18,7 +18,7 @@ from image.model import ImageRow, LocationRow
 from image.service import cache, images, locations, uploads
 from image.service.locations import State
 from image.service.transaction import Transaction
-from image.service.transfers import Carry, Data
+from image.service.transfers import Data, JobRunner
 from image.settings import CACHE, OWN_STORE
 
 DUTY: Final = "cache"
@@ -33,7 +33,7 @@ class Cache:
     data: Data
     duties: Duties
 
-    async def send(self, image: ImageRow, start: int, stop: int, carry: Carry) -> None:
+    async def send(self, image: ImageRow, start: int, stop: int, run_job: JobRunner) -> None:
         """Send a range of an image from its best location. On cancel: a part may have been sent.
 
         Raises:
@@ -43,9 +43,9 @@ class Cache:
         candidates = await data.runner.read(SYSTEM, locations.of_image, image["id"])
         candidates = [one for one in candidates if one["host"] in (None, data.host)]
         ready = data.preferred([one for one in candidates if one["state"] == State.READY])
-        order = {"stored": data.stored(image, ready), "start": start, "stop": stop}
+        args = {"stored": data.stored(image, ready), "start": start, "stop": stop}
         try:
-            failed = (await carry("image.send", order))["failed"]
+            failed = (await run_job("image.send", args))["failed"]
         except UnavailableError:
             await self.evict(image["id"])  # the cached copy may be the damaged one
             raise
@@ -86,7 +86,7 @@ class Cache:
     async def _fetch(self, entry: LocationRow) -> None:
         data = self.data
 
-        def commit(tx: Transaction, result: Order) -> None:
+        def commit(tx: Transaction, result: JobData) -> None:
             uploads.written(tx, entry["id"], State.READY, result["size"])
 
         await data.remove()  # the entries that were evicted for this one

@@ -11,7 +11,7 @@ from typing import Final
 import trio
 
 from atoll.failures import Failure, InvalidError, UnavailableError
-from atoll.jobs.job import Order
+from atoll.jobs.job import JobData
 from atoll.json_types import Json
 from atoll.log import get_logger
 from atoll.quotas import Limits
@@ -103,7 +103,7 @@ class _Import:
         self._algorithm = self._plan.algorithm or data.settings.hash_algorithm
         self._original = Original(**self._plan.original) if self._plan.original else None
         self._copied: Json = {}
-        self._result: Order = {}
+        self._result: JobData = {}
         self._staged: list[str] = []
         self._failed: dict[str, str] = {}
 
@@ -134,20 +134,20 @@ class _Import:
         size_bytes_max = self._data.settings.size_bytes_max
         return uploads.validate(image, self._result, self._algorithm, size_bytes_max)
 
-    async def _fetch(self, image: ImageRow) -> tuple[LocationRow, Order]:
+    async def _fetch(self, image: ImageRow) -> tuple[LocationRow, JobData]:
         """Fetch the image's data; return the staged location and the result of its inspection."""
         data, plan = self._data, self._plan
         if self._original:
             self._copied, source = await self._regions.find(self._original)
             image = self._regions.merge(self._original, image, self._copied)
-            order = {**data.inspection(image, self._algorithm), **source}
-            return await self._write(OWN_STORE, order, quotas.STAGE)
-        order = {**data.inspection(image, self._algorithm), "expected": plan.expected}
-        order["size_max"] = data.settings.size_bytes_max
+            args = {**data.inspection(image, self._algorithm), **source}
+            return await self._write(OWN_STORE, args, quotas.STAGE)
+        args = {**data.inspection(image, self._algorithm), "expected": plan.expected}
+        args["size_max"] = data.settings.size_bytes_max
         if plan.method == tasks.WEB:
-            return await self._write(OWN_STORE, {**order, "url": plan.url}, quotas.STAGE)
+            return await self._write(OWN_STORE, {**args, "url": plan.url}, quotas.STAGE)
         if plan.method == tasks.LOCATION:
-            result = await data.jobs.run("image.take", {**order, "url": plan.url})
+            result = await data.jobs.run("image.take", {**args, "url": plan.url})
             location = data.new_location(image["id"], plan.stores[0])
             location |= {"url": plan.url, "size": result["size"], "state": State.STAGED.value}
             await self._runner.write(SYSTEM, self._add, location, quotas.SIZE)
@@ -159,31 +159,31 @@ class _Import:
             )
             states = (State.PARTS, State.STAGED)
             await self._runner.write(SYSTEM, locations.move, location["id"], *states)
-        order["stored"] = data.stored(image | {"size": location["size"]}, [location])
-        return location, await data.jobs.run("image.take", order)
+        args["stored"] = data.stored(image | {"size": location["size"]}, [location])
+        return location, await data.jobs.run("image.take", args)
 
     async def _copy_to(self, image: ImageRow, sources: list[LocationRow], store: str) -> None:
         """Stage the image in a store, or record why that failed."""
         location = sources[0]
         try:
             if location["store"] != store:
-                order = {"stored": self._data.stored(image, sources), "size": image["size"]}
-                location, _ = await self._write(store, order, quotas.SIZE)
+                args = {"stored": self._data.stored(image, sources), "size": image["size"]}
+                location, _ = await self._write(store, args, quotas.SIZE)
             self._staged.append(location["id"])
         except UnavailableError as failure:
             self._failed[store] = f"{store}: {failure}"
             if self._plan.must_succeed or len(self._failed) == len(self._plan.stores):
                 raise UnavailableError(" ".join(self._failed.values())) from failure
 
-    async def _write(self, store: str, order: Order, quota: str) -> tuple[LocationRow, Order]:
+    async def _write(self, store: str, args: JobData, quota: str) -> tuple[LocationRow, JobData]:
         location = self._data.new_location(self._task["image_id"], store)
 
-        def commit(tx: Transaction, result: Order) -> None:
+        def commit(tx: Transaction, result: JobData) -> None:
             uploads.written(tx, location["id"], State.STAGED, result["size"])
 
         remaining = await self._runner.write(SYSTEM, self._add, location, quota)
         return location, await self._data.write(
-            location, self._data.jobs.run, order, remaining, commit
+            location, self._data.jobs.run, args, remaining, commit
         )
 
     def _add(self, tx: Transaction, location: LocationRow, quota: str) -> int:

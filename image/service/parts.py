@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from atoll.failures import ConflictError, InvalidError, TooLargeError
-from atoll.jobs.job import Order
+from atoll.jobs.job import JobData
 from atoll.json_types import Json
 from atoll.object_store import PARTS_MAX
 from atoll.sql.transaction import SYSTEM
@@ -15,7 +15,7 @@ from image.service import locations, uploads
 from image.service.images import UPLOADING
 from image.service.locations import State
 from image.service.transaction import Transaction
-from image.service.transfers import PART_SIZE_BYTES, Carry, Data
+from image.service.transfers import PART_SIZE_BYTES, Data, JobRunner
 from image.settings import OWN_STORE
 
 
@@ -70,7 +70,7 @@ class Parts:
             "missing": [number for number in _numbers(location) if number not in uploaded],
         }
 
-    async def put(self, image: ImageRow, number: int, carry: Carry, params: Order) -> None:
+    async def put(self, image: ImageRow, number: int, run_job: JobRunner, params: JobData) -> None:
         """Store a part atomically; raises InvalidError if its number, size or checksum is wrong."""
         location = await self._find(image)
         if number not in _numbers(location):
@@ -82,7 +82,7 @@ class Parts:
         states = (State.PARTS, State.PARTS)
         await self.data.runner.write(SYSTEM, locations.move, location["id"], *states)
         part = {"name": location["id"], "upload_id": location["upload_id"], "number": number}
-        await carry("image.take_part", {**params, **part, "size": size_bytes})
+        await run_job("image.take_part", {**params, **part, "size": size_bytes})
 
     async def check_whole(self, image: ImageRow) -> None:
         """Raise ConflictError unless the image is staged completely, in parts or in one piece."""

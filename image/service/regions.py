@@ -13,7 +13,7 @@ from pydantic_core import from_json
 
 from atoll.client.internal import InternalClient, ServiceError
 from atoll.failures import InvalidError
-from atoll.jobs.job import Order
+from atoll.jobs.job import JobData
 from atoll.json_types import Json
 from atoll.sealer import Sealer
 from atoll.sql.transaction import SYSTEM
@@ -66,7 +66,7 @@ class Regions:
         """Encrypt a token for storing with a task."""
         return self.sealer.seal(token.encode(), b"").hex()
 
-    async def find(self, original: Original) -> tuple[Json, Order]:
+    async def find(self, original: Original) -> tuple[Json, JobData]:
         """Return the attributes to copy, and the job parameters that fetch and verify the data.
 
         Raises:
@@ -78,17 +78,17 @@ class Regions:
             f"/v2/images/{original.image_id}",
             self.data,
         )
-        order: Order
+        args: JobData
         if url in self.own_urls:
             await self._request(original, "image", "HEAD", f"{path}/file")
             image = _read_image((await self._request(original, "image", "GET", path)).body)
             original_row = await data.runner.read(SYSTEM, images.row, original.image_id)
             ready = await data.runner.read(SYSTEM, locations.ready, [original.image_id])
-            order = {"stored": data.stored(original_row, ready)}
+            args = {"stored": data.stored(original_row, ready)}
         else:
             url = url.removesuffix("/v2") + path
-            order = {"url": f"{url}/file", "credentials": {"X-Auth-Token": self._token(original)}}
-            result = await data.jobs.run("image.fetch_text", {**order, "url": url})
+            args = {"url": f"{url}/file", "credentials": {"X-Auth-Token": self._token(original)}}
+            result = await data.jobs.run("image.fetch_text", {**args, "url": url})
             image = _read_image(result["text"])
         sums = (
             (image.get("os_hash_algo"), image.get("os_hash_value")),
@@ -96,7 +96,7 @@ class Regions:
         )
         checksum = next((f"{name}:{value}" for name, value in sums if value), "")
         copied = {key: image[key] for key in image if key in FORMATS or key.startswith(COPIED)}
-        return copied, {**order, "size": image["size"], "expected": read_checksum(checksum)}
+        return copied, {**args, "size": image["size"], "expected": read_checksum(checksum)}
 
     def merge(self, original: Original, image: ImageRow, copied: Mapping[str, Any]) -> ImageRow:
         """Return an image with copied attributes; raises a Failure if the user may not set them."""

@@ -21,7 +21,7 @@ import trio
 
 from atoll.failures import Failure, TooLargeError, UnavailableError
 from atoll.jobs.client import Jobs
-from atoll.jobs.job import Order
+from atoll.jobs.job import JobData
 from atoll.log import get_logger
 from atoll.object_store import PARTS_MAX, Account
 from atoll.quotas import Limits
@@ -47,7 +47,7 @@ RELAYED_KEEP_S: Final = 3600.0
 PART_SIZE_BYTES: Final = 32 * 2**20
 """The part size, unless a client chooses one or the image needs larger parts."""
 
-Carry: TypeAlias = Callable[[str, Order], Awaitable[Order]]
+JobRunner: TypeAlias = Callable[[str, JobData], Awaitable[JobData]]
 """Runs a job on a client's data stream, and returns the job's result."""
 
 log = get_logger(part="image")
@@ -75,7 +75,7 @@ class Data:
         """Return a location with a new id, which is not stored yet."""
         return locations.new(self.world.random.randbytes(16).hex(), image_id, store)
 
-    def inspection(self, image: ImageRow, algorithm: str) -> Order:
+    def inspection(self, image: ImageRow, algorithm: str) -> JobData:
         """Return the job parameters that compute everything that `uploads.validate` needs."""
         unpacked_max = self.settings.unpacked_bytes_max if uploads.is_disk(image) else 0
         return {"algorithms": ["md5", algorithm], "unpacked_max": unpacked_max}
@@ -85,7 +85,7 @@ class Data:
         ranks = {name: rank for rank, name in enumerate((CACHE, *self.settings.all_stores))}
         return sorted(rows, key=lambda one: ranks.get(one["store"], len(ranks)))
 
-    def stored(self, image: ImageRow, rows: Sequence[LocationRow]) -> Order:
+    def stored(self, image: ImageRow, rows: Sequence[LocationRow]) -> JobData:
         """Return the job parameters for reading an image from some locations."""
         names = [(one["store"], one["url"] or one["id"]) for one in self.preferred(rows)]
         hashed = {"algorithm": image["os_hash_algo"], "hash": image["os_hash_value"]}
@@ -115,7 +115,7 @@ class Data:
         The object store rejects a part that arrives late, because the upload has ended.
         """
 
-        async def join(name: str, job: str, order: Order) -> Order:
+        async def join(name: str, job: str, args: JobData) -> JobData:
             multipart = self.account.multipart(CONTAINER, name)
             upload_id = await multipart.begin()
             step = max(PART_SIZE_BYTES, -(-size_bytes // PARTS_MAX))
@@ -123,24 +123,26 @@ class Data:
                 await store_part(Part(name, upload_id, number, at, min(at + step, size_bytes)))
             await multipart.complete(upload_id)
             stored = {"locations": [(OWN_STORE, name)], "size": size_bytes}
-            return await self.jobs.run(job, {**order, "stored": stored})
+            return await self.jobs.run(job, {**args, "stored": stored})
 
-        async def carry(job: str, order: Order) -> Order:
-            check_size(size_bytes, order["size_max"])
-            store, name = order["target"]
+        async def run_job(job: str, args: JobData) -> JobData:
+            check_size(size_bytes, args["size_max"])
+            store, name = args["target"]
             if store == OWN_STORE:
-                return await join(name, job, {**order, "target": None})
+                return await join(name, job, {**args, "target": None})
             async with self._scratch(image_id) as name:
-                return await join(name, job, order)
+                return await join(name, job, args)
 
-        await self._receive_disk(caller, image_id, carry, size=size_bytes)
+        await self._receive_disk(caller, image_id, run_job, size=size_bytes)
 
     async def _receive_disk(
-        self, caller: Caller, image_id: str, carry: Carry, **params: object
+        self, caller: Caller, image_id: str, run_job: JobRunner, **params: object
     ) -> None:
         """Upload a disk without unpacking it, even if a guest made it look like an archive."""
         image = await self.runner.read(caller, images.get_own, image_id)
-        await self.receive(image, carry, {**params, "unpacked_max": 0}, self.settings.default_store)
+        await self.receive(
+            image, run_job, {**params, "unpacked_max": 0}, self.settings.default_store
+        )
 
     @asynccontextmanager
     async def _scratch(self, image_id: str) -> AsyncIterator[str]:
@@ -153,11 +155,13 @@ class Data:
         finally:
             await self._abandon(location)
 
-    async def receive(self, image: ImageRow, carry: Carry, params: Order, store: str) -> None:
+    async def receive(
+        self, image: ImageRow, run_job: JobRunner, params: JobData, store: str
+    ) -> None:
         """Upload a queued image's data to a store. On cancel: the image is queued again.
 
         Args:
-            carry: delivers the data.
+            run_job: delivers the data.
             params: further job parameters, such as the announced size.
 
         Raises:
@@ -168,7 +172,7 @@ class Data:
         location, algorithm = self.new_location(image["id"], store), self.settings.hash_algorithm
         limits = await self.limits(image["owner"])
 
-        def commit(tx: Transaction, result: Order) -> None:
+        def commit(tx: Transaction, result: JobData) -> None:
             uploads.written(tx, location["id"], State.READY, result["size"])
             quotas.check(tx, limits, image["owner"], quotas.SIZE)
             present = images.row(tx, image["id"])
@@ -176,29 +180,29 @@ class Data:
             uploads.activate(tx, image["id"], columns)
 
         remaining = await self.runner.write(SYSTEM, uploads.claim, location, SAVING, limits)
-        order = {**self.inspection(image, algorithm), **params}
-        await self.write(location, carry, order, remaining, commit)
+        args = {**self.inspection(image, algorithm), **params}
+        await self.write(location, run_job, args, remaining, commit)
 
-    async def stage(self, image: ImageRow, carry: Carry, params: Order) -> None:
+    async def stage(self, image: ImageRow, run_job: JobRunner, params: JobData) -> None:
         """Stage an image's data for an import, which will inspect it; see `receive`."""
         location = self.new_location(image["id"], OWN_STORE)
         limits = await self.limits(image["owner"])
 
-        def commit(tx: Transaction, result: Order) -> None:
+        def commit(tx: Transaction, result: JobData) -> None:
             uploads.written(tx, location["id"], State.STAGED, result["size"])
             quotas.check(tx, limits, image["owner"], quotas.STAGE)
 
         remaining = await self.runner.write(SYSTEM, uploads.claim, location, UPLOADING, limits)
-        await self.write(location, carry, params, remaining, commit)
+        await self.write(location, run_job, params, remaining, commit)
 
     async def write(
         self,
         location: LocationRow,
-        carry: Carry,
-        order: Order,
+        run_job: JobRunner,
+        args: JobData,
         quota_bytes: int,
-        commit: Callable[[Transaction, Order], None],
-    ) -> Order:
+        commit: Callable[[Transaction, JobData], None],
+    ) -> JobData:
         """Fill a location in the state `WRITING`, then run `commit` in a transaction.
 
         On cancel, and after an error: the location is deleted.
@@ -207,8 +211,8 @@ class Data:
         size_max = min(quota_bytes, self.settings.size_bytes_max)
         async with self.undoing(location):
             async with self._writing(location):
-                result = await carry(
-                    "image.take", {**order, "target": target, "size_max": size_max}
+                result = await run_job(
+                    "image.take", {**args, "target": target, "size_max": size_max}
                 )
             await self.runner.write(SYSTEM, commit, result)
         return result
@@ -271,8 +275,8 @@ class Data:
 
     async def _remove(self, location: LocationRow) -> None:
         with trio.move_on_after(CLEANUP_DEADLINE_S) as scope:
-            order = {"store": location["store"], "name": location["id"]}
-            await self.jobs.run("image.remove", order)
+            args = {"store": location["store"], "name": location["id"]}
+            await self.jobs.run("image.remove", args)
         if scope.cancelled_caught:
             raise UnavailableError("The store does not respond.")
         await self.runner.write(SYSTEM, locations.forget, location["id"])

@@ -169,7 +169,7 @@ class Web:
             before = download.position
             try:
                 answer = await self._get(url, download, {} if redirects else credentials or {})
-            except _EnoughError:
+            except _RangeCompleteError:
                 return
             except HttpFailedError as error:
                 resumptions += 1
@@ -201,7 +201,7 @@ def _follow(url: str, location: str) -> str:
         raise RefusedAddressError("A redirect", "it is malformed") from error
 
 
-class _EnoughError(Exception):
+class _RangeCompleteError(Exception):
     """The requested range is complete, although the server sends more."""
 
 
@@ -235,7 +235,7 @@ class _Download:
         await self._sink(data)
         self.position += len(data)
         if self.position == self._stop:
-            raise _EnoughError
+            raise _RangeCompleteError
 
     def _known_bytes(self, answer: HttpAnswer) -> int:
         version = answer.headers.get("etag") or answer.headers.get("last-modified", "")

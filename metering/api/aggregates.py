@@ -20,7 +20,7 @@ from metering.measures.budget import Budget
 from metering.measures.expressions import AGGREGATED, Grid, parse, references_of
 from metering.model import ResourceRow
 from metering.service import aggregates, metrics
-from metering.service.aggregates import Filling, Operand
+from metering.service.aggregates import FillPolicy, Operand
 from metering.service.transaction import Transaction
 
 GROUPED: Final = ("id", "type", "project_id", "user_id", "original_resource_id")
@@ -144,7 +144,7 @@ def _attribute(row: ResourceRow, name: str) -> Any:
     return row["attributes"][name]
 
 
-def _filling(call: Call[Any]) -> Filling:
+def _filling(call: Call[Any]) -> FillPolicy:
     """Parse the query parameters `fill` and `needed_overlap`, or raise `InvalidError`."""
     query = call.query
     fill, overlap = query.get("fill"), query.get("needed_overlap")
@@ -155,7 +155,7 @@ def _filling(call: Call[Any]) -> Filling:
         raise InvalidError("fill must be a number or null, and needed_overlap a number.") from error
     if not 0 <= needed <= 100:
         raise InvalidError("needed_overlap must be a percentage, from 0 to 100.")
-    return Filling(fill=value, needed_overlap=needed)
+    return FillPolicy(fill=value, needed_overlap=needed)
 
 
 _READ = "metering:aggregate_measures"

@@ -38,7 +38,7 @@ class Operand:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Filling:
+class FillPolicy:
     """How to treat timestamps that some of the series lack.
 
     Attributes:
@@ -56,7 +56,7 @@ def compute(
     tree: Any,
     operands: Sequence[Operand],
     period: Period,
-    filling: Filling,
+    filling: FillPolicy,
     budget: Budget,
 ) -> list[Grid]:
     """Evaluate an expression at each granularity that all of its metrics have.
@@ -180,7 +180,7 @@ def _align(
     operands: Sequence[Operand],
     length_s: int,
     period: Period,
-    filling: Filling,
+    filling: FillPolicy,
     budget: Budget,
 ) -> Grid:
     """Align series to common timestamps, and fill the gaps."""

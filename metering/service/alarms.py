@@ -21,7 +21,7 @@ from metering.errors import AlarmNotFoundError
 from metering.measures.budget import Budget
 from metering.model import AlarmRow
 from metering.service import aggregates, metrics, resources, series
-from metering.service.aggregates import Filling, Operand
+from metering.service.aggregates import FillPolicy, Operand
 from metering.service.alarm_rules import (
     RULES,
     UNKNOWN,
@@ -236,7 +236,7 @@ def _values(tx: Transaction, rule: Threshold, budget: Budget) -> list[float]:
     if not operands:
         return []
     tree = ["aggregate", method, ["metric", *map(list, selectors)]]
-    filling = Filling(needed_overlap=0.0)
+    filling = FillPolicy(needed_overlap=0.0)
     (grid,) = aggregates.compute(tx, tree, operands, period, filling, budget)
     return [row[0] for row in grid.rows]
 

@@ -16,7 +16,7 @@ from atoll.errors import RefusedError
 from atoll.roles import RoleContext
 from net.agent.agent import Agent
 from net.agent.tap_server import hand_out_taps
-from net.preflight import lack_of_programs
+from net.preflight import check_programs
 from net.protocol.host_names import run_folder
 from net.protocol.taps import taps_socket
 from net.settings import NetSettings, parse_physical
@@ -36,8 +36,8 @@ def prepare(cloud: str, settings: NetSettings, address: str | None) -> Host:
 
     prepare_kernel()
     host = Host(cloud, settings, ip_address(address) if address else None)
-    if lack := lack_of_programs(host.plugin.programs):
-        raise RefusedError(lack)
+    if problem := check_programs(host.plugin.programs):
+        raise RefusedError(problem)
     return host
 
 

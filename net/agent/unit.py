@@ -20,7 +20,7 @@ from atoll.roles import RoleContext
 from atoll.supervisor.lock import HeldError, Lock
 from atoll.world import World
 from net.agent.process import main
-from net.preflight import lack_of_programs
+from net.preflight import check_programs
 from net.protocol.host_names import run_folder, unit_lock
 
 NAME = "net"
@@ -55,8 +55,8 @@ def run_unit(data: Path, config: Config, world: World) -> None:
         raise OperatorError(f"{data}: there is no cloud yet; start it first: atoll up")
     if os.geteuid():
         raise OperatorError("only root can create networks")
-    if lack := lack_of_programs():
-        raise OperatorError(lack)
+    if problem := check_programs():
+        raise OperatorError(problem)
     os.umask(0o022)  # other users read the lock to detect the agent
     log.configure(config[LogSettings], NAME, world.clock)
     run_folder(cluster.cluster_id).mkdir(parents=True, exist_ok=True)

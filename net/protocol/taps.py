@@ -67,7 +67,7 @@ async def take_tap(path: Path, port_id: str, *, deadline_s: float) -> Tap:
     return Tap(fd, response["mac"], response["mtu"])
 
 
-async def ask_to_withdraw(path: Path) -> None:
+async def request_teardown(path: Path) -> None:
     """Ask the agent to remove the cloud's networks from this machine. On cancel: it may do so.
 
     Raises:

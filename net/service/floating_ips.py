@@ -12,10 +12,10 @@ from atoll.usage import Usage, tell_usage
 from net import model
 from net.errors import (
     BadRequest,
+    ExternalNetworkUnreachable,
     FloatingInUse,
     FloatingIPNotFound,
     FloatingTaken,
-    NoWayOut,
 )
 from net.model.rows import FixedIp, FloatingIpRow, ForwardingRow, PortRow
 from net.service import addresses
@@ -143,7 +143,7 @@ def resolve_target(
     fixed = _fixed(tx, PORTS.get_owned(tx, port_id), address)
     router_id = _router_between(tx, row["floating_network_id"], fixed["subnet_id"])
     if router_id is None:
-        raise NoWayOut(row["floating_network_id"], fixed["subnet_id"], port_id)
+        raise ExternalNetworkUnreachable(row["floating_network_id"], fixed["subnet_id"], port_id)
     return fixed["ip_address"], router_id
 
 

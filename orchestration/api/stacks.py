@@ -228,7 +228,7 @@ async def get_stack(state: Orchestration, call: Call[None]) -> ResponseBody:
     """Show a stack."""
     stack = await find_stack(state, call)
     definition = await definition_or_none(state, stack)
-    outputs = views.outputs_of(definition, *await state.read(stacks.shown_outputs_of, stack))
+    outputs = views.outputs_of(definition, *await state.read(stacks.output_views, stack))
     return {"stack": views.details(call, stack, definition, outputs)}
 
 
@@ -358,7 +358,7 @@ async def act_on_stack(state: Orchestration, call: Call[Actions]) -> ResponseBod
 async def get_outputs(state: Orchestration, call: Call[None]) -> ResponseBody:
     """List the outputs of a stack."""
     stack = await find_stack(state, call)
-    values, errors = await state.read(stacks.shown_outputs_of, stack)
+    values, errors = await state.read(stacks.output_views, stack)
     outputs = views.outputs_of(await definition_or_none(state, stack), values, errors)
     return {"outputs": [{k: v for k, v in one.items() if k != "output_value"} for one in outputs]}
 
@@ -366,7 +366,7 @@ async def get_outputs(state: Orchestration, call: Call[None]) -> ResponseBody:
 async def get_output(state: Orchestration, call: Call[None]) -> ResponseBody:
     """Show an output of a stack."""
     stack, name = await find_stack(state, call), call.path["output_key"]
-    values, errors = await state.read(stacks.shown_outputs_of, stack)
+    values, errors = await state.read(stacks.output_views, stack)
     if name not in values:
         raise NotFound(f"Specified output key {name} not found.")
     (output,) = views.outputs_of(

@@ -76,7 +76,7 @@ async def _details(account: Account, stack: StackRow) -> dict[str, Any]:
             for name, entry in definition.outputs().items()
         }
     entries = []
-    values, _ = await account.state.read(stacks.shown_outputs_of, stack)
+    values, _ = await account.state.read(stacks.output_views, stack)
     for name, value in values.items():
         about, export = outputs.get(name, ("", ""))
         entry = {"OutputKey": name, "OutputValue": as_text(value)}
@@ -283,7 +283,7 @@ async def list_exports(account: Account, _params: Nothing) -> ActionResult:
         for stack in transaction.rows(select(*SUMMARY).where(mine), StackSummaryRow):
             if not stack["exports"]:
                 continue
-            values, _ = stacks.shown_outputs_of(transaction, transaction.get(table, stack["id"]))
+            values, _ = stacks.output_views(transaction, transaction.get(table, stack["id"]))
             for name, output in stack["exports"].items():
                 value = as_text(values.get(output))
                 entries.append({"ExportingStackId": stack_arn(stack), "Name": name, "Value": value})

@@ -235,7 +235,7 @@ def exports(tx: Transaction, project_id: str) -> dict[str, Any]:
     return exported
 
 
-def shown_outputs_of(tx: Transaction, stack: StackRow) -> tuple[dict[str, Any], dict[str, str]]:
+def output_views(tx: Transaction, stack: StackRow) -> tuple[dict[str, Any], dict[str, str]]:
     """Return a stack's outputs and their errors for an API response.
 
     A top-level stack's outputs are how a template publishes a value, even a hidden one. A nested

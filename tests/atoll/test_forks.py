@@ -11,7 +11,7 @@ import trio
 
 from atoll.config import load_config
 from atoll.data_folder import DataFolder
-from atoll.role import Order
+from atoll.role import LaunchSpec
 from atoll.roles import EXIT_REFUSED
 from atoll.supervisor.channel import Channel, pair
 from atoll.supervisor.forks import ForkedProcess, fork, forking
@@ -40,8 +40,10 @@ async def begin(where: Path, root: Path, role: str) -> tuple[ForkedProcess, Chan
     ours, theirs = pair()
     config_fd = os.memfd_create("config")
     os.write(config_fd, load_config().dump())
-    order = Order(role, f"{role}-0", 0, root, "tests.atoll.toy_cloud", config_fd, theirs.fileno())
-    process = await fork(where, order)
+    spec = LaunchSpec(
+        role, f"{role}-0", 0, root, "tests.atoll.toy_cloud", config_fd, theirs.fileno()
+    )
+    process = await fork(where, spec)
     theirs.close()
     os.close(config_fd)
     channel = Channel(ours)
@@ -96,6 +98,6 @@ async def test_a_child_that_stops_at_once_holds_up_no_order_for_ever(tmp_path, m
 
 
 async def test_nobody_to_fork_is_told_at_once(tmp_path: Path) -> None:
-    order = Order("disk", "disk-0", 0, tmp_path, "tests.atoll.toy_cloud", 0, 0)
+    spec = LaunchSpec("disk", "disk-0", 0, tmp_path, "tests.atoll.toy_cloud", 0, 0)
     with pytest.raises(OSError, match="No such file"):
-        await fork(tmp_path / "nobody", order)
+        await fork(tmp_path / "nobody", spec)

@@ -8,7 +8,15 @@ import pytest
 from atoll.config import SupervisorSettings
 from atoll.invariant import InvariantError
 from atoll.roles import EXIT_REFUSED
-from atoll.supervisor.policy import ALIVE, OVER, Life, Phase, Signs, Wait, restart_delay_s
+from atoll.supervisor.policy import (
+    ALIVE,
+    OVER,
+    InstanceState,
+    Liveness,
+    Phase,
+    Wait,
+    restart_delay_s,
+)
 
 SETTINGS = SupervisorSettings(
     restart_delay_s_min=1.0, restart_delay_s_max=5.0, stable_s=10.0, silence_s_max=30.0
@@ -16,7 +24,7 @@ SETTINGS = SupervisorSettings(
 EVENTS = ("time", "start", "ready", "crash", "return", "refuse", "stop", "end")
 
 
-def step(life: Life, event: str, now_s: float) -> Life | None:
+def step(life: InstanceState, event: str, now_s: float) -> InstanceState | None:
     """Return the life after an event, or None where the event cannot happen."""
     match event:
         case "time":
@@ -33,7 +41,7 @@ def step(life: Life, event: str, now_s: float) -> Life | None:
     return life.exited(now_s, code, stopping=event == "stop", settings=SETTINGS)
 
 
-def check_step(before: Life, event: str, now_s: float, after: Life) -> None:
+def check_step(before: InstanceState, event: str, now_s: float, after: InstanceState) -> None:
     assert after.deaths == before.deaths + (event in ("crash", "return"))
     assert after.deaths_in_row <= after.deaths
     assert after.tried or not before.tried
@@ -57,7 +65,7 @@ def check_step(before: Life, event: str, now_s: float, after: Life) -> None:
 @pytest.mark.slow
 def test_every_sequence_of_seven_events() -> None:
     reached = set()
-    frontier = [(Life.begin(0.0), 0.0)]
+    frontier = [(InstanceState.begin(0.0), 0.0)]
     for _ in range(7):
         grown = {}
         for (life, now_s), event in itertools.product(frontier, EVENTS):
@@ -86,13 +94,13 @@ def test_cap_below_the_first_delay_is_the_first_delay() -> None:
 
 def test_only_a_waiting_life_is_started() -> None:
     with pytest.raises(InvariantError):
-        Life.begin(0.0).started(0.0).started(1.0)
+        InstanceState.begin(0.0).started(0.0).started(1.0)
     with pytest.raises(InvariantError):
-        Life.begin(0.0).exited(1.0, 0, stopping=False, settings=SETTINGS)
+        InstanceState.begin(0.0).exited(1.0, 0, stopping=False, settings=SETTINGS)
 
 
 def test_signs_of_life() -> None:
-    signs = Signs(started_s=0.0, heard_s=0.0)
+    signs = Liveness(started_s=0.0, heard_s=0.0)
     assert signs.kill_reason(29.9, SETTINGS) is None
     assert signs.kill_reason(30.0, SETTINGS) == "said nothing for 30 s"
     signs = signs.heard(25.0)
@@ -102,7 +110,7 @@ def test_signs_of_life() -> None:
 
 def test_ready_deadline_counts_from_being_let_in() -> None:
     settings = SupervisorSettings(ready_deadline_s=5.0, silence_s_max=3600)
-    waiting = Signs(started_s=0.0, heard_s=0.0)
+    waiting = Liveness(started_s=0.0, heard_s=0.0)
     assert waiting.kill_reason(1000.0, settings) is None
     inside = waiting.let_in(100.0)
     assert inside.kill_reason(104.9, settings) is None
@@ -112,9 +120,9 @@ def test_ready_deadline_counts_from_being_let_in() -> None:
 
 def test_process_that_waits_for_a_disk_all_the_time_is_held() -> None:
     settings = SupervisorSettings(hang_s_max=4.0)
-    silent = Signs(started_s=0.0, heard_s=10.0)
-    assert not silent.may_be_held(11.9, settings)
-    assert silent.may_be_held(12.0, settings)
+    silent = Liveness(started_s=0.0, heard_s=10.0)
+    assert not silent.may_be_hung(11.9, settings)
+    assert silent.may_be_hung(12.0, settings)
     one, next_one = frozenset((Wait(7, 1),)), frozenset((Wait(7, 2),))
     held = silent.seen(12.0, one).seen(13.0, one | next_one)
     assert held.kill_reason(13.9, settings) is None
@@ -125,4 +133,6 @@ def test_process_that_waits_for_a_disk_all_the_time_is_held() -> None:
 
 
 def test_nobody_looks_for_hangs_where_none_is_to_be_found() -> None:
-    assert not Signs(started_s=0.0, heard_s=0.0).may_be_held(1e9, SupervisorSettings(hang_s_max=0))
+    assert not Liveness(started_s=0.0, heard_s=0.0).may_be_hung(
+        1e9, SupervisorSettings(hang_s_max=0)
+    )

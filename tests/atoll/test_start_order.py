@@ -20,7 +20,7 @@ from atoll.supervisor.order import (
     may_enter,
     may_stop,
 )
-from atoll.supervisor.policy import OVER, Life, Phase
+from atoll.supervisor.policy import OVER, InstanceState, Phase
 
 SETTINGS = SupervisorSettings()
 CLOUD = [
@@ -31,8 +31,8 @@ CLOUD = [
 ]
 
 
-def life_in(phase: Phase, *, tried: bool = True) -> Life:
-    life = Life.begin(0.0)
+def life_in(phase: Phase, *, tried: bool = True) -> InstanceState:
+    life = InstanceState.begin(0.0)
     if phase is Phase.WAITING:
         if tried:
             life = life.started(0.0).exited(0.0, 1, stopping=False, settings=SETTINGS)
@@ -48,7 +48,7 @@ def life_in(phase: Phase, *, tried: bool = True) -> Life:
     return life
 
 
-def lives(phases: tuple[Phase, ...]) -> dict[str, Life]:
+def lives(phases: tuple[Phase, ...]) -> dict[str, InstanceState]:
     return {one.name: life_in(phase) for one, phase in zip(CLOUD, phases, strict=True)}
 
 
@@ -102,7 +102,7 @@ def test_a_role_is_hopeless_when_all_of_it_keep_dying() -> None:
     now = lives((Phase.RUNNING,) * 4)
     for name in ("disk-0", "disk-1"):
         assert hopeless_role(CLOUD, now) is None
-        life = Life.begin(0.0)
+        life = InstanceState.begin(0.0)
         for _ in range(START_DEATHS_MAX):
             assert hopeless_role(CLOUD, {**now, name: life}) is None
             life = life.started(0.0).exited(0.0, 1, stopping=False, settings=SETTINGS)
@@ -112,7 +112,7 @@ def test_a_role_is_hopeless_when_all_of_it_keep_dying() -> None:
 
 @given(st.permutations(CLOUD))
 def test_whatever_the_order_everything_stops(shuffled: list[RoleInstance]) -> None:
-    now: Mapping[str, Life] = lives((Phase.RUNNING,) * 4)
+    now: Mapping[str, InstanceState] = lives((Phase.RUNNING,) * 4)
     stopped: list[str] = []
     while len(stopped) < len(CLOUD):
         ready = [

@@ -17,7 +17,7 @@ from atoll.config import SupervisorSettings
 from atoll.metrics import exposition
 from atoll.roles import RoleInstance
 from atoll.supervisor.channel import Channel, pair
-from atoll.supervisor.child import Child, Surroundings
+from atoll.supervisor.child import Child, ChildContext
 from atoll.supervisor.policy import Phase
 from atoll.supervisor.sockets import ListeningAddress
 from atoll.world import real_world
@@ -200,7 +200,7 @@ async def test_work_goes_on_though_a_killed_process_does_not_die(
 
     ours, theirs = pair()
 
-    async def spawn(_: Surroundings) -> tuple[StuckProcess, Channel]:
+    async def spawn(_: ChildContext) -> tuple[StuckProcess, Channel]:
         return StuckProcess(), Channel(ours)
 
     class TrioClock:
@@ -211,7 +211,7 @@ async def test_work_goes_on_though_a_killed_process_does_not_die(
     child = Child(instance, [], SupervisorSettings(), TrioClock(), lambda: None)  # type: ignore[arg-type]
     monkeypatch.setattr(child, "_spawn", spawn)
     with theirs, trio.move_on_after(3600) as waited:
-        await child.run_once(Surroundings(Path(), "", 0))
+        await child.run_once(ChildContext(Path(), "", 0))
     assert waited.cancelled_caught is is_sole
     assert child.life.tried
     assert (child.life.phase is Phase.WAITING) is not is_sole

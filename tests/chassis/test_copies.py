@@ -9,11 +9,11 @@ from threading import Event, Thread
 import pytest
 import trio
 
-from atoll.control.backups.duty import Copying
-from atoll.control.backups.repository import COPIES, PIECE_SIZE_BYTES, PIECES, Shelf
+from atoll.control.backups.duty import BackupDuty
+from atoll.control.backups.repository import COPIES, PIECE_SIZE_BYTES, PIECES, Repository
 from atoll.control.backups.retention import DAY_S, HOUR_S, superfluous
 from atoll.control.backups.snapshot import fingerprint, take_snapshot
-from atoll.control.location import Home, Homes
+from atoll.control.location import Home, LocationRecords
 from atoll.failures import NotFoundError
 from atoll.object_store import OpenObject, StoredObject
 from atoll.sealer import UnsealError
@@ -119,23 +119,23 @@ async def test_a_copy_costs_what_has_changed(tmp_path: Path) -> None:
     (file,) = make_files(tmp_path / "sql", "a.sqlite")
     fill(file, 1500)
     account, world = MemoryAccount(), real_world()
-    shelf = Shelf(account, SECRET, world)  # type: ignore[arg-type]
+    repository = Repository(account, SECRET, world)  # type: ignore[arg-type]
     copy = tmp_path / "copy"
     copy.mkdir()
     take_snapshot([file], copy)
-    first = await shelf.put(copy, 1, 30)
+    first = await repository.put(copy, 1, 30)
     assert len(first.pieces) == -(-(copy / file.name).stat().st_size // PIECE_SIZE_BYTES) > 4
     fill(file, 1)
     take_snapshot([file], copy)
-    second = await shelf.put(copy, 1, 30)
+    second = await repository.put(copy, 1, 30)
     assert 0 < len(second.pieces - first.pieces) <= 2
     assert account.count(PIECES) == len(second.pieces | first.pieces)
 
     back = tmp_path / "back"
     back.mkdir()
-    await shelf.bring(second, back)
+    await repository.bring(second, back)
     assert (back / file.name).read_bytes() == (copy / file.name).read_bytes()
-    stranger = Shelf(account, bytes(31) + b"x", world)  # type: ignore[arg-type]
+    stranger = Repository(account, bytes(31) + b"x", world)  # type: ignore[arg-type]
     with pytest.raises(UnsealError):
         await stranger.bring(second, back)
 
@@ -143,15 +143,15 @@ async def test_a_copy_costs_what_has_changed(tmp_path: Path) -> None:
 async def test_what_no_copy_needs_goes(tmp_path: Path) -> None:
     (file,) = make_files(tmp_path / "sql", "a.sqlite")
     account, world = MemoryAccount(), real_world()
-    shelf = Shelf(account, SECRET, world)  # type: ignore[arg-type]
+    repository = Repository(account, SECRET, world)  # type: ignore[arg-type]
     account.objects[PIECES, "left"] = b"by a crash"
-    old = await shelf.put(file.parent, 1, 30)
+    old = await repository.put(file.parent, 1, 30)
     long_ago = account.objects.pop((COPIES, old.name)).replace(
         str(old.time_ms).encode(), str(old.time_ms - 40 * DAY_S * 1000).encode()
     )
     account.objects[COPIES, f"{1:012}-{old.time_ms - 40 * DAY_S * 1000:015}"] = long_ago
     fill(file, 10)
-    new = await Shelf(account, SECRET, world).put(file.parent, 1, 30)  # type: ignore[arg-type]
+    new = await Repository(account, SECRET, world).put(file.parent, 1, 30)  # type: ignore[arg-type]
     assert account.count(COPIES) == 1
     assert {name for where, name in account.objects if where == PIECES} == new.pieces
 
@@ -162,16 +162,18 @@ async def test_the_duty_copies_changes_and_leaves_when_it_is_superseded(
 ) -> None:
     (file,) = make_files(tmp_path / "sql", "a.sqlite")
     account, world = MemoryAccount(), real_world()
-    homes = Homes(account)  # type: ignore[arg-type]
-    shelf = Shelf(account, SECRET, world)  # type: ignore[arg-type]
+    homes = LocationRecords(account)  # type: ignore[arg-type]
+    repository = Repository(account, SECRET, world)  # type: ignore[arg-type]
     left = []
 
     async def leave(home: Home) -> None:
         left.append(home)
 
     here = Home(5, "http://here:5000")
-    stray = Copying(world, tmp_path, shelf, homes, Home(9, "http://stray:5000"), True, 30, leave)
-    copying = Copying(world, tmp_path, shelf, homes, here, False, 30, leave)
+    stray = BackupDuty(
+        world, tmp_path, repository, homes, Home(9, "http://stray:5000"), True, 30, leave
+    )
+    copying = BackupDuty(world, tmp_path, repository, homes, here, False, 30, leave)
     assert (await copying.run_once())["files"] == 1
     assert await homes.newest() == here
     assert await stray.run_once() == {"is_stray": True}, "it was started by mistake"

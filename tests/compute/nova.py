@@ -23,7 +23,7 @@ from atoll.world import World, real_world
 from compute.agent.agent import Agent
 from compute.agent.listener import HostListener
 from compute.agent.sync import DesiredState
-from compute.api.service import service
+from compute.declaration import service
 from compute.driver.interface import Driver
 from compute.facade import Clients, Compute
 from tests.chassis.asgi_client import Answer, ask

@@ -25,7 +25,7 @@ class Wired:
 
 @pytest.fixture
 async def wired(tmp_path: Path) -> AsyncIterator[Wired]:
-    async with neutron(tmp_path, lack="only the API is tried here") as cloud:
+    async with neutron(tmp_path, problem="only the API is tried here") as cloud:
         network = await cloud.alice.make("network", name="inside")
         subnet = {"network_id": network["id"], "ip_version": 4, "cidr": "10.1.0.0/24"}
         await cloud.alice.make("subnet", **subnet)

@@ -9,8 +9,8 @@ from urllib.parse import quote, urlencode
 import pytest
 
 from compute.api import proxies
-from compute.api.service import ROUTES
 from compute.api.versions import MICROVERSIONS
+from compute.declaration import ROUTES
 from tests.compute.nova import Nova, nova
 from tests.services.refusals import NOTHING, example
 

@@ -13,6 +13,6 @@ def test_it_is_never_forked_from_the_shared_process(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("os.geteuid", lambda: 0)
-    monkeypatch.setattr(bootstrap, "lack_of_networks", lambda _data, _world: "")
+    monkeypatch.setattr(bootstrap, "check_networking", lambda _data, _world: "")
     (agent,) = bootstrap.prepare(Config(), tmp_path, real_world()).instances
     assert agent.is_fresh

@@ -10,7 +10,7 @@ from sqlalchemy import Connection
 from atoll.listing import Filter, Page
 from identity.driver.interface import Directory, DirectoryError
 from identity.driver.ldap import directory as ldap_directory
-from identity.driver.query import ALL, Cut, where
+from identity.driver.query import ALL, Truncated, where
 from tests.identity.remote_people import DOMAIN, new_tables, remote_people
 from tests.identity.slapd import OPTIONS, SUFFIX, WINDOWS, entry, group, slapd, user
 
@@ -185,7 +185,7 @@ def test_the_server_looks_for_names(
             with patch.object(ldap_directory, "ENTRIES_MAX", 2):
                 found = directory.users(page)
                 assert [one.name for one in found] == names
-                assert not isinstance(found, Cut)
+                assert not isinstance(found, Truncated)
 
 
 def test_a_listing_that_is_too_long_is_cut(url: str, tables: Connection) -> None:
@@ -194,7 +194,7 @@ def test_a_listing_that_is_too_long_is_cut(url: str, tables: Connection) -> None
         patch.object(ldap_directory, "ENTRIES_MAX", 3),
     ):
         found = directory.users(ALL)
-        assert (len(found), isinstance(found, Cut)) == (3, True)
+        assert (len(found), isinstance(found, Truncated)) == (3, True)
         assert [one.name for one in directory.users(where(name="dan"))] == ["dan"]
 
 
@@ -208,7 +208,7 @@ def test_a_server_that_tells_no_more(tables: Connection) -> None:
         remote_people(tables, {**OPTIONS, **reader, "url": url}) as directory,
     ):
         found = directory.users(ALL)
-        assert (len(found), isinstance(found, Cut)) == (5, True)
+        assert (len(found), isinstance(found, Truncated)) == (5, True)
         last = directory.user_named(DOMAIN, "u11")
         assert last is not None
         (everybody,) = directory.groups(ALL)

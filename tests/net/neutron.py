@@ -200,13 +200,13 @@ async def _believe(_net: Net, request: Request, _kind: str) -> Caller:
 
 
 @asynccontextmanager
-async def neutron(data: Path, lack: str = "", database_url: str = "") -> AsyncIterator[Neutron]:
+async def neutron(data: Path, problem: str = "", database_url: str = "") -> AsyncIterator[Neutron]:
     """Have networks without any host."""
     limits, found = Limits(), []
 
     @asynccontextmanager
     async def opened(context: ServiceContext) -> AsyncIterator[Net]:
-        net = Net(CLOUD, bytes(32), context, limits, lack)  # type: ignore[arg-type]
+        net = Net(CLOUD, bytes(32), context, limits, problem)  # type: ignore[arg-type]
         found.append(net)
         yield net
 

@@ -100,3 +100,11 @@ def test_errors_whose_type_clients_see_state_their_wire_name(module):
 def test_the_store_signs_and_speaks_the_query_protocol_through_atoll_aws():
     pattern = r'aws4_request|b"AWS4" \+|"(ResponseMetadata|ErrorResponse)"'
     assert [one.name for one in sources("storage/s3") if re.search(pattern, one.text)] == []
+
+
+def test_services_are_assembled_in_their_declarations():
+    assembly = re.compile(r"\bService\(\s+kind=")
+    services = sources(*(name for name in SERVICES if name != "dashboard"))
+    names = [source.name for source in services if assembly.search(source.text)]
+    assert "compute/declaration.py" in names
+    assert [name for name in names if not name.endswith("/declaration.py")] == []

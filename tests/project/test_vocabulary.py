@@ -5,7 +5,7 @@ import re
 from collections import Counter
 
 from tests.project.source_tree import LAYERS, ROOT, sources
-from tests.project.test_service_shape import only_forwards
+from tests.project.test_service_shape import SERVICES, only_forwards
 
 RETIRED_MODULES = {
     "compute": """
@@ -13,7 +13,7 @@ RETIRED_MODULES = {
         service/documents service/metered service/fleet/hearing service/fleet/placing
         placement/choosing agent/following agent/answers agent/door agent/moving agent/place
         driver/choosing driver/stationary driver/qemu/growing metadata/answering ec2/sight
-        ec2/places ec2/absent
+        ec2/places ec2/absent api/service api/fleet/__init__
     """,
     "compute/service/sagas": """
         building removing plugging running
@@ -60,6 +60,10 @@ RETIRED_NAMES = re.compile(
     r"|(\w*_)?(work|told|said|asker|neighbours|bury|blame|complaints?|troubles)(_\w*)?"
 )
 RETIRED_NAMES_MAX = 100
+REMOVED_NAMES = re.compile(
+    r"_?(Order|NoWayOut|Letter|Parcel|Shelf|Errand|Intake|Tripwire|Surroundings|StrangerError)"
+    r"|lacks?|lack_of_\w+"
+)
 ARP = "net/agent/", "net/plugins/"
 """Here `neighbours` is the kernel's own term."""
 
@@ -92,6 +96,17 @@ def test_retired_names_are_rare():
         and not ("neighbours" in name and source.name.startswith(ARP))
     )
     assert uses.total() <= RETIRED_NAMES_MAX, uses
+
+
+def test_removed_names_do_not_return():
+    """None of them was released, so none needs an alias."""
+    uses = {
+        f"{source.name}: {name}"
+        for source in sources("atoll", *SERVICES)
+        for name in identifiers(source)
+        if REMOVED_NAMES.fullmatch(name)
+    }
+    assert not uses
 
 
 def test_descriptions_of_arguments_say_more_than_their_names():

@@ -15,7 +15,7 @@ from volume.agent.agent import Agent
 from volume.driver.files.driver import FilesDriver
 from volume.driver.interface import Driver
 from volume.driver.store import StoreDriver
-from volume.preflight import lack_of_programs
+from volume.preflight import check_programs
 from volume.settings import VolumeSettings
 
 FOLDER = "volume"
@@ -34,8 +34,8 @@ async def main(context: RoleContext) -> None:
     cluster, settings = read_cluster(world.disk, data), config[VolumeSettings]
     if cluster is None:
         raise RefusedError(f"{data}: there is no cloud here")
-    if lack := lack_of_programs():
-        raise RefusedError(lack)
+    if problem := check_programs():
+        raise RefusedError(problem)
     folder = data / FOLDER
     world.disk.make_folder(folder)
     disks = Path(settings.folder or folder).absolute()

@@ -12,7 +12,7 @@ from typing import Any
 
 from atoll.failures import InvalidError
 from volume import model
-from volume.errors import StateError, UnfitTypeError
+from volume.errors import StateError, UnmatchedTypeError
 from volume.model import GroupRow, GroupSnapshotRow, VolumeRow, group_snapshots, groups
 from volume.protocol import CloneTogether, Delete
 from volume.service import backends, snapshots, tasks, types, usage, volumes
@@ -70,7 +70,7 @@ def create(
     }
     try:
         backend = backends.schedule(tx, Request(specs=specs, zone=zone))
-    except UnfitTypeError as error:
+    except UnmatchedTypeError as error:
         raise InvalidError(str(error)) from error
     if any(mismatch(backend, one["extra_specs"]) for one in allowed):
         raise InvalidError("The volume types of a group must fit the same back end.")

@@ -9,7 +9,7 @@ import operator
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field, replace
 
-from volume.errors import NoCapacityError, NoHostError, UnfitTypeError
+from volume.errors import NoCapacityError, NoHostError, UnmatchedTypeError
 from volume.protocol import GIB
 
 OVER_SUBSCRIPTION_MAX = 20
@@ -121,7 +121,7 @@ def choose(backends: Collection[Backend], request: Request) -> Backend:
     Each error lists why each back end was rejected.
 
     Raises:
-        UnfitTypeError: no back end matches the extra specs.
+        UnmatchedTypeError: no back end matches the extra specs.
         NoCapacityError: only the disk's size is in the way.
         NoHostError: no back end is suitable for another reason.
     """
@@ -134,7 +134,7 @@ def choose(backends: Collection[Backend], request: Request) -> Backend:
     if not all(_rejection(one, replace(request, size_bytes=0)) for one in backends):
         raise NoCapacityError(message)
     is_unfit = all(mismatch(one, request.specs) for one in backends)
-    raise UnfitTypeError(message) if is_unfit else NoHostError(message)
+    raise UnmatchedTypeError(message) if is_unfit else NoHostError(message)
 
 
 def _rejection(backend: Backend, request: Request) -> str:

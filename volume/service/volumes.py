@@ -16,7 +16,7 @@ from atoll.failures import InvalidError
 from atoll.sql.transaction import SYSTEM
 from storage.volume.backups import CHUNK_BYTES
 from volume.clients.images import Image
-from volume.errors import NotFoundError, StateError, UnfitTypeError
+from volume.errors import NotFoundError, StateError, UnmatchedTypeError
 from volume.model import (
     AttachmentRow,
     BackupRow,
@@ -161,7 +161,7 @@ def create(tx: Transaction, new: NewVolume) -> VolumeRow:
     )
     try:
         backend = backends.schedule(tx, request)
-    except UnfitTypeError as error:
+    except UnmatchedTypeError as error:
         messages.record_for_volume(tx, volume, "schedule allocate volume", str(error))
         return volume
     id_ = volume["id"]

@@ -10,10 +10,10 @@ import trio
 
 from atoll.bus import BusSettings
 from atoll.cluster import secret_of
-from atoll.control.backups.repository import Shelf
+from atoll.control.backups.repository import Repository
 from atoll.control.backups.snapshot import fingerprint, take_snapshot
 from atoll.control.chassis import Chassis
-from atoll.control.location import SERVICE, Home, Homes, write_home
+from atoll.control.location import SERVICE, Home, LocationRecords, write_home
 from atoll.data_folder import DataFolder
 from atoll.log import get_logger
 from atoll.reconciler import Report
@@ -29,13 +29,13 @@ START_DELAY_S = 5.0
 log = get_logger()
 
 
-class Copying:
+class BackupDuty:
     """Copies the tables whenever they have changed.
 
     Args:
         world: provides disk and threads.
         data: the data folder.
-        shelf: stores the copies.
+        repository: stores the copies.
         homes: tells which node runs the services.
         here: this node, as announced to the other nodes.
         is_first: whether the tables were never restored from a copy.
@@ -47,8 +47,8 @@ class Copying:
         self,
         world: World,
         data: Path,
-        shelf: Shelf,
-        homes: Homes,
+        repository: Repository,
+        homes: LocationRecords,
         here: Home,
         is_first: bool,
         days: int,
@@ -56,7 +56,7 @@ class Copying:
     ) -> None:
         self._world = world
         self._data = data
-        self._shelf = shelf
+        self._repository = repository
         self._homes = homes
         self._here = here
         self._is_first = is_first
@@ -90,7 +90,7 @@ class Copying:
         self._clear(folder)
         try:
             await self._world.threads.run(take_snapshot, files, folder)
-            copy = await self._shelf.put(folder, self._here.epoch, self._days)
+            copy = await self._repository.put(folder, self._here.epoch, self._days)
         finally:
             self._clear(folder)
         self._copied = state
@@ -99,7 +99,7 @@ class Copying:
     async def _is_stray(self) -> bool:
         """Return whether the store has copies of other tables than these."""
         own = f"{self._here.epoch:012}-"
-        return any(not name.startswith(own) for name in await self._shelf.names())
+        return any(not name.startswith(own) for name in await self._repository.names())
 
     def _clear(self, folder: Path) -> None:
         for name in self._world.disk.entries(folder):
@@ -118,17 +118,17 @@ def copy_tables(context: RoleContext, chassis: Chassis, url: str) -> None:
     if settings.url or not settings.copy_interval_s:
         return
     account = chassis.store.service(SERVICE)
-    copying = Copying(
+    duty = BackupDuty(
         world,
         data,
-        Shelf(account, secret_of(data, world), world),
-        Homes(account),
+        Repository(account, secret_of(data, world), world),
+        LocationRecords(account),
         Home(chassis.epoch, url, context.config[BusSettings].listen),
         chassis.is_first_epoch,
         settings.copy_days,
         partial(_leave, world, data),
     )
-    chassis.duties.add("copies", copying.run_once, interval_s=settings.copy_interval_s)
+    chassis.duties.add("copies", duty.run_once, interval_s=settings.copy_interval_s)
 
 
 async def _leave(world: World, data: Path, home: Home) -> None:

@@ -60,7 +60,7 @@ def time_of(name: str) -> int:
     return int(name.partition("-")[2])
 
 
-class Shelf:
+class Repository:
     """The copies in the store.
 
     Args:

@@ -18,7 +18,7 @@ import trio
 
 from atoll.cluster import secret_of
 from atoll.config import Config
-from atoll.control.backups.repository import Copy, Shelf, time_of
+from atoll.control.backups.repository import Copy, Repository, time_of
 from atoll.control.epoch import renew
 from atoll.control.location import (
     FILE_NAME,
@@ -26,7 +26,7 @@ from atoll.control.location import (
     NOWHERE,
     SERVICE,
     Home,
-    Homes,
+    LocationRecords,
     read_home,
     write_home,
 )
@@ -63,25 +63,25 @@ class Site:
     config: Config
     store: ObjectStore
 
-    def shelf(self) -> Shelf:
+    def repository(self) -> Repository:
         """Return the shelf with the copies."""
         secret = secret_of(self.data, self.world)
-        return Shelf(self.store.service(SERVICE), secret, self.world)
+        return Repository(self.store.service(SERVICE), secret, self.world)
 
 
-async def find_copy(shelf: Shelf, before: datetime | None) -> Copy:
+async def find_copy(repository: Repository, before: datetime | None) -> Copy:
     """Return the newest copy, or the newest one that is not younger than a moment.
 
     Raises:
         OperatorError: there is no such copy.
     """
-    names = await shelf.names()
+    names = await repository.names()
     if before is not None:
         names = [name for name in names if time_of(name) <= before.timestamp() * 1000]
     if not names:
         when = "" if before is None else f" from before {before.isoformat(' ', 'seconds')}"
         raise OperatorError(f"the store has no copy of the services' tables{when}")
-    return await shelf.read(max(names, key=time_of))
+    return await repository.read(max(names, key=time_of))
 
 
 async def restore(site: Site, before: datetime | None, tell: Callable[[str], None]) -> None:
@@ -104,16 +104,16 @@ async def restore(site: Site, before: datetime | None, tell: Callable[[str], Non
             "run, and then tell the cloud with: atoll control renew"
         )
     try:
-        shelf = site.shelf()
-        copy = await find_copy(shelf, before)
+        repository = site.repository()
+        copy = await find_copy(repository, before)
         made = datetime.fromtimestamp(copy.time_ms / 1000, UTC)
         tell(f"copy of {made:%Y-%m-%d %H:%M:%S} UTC, {len(copy.pieces)} pieces")
         fresh = DataFolder(data).run / "restored"
         _clear(site, fresh / FOLDER)
         disk.make_folder(fresh / FOLDER)
-        await shelf.bring(copy, fresh / FOLDER)
+        await repository.bring(copy, fresh / FOLDER)
         disk.sync_folder(fresh / FOLDER)
-        newest = await Homes(site.store.service(SERVICE)).newest()
+        newest = await LocationRecords(site.store.service(SERVICE)).newest()
     except (Failure, UnsealError, ValueError) as error:
         raise OperatorError(f"the copy cannot be read: {error}") from error
     note = read_home(disk, data)

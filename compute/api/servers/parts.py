@@ -38,7 +38,7 @@ class NetworkOfAddress(Body):
     networkId: Id  # noqa: N815 - Nova's
 
 
-class HeldAddress(Body):
+class FixedIpRemoval(Body):
     """The fixed IP to remove from a server."""
 
     address: Text
@@ -191,7 +191,7 @@ ROUTES = (
     route("GET", f"{SERVER}/ips/{{network_label}}", list_addresses, "get_server"),
     _port_action("addFixedIp", add_address, "update_server_interfaces", NetworkOfAddress, until=43),
     _port_action(
-        "removeFixedIp", remove_address, "update_server_interfaces", HeldAddress, until=43
+        "removeFixedIp", remove_address, "update_server_interfaces", FixedIpRemoval, until=43
     ),
     _port_action("addSecurityGroup", add_group, "update_server_security_groups", GroupName),
     _port_action("removeSecurityGroup", remove_group, "update_server_security_groups", GroupName),

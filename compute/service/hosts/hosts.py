@@ -87,7 +87,7 @@ def change(tx: Transaction, /, name: str, **values: object) -> HostStatus:
 
 
 def add_tombstone(tx: Transaction, host: str, server_id: str) -> None:
-    """Order a host to destroy a guest. A host that is down gets the order when it returns."""
+    """Make a host destroy a guest. A host that is down does so when it returns."""
     remove_tombstone(tx, host, server_id)
     tx.insert(TOMBSTONES, id=server_id, host=host, revision=tx.next_revision())
     tx.hosts.add(host)

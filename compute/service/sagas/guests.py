@@ -94,7 +94,7 @@ async def start(job: Job, facts: Facts) -> None:
 
 
 def undefine(tx: Transaction, server: ServerRow) -> None:
-    """Order a server's host to destroy its guest."""
+    """Make a server's host destroy its guest."""
     if server["is_defined"]:
         hosts.add_tombstone(tx, server["host"], server["id"])
         servers.change(tx, server["id"], is_defined=False, found={})

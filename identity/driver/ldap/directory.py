@@ -25,7 +25,7 @@ from identity.driver.interface import (
 from identity.driver.ldap.connection import Entries, Entry, LdapServers, MissingTreeError
 from identity.driver.ldap.names import is_name, own_attribute, read_name
 from identity.driver.ldap.options import LdapOptions
-from identity.driver.query import Cut, select
+from identity.driver.query import Truncated, select
 
 ENTRIES_MAX = 10_000
 """The largest number of entries in a listing. Further ones can still be found by name."""
@@ -312,7 +312,7 @@ def _page(
     rest = (one for one in page.filters if (one.name, one.operator) not in _SERVER_SIDE)
     remaining = replace(page, filters=tuple(rest))
     selected = [by_id[ref["id"]] for ref in select(map(attributes, by_id.values()), remaining)]
-    return selected if is_all or len(selected) >= page.limit else Cut(selected)
+    return selected if is_all or len(selected) >= page.limit else Truncated(selected)
 
 
 def _values(entry: Entry, attribute: str) -> Sequence[bytes]:

@@ -15,7 +15,7 @@ _NFTABLES = 0x40
 _LINKS, _NEIGHBOURS, _QUEUES, _ADDRESSES, _ROUTES = 0x1, 0x4, 0x8, 0x110, 0x440
 
 
-class Tripwire:
+class ChangeDetector:
     """Detects changes of interfaces, addresses or routes in the namespace where it is created."""
 
     def __init__(self) -> None:

@@ -10,7 +10,7 @@ from net.agent.kernel import programs
 from net.agent.kernel.nftables import RulesError, run
 from net.agent.netns import inside
 from net.agent.rules.table import chain, table, without_table
-from net.preflight import lack_of_programs
+from net.preflight import check_programs
 from net.protocol.host_names import HOST
 
 log = get_logger()
@@ -41,8 +41,8 @@ def prepare_kernel() -> None:
     Raises:
         RefusedError: a requirement is missing; the message names it and the remedy.
     """
-    if lack := lack_of_programs():
-        raise RefusedError(lack)
+    if problem := check_programs():
+        raise RefusedError(problem)
     if not Path("/dev/net/tun").exists() and not _load("tun"):
         raise RefusedError("this kernel has no taps (module tun)")
     _load_bridge_filter()

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from net.agent.kernel.nftables import generation, loaded_stamp
-from net.agent.kernel.notifications import Tripwire
+from net.agent.kernel.notifications import ChangeDetector
 from net.agent.kernel.programs import run
 from net.agent.netns import inside
 from net.agent.servers.processes import find_servers
@@ -58,7 +58,7 @@ class Unchanged:
     def __init__(self, settings: Mapping[str, str]) -> None:
         """Track no namespace yet. The sysctls in `settings` are polled, as they cause no events."""
         self._settings = settings
-        self._marks: dict[str, tuple[Tripwire, object]] = {}
+        self._marks: dict[str, tuple[ChangeDetector, object]] = {}
 
     def __contains__(self, namespace: str) -> bool:
         if namespace not in self._marks:
@@ -69,7 +69,7 @@ class Unchanged:
     def mark(self, namespace: str) -> None:
         """Take a namespace's current state as the baseline."""
         self.forget(namespace)
-        self._marks[namespace] = inside(namespace, lambda: (Tripwire(), self._rest()))
+        self._marks[namespace] = inside(namespace, lambda: (ChangeDetector(), self._rest()))
 
     def forget(self, namespace: str) -> None:
         """Stop tracking a namespace."""

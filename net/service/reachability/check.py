@@ -97,7 +97,7 @@ def trace(tx: Transaction, body: Json) -> Trace:
         return around if source is OUTSIDE or not around.obstacle else direct
     subnet = addresses.subnet_with(subnets_of(tx, goal["network_id"]), packet.target)
     if source is OUTSIDE and subnet and packet.target.version == 4:
-        remedy = remedies.way_in(tx, goal, subnet, packet.target)
+        remedy = remedies.suggest_floating_ip(tx, goal, subnet, packet.target)
         return replace(
             direct, obstacle=Obstacle("no_floating_ip", "port", goal, "has no floating IP", remedy)
         )

@@ -129,7 +129,7 @@ def publish(router: RouterRow, port: PortRow, address: Address) -> Remedy:
     )
 
 
-def way_out(tx: Transaction, router: RouterRow) -> Remedy | None:
+def suggest_gateway(tx: Transaction, router: RouterRow) -> Remedy | None:
     """Suggest an external gateway with SNAT for a router."""
     outer = [port["network_id"] for port in routers.gateways(tx, router)]
     external = sorted(
@@ -148,7 +148,9 @@ def way_out(tx: Transaction, router: RouterRow) -> Remedy | None:
     return None
 
 
-def way_in(tx: Transaction, port: PortRow, subnet: SubnetRow, address: Address) -> Remedy | None:
+def suggest_floating_ip(
+    tx: Transaction, port: PortRow, subnet: SubnetRow, address: Address
+) -> Remedy | None:
     """Suggest a floating IP for a port, or first the router and gateway that it needs."""
     router = addresses.router_at_gateway(tx, subnet)
     if router is None:
@@ -166,7 +168,7 @@ def way_in(tx: Transaction, port: PortRow, subnet: SubnetRow, address: Address) 
             + outer["network_id"],
             _request("POST", "floatingips", floatingip=body),
         )
-    return way_out(tx, router)
+    return suggest_gateway(tx, router)
 
 
 def attach(tx: Transaction, subnet: SubnetRow, goal: SubnetRow | None) -> Remedy | None:

@@ -157,7 +157,7 @@ class Walk:
                 "router",
                 passed[-1],
                 f"does not translate {packet.target}, to which the outside has no route",
-                remedies.way_out(self._tx, ROUTERS.get(self._tx, passed[-1]["id"])),
+                remedies.suggest_gateway(self._tx, ROUTERS.get(self._tx, passed[-1]["id"])),
             )
         raise Obstacle("no_route", "outside", OUTSIDE, f"has no known route to {packet.target}")
 
@@ -329,7 +329,7 @@ class Walk:
         if goal:
             remedy = remedies.reroute(self._tx, self._path, goal, packet.target)
         elif via is None and not routers.legs(self._tx, router["id"], GATEWAY):
-            remedy = remedies.way_out(self._tx, router)
+            remedy = remedies.suggest_gateway(self._tx, router)
         return Obstacle("no_route", "router", router, predicate, remedy)
 
     def _goal_subnet(self, packet: Packet) -> SubnetRow | None:

@@ -12,7 +12,7 @@ from sqlalchemy import select
 from atoll.json_types import Json
 from atoll.web import Call, ResponseBody, caller_of, next_links
 from compute.api.calls import NovaListing, page_of, route
-from compute.api.fleet.services import by_id, identify
+from compute.api.hosts.services import by_id, identify
 from compute.errors import NotFoundError
 from compute.facade import Compute
 from compute.service.hosts import hosts

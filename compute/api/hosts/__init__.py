@@ -1,5 +1,5 @@
 """The APIs for compute hosts: hypervisors, services, aggregates and drift."""
 
-from compute.api.fleet import aggregates, drift, hypervisors, services
+from compute.api.hosts import aggregates, drift, hypervisors, services
 
 ROUTES = (*hypervisors.ROUTES, *services.ROUTES, *aggregates.ROUTES, *drift.ROUTES)

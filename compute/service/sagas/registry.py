@@ -1,0 +1,22 @@
+"""All sagas of servers. The runner finds a stored saga here, by its name."""
+
+from compute.service.sagas import (
+    attach,
+    create,
+    delete,
+    evacuate,
+    live_migration,
+    rebuild,
+    rescue,
+    resize,
+    shelve,
+    snapshots,
+)
+
+SAGAS = (
+    *(create.BUILD, rebuild.REBUILD, delete.REMOVE, attach.PLUG, attach.UNPLUG),
+    *(snapshots.SNAPSHOT, snapshots.BY_REFERENCE, snapshots.BACKUP),
+    *(resize.RESIZE, resize.GROW, resize.REVERT),
+    *(live_migration.MIGRATE, evacuate.EVACUATE, evacuate.RECOVER),
+    *(shelve.SHELVE, shelve.OFFLOAD, shelve.UNSHELVE, rescue.RESCUE, rescue.UNRESCUE),
+)
