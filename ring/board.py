@@ -91,6 +91,7 @@ class Board:
         self.load = device_loads(table)
         self.want: Numbers = np.zeros(DEVICE_SPACE, dtype=np.int64)
         self.leaving = device_flags(device for device in present if device.leaving)
+        self._present = [device.id for device in present]
         self._tier_of = np.zeros((TIER_LEVELS, DEVICE_SPACE), dtype=np.int32)
         slots = {tier.key: tier.slots for tier in root.walk()}
         numbers: dict[tuple[object, ...], int] = {}
@@ -152,7 +153,7 @@ class Board:
             tiers = tier_of[held]
             for tier in tiers:
                 broken |= np.count_nonzero(tiers == tier, axis=0) > self._high[tier]
-            for number in np.unique(tier_of):
+            for number in np.unique(tier_of[self._present]):
                 if self._low[number] > 0:
                     broken |= np.count_nonzero(tiers == number, axis=0) < self._low[number]
         return partitions[broken]
@@ -172,7 +173,8 @@ def first_of_each(values: Numbers | NDArray[np.uint16]) -> Numbers:
 
 
 def _units(counts: Numbers) -> Numbers:
-    return np.repeat(np.arange(NO_DEVICE), np.maximum(counts[:NO_DEVICE], 0))
+    ids = np.flatnonzero(counts[:NO_DEVICE] > 0)
+    return np.repeat(ids, counts[ids])
 
 
 def _at_most(values: Numbers | NDArray[np.uint16], quotas: Numbers) -> Flags:

@@ -144,9 +144,7 @@ class Auditor:
             used = self._next_used(ring, number)
             stop = bisect_left(numbers, used, done) if used > number else done + 1
             if used > number or await self._audit_range(ring, number, report):
-                now_s = self._now_s()
-                for one in numbers[done:stop]:
-                    dates[one] = now_s
+                _fill(dates, numbers[done:stop], self._now_s())
             elif report.entries_damaged > damaged:
                 dates[number] = UNSOUND
             self._duty.progress.advance(stop - done)
@@ -332,8 +330,19 @@ class Auditor:
         return True
 
 
+def _fill(dates: list[int], numbers: list[int], at_s: int) -> None:
+    """Set the dates of ranges, whose numbers ascend."""
+    if numbers[-1] - numbers[0] == len(numbers) - 1:
+        dates[numbers[0] : numbers[-1] + 1] = [at_s] * len(numbers)
+    else:
+        for number in numbers:
+            dates[number] = at_s
+
+
 def _older(dates: list[int], since_s: float) -> list[int]:
     """Return the numbers of the ranges that were last verified before a time."""
+    if max(dates) < since_s:
+        return list(range(len(dates)))
     return [number for number, at_s in enumerate(dates) if at_s < since_s]
 
 

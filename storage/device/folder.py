@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import json
 from dataclasses import asdict, dataclass, replace
+from functools import lru_cache
 from pathlib import Path
 
 from atoll.errors import RefusedError
@@ -56,6 +57,12 @@ class DeviceDescription:
     format_version: int = FORMAT_VERSION
 
 
+@lru_cache(maxsize=64)
+def _parse(text: bytes) -> DeviceDescription:
+    """Parse a description; every process reads the same one again and again."""
+    return DeviceDescription(**json.loads(text))
+
+
 def remedy(number: int) -> str:
     """Return the advice that follows the refusal of a damaged device."""
     return f"replace it, or recover what is intact with: atoll device salvage {number}"
@@ -73,6 +80,8 @@ class DeviceFolder:
         self._disk = disk
         self._open_index = open_index
         self.root = root
+        self._description = root / _DESCRIPTION
+        self._failed = root / _FAILED
         self.payloads = PayloadFolder(disk, root)
 
     def format(
@@ -101,7 +110,7 @@ class DeviceFolder:
 
     def _describe(self, description: DeviceDescription) -> None:
         text = json.dumps(asdict(description), indent=2) + "\n"
-        self._disk.replace(self.root / _DESCRIPTION, text.encode())
+        self._disk.replace(self._description, text.encode())
 
     def read(self) -> DeviceDescription | None:
         """Return the description, or None if there is no device.
@@ -109,16 +118,16 @@ class DeviceFolder:
         Raises:
             RefusedError: the description is damaged, or its version is unknown to this program.
         """
-        text = self._read_file(_DESCRIPTION)
+        text = self._read_file(self._description)
         if text is None:
             return None
         try:
-            description = DeviceDescription(**json.loads(text))
+            description = _parse(text)
         except (ValueError, TypeError) as error:
-            raise RefusedError(f"{self.root / _DESCRIPTION}: damaged: {error}") from error
+            raise RefusedError(f"{self._description}: damaged: {error}") from error
         if description.format_version not in (1, FORMAT_VERSION):
             raise RefusedError(
-                f"{self.root / _DESCRIPTION}: format version {description.format_version}, "
+                f"{self._description}: format version {description.format_version}, "
                 f"this program knows {FORMAT_VERSION}"
             )
         return description
@@ -202,12 +211,12 @@ class DeviceFolder:
 
     def clear_failure(self) -> None:
         """Allow the use of a failed device again, after it was salvaged."""
-        self._disk.unlink(self.root / _FAILED)
+        self._disk.unlink(self._failed)
         self._disk.sync_folder(self.root)
 
     def fail(self, reason: str) -> None:
         """Take the device out of use until it is replaced or salvaged."""
-        self._disk.replace(self.root / _FAILED, reason.encode()[:_REASON_BYTES_MAX])
+        self._disk.replace(self._failed, reason.encode()[:_REASON_BYTES_MAX])
 
     def failure(self) -> str | None:
         """Return why the device was failed or cannot be read; None if it is usable."""
@@ -222,16 +231,16 @@ class DeviceFolder:
         Raises:
             RefusedError: the disk cannot be read.
         """
-        text = self._read_file(_FAILED)
+        text = self._read_file(self._failed)
         return None if text is None else text.decode(errors="replace")
 
-    def _read_file(self, name: str) -> bytes | None:
+    def _read_file(self, path: Path) -> bytes | None:
         try:
-            return read_file(self._disk, self.root / name, _FILE_SIZE_BYTES_MAX)
+            return read_file(self._disk, path, _FILE_SIZE_BYTES_MAX)
         except FileNotFoundError:
             return None
         except FileTooLargeError as error:
-            raise RefusedError(f"{self.root / name}: damaged: {error}") from error
+            raise RefusedError(f"{path}: damaged: {error}") from error
         except DiskError as error:
             raise RefusedError(str(error)) from error
 

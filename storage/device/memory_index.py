@@ -20,6 +20,12 @@ class _Table:
         other.keys, other.values = list(self.keys), dict(self.values)
         return other
 
+    def entry(self, position: int) -> tuple[bytes, bytes] | None:
+        if not 0 <= position < len(self.keys):
+            return None
+        key = self.keys[position]
+        return key, self.values[key]
+
     def put(self, key: bytes, value: bytes) -> None:
         if key not in self.values:
             insort(self.keys, key)
@@ -51,11 +57,13 @@ class MemorySnapshot:
 
     def seek(self, table: str, key: bytes) -> tuple[bytes, bytes] | None:
         """Return the first key at or after the one given, with its value."""
-        return next(self.scan(table, key), None)
+        rows = self._tables[table]
+        return rows.entry(bisect_left(rows.keys, key))
 
     def seek_before(self, table: str, key: bytes) -> tuple[bytes, bytes] | None:
         """Return the last key before the one given, with its value."""
-        return next(self.scan_back(table, key), None)
+        rows = self._tables[table]
+        return rows.entry(bisect_left(rows.keys, key) - 1)
 
     def scan(self, table: str, start: bytes) -> Iterator[tuple[bytes, bytes]]:
         """Walk keys and values upwards."""

@@ -5,8 +5,9 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
+from functools import lru_cache
 from itertools import chain, repeat
-from typing import NamedTuple, TypeAlias, TypeVar
+from typing import Any, NamedTuple, TypeAlias, TypeVar
 
 from ring import Device, Ring
 from storage.model.collections import Collections
@@ -229,7 +230,15 @@ def _places(device: Device) -> tuple[tuple[object, ...], ...]:
 
 
 def _by_range(of_partitions: Sequence[T]) -> tuple[T, ...]:
-    """Repeat the value of each partition for all its ranges; a partition is at least one range."""
+    """Repeat the value of each partition for all its ranges; a partition is at least one range.
+
+    Equal arguments give the same object, because `storage.replicator.shares` caches by identity.
+    """
+    return _repeated(tuple(of_partitions))
+
+
+@lru_cache(maxsize=128)
+def _repeated(of_partitions: tuple[Any, ...]) -> tuple[Any, ...]:
     ranges = RANGES // len(of_partitions)
     return tuple(chain.from_iterable(repeat(one, ranges) for one in of_partitions))
 
@@ -268,7 +277,7 @@ class _Voters:
 
     def copies(self) -> tuple[int, ...]:
         if not self._copies:
-            self._copies = tuple(map(len, self.of_ranges()))
+            self._copies = _by_range([len(some) for some in self._of_partitions()])
         return self._copies
 
     def newcomers(self) -> OfRanges:

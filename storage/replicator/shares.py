@@ -7,23 +7,23 @@ of a pass that finds nothing.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Set
-from functools import lru_cache, wraps
+from collections.abc import Callable, Iterator, Mapping, Set
+from functools import wraps
+from itertools import groupby
 from typing import TypeVar
 
-from storage.device.comparison import ranges_mask
+from storage.model.sums import RANGES, RANGES_SIZE_BYTES
 from storage.placement.voters import OfRanges
 
-REMEMBERED_MAX = 64
+REMEMBERED_MAX = 256
 """How many answers of each kind are cached; there are a few per ring and device."""
 T = TypeVar("T")
 Derive = Callable[[int, OfRanges, OfRanges], T]
 
 
 def _remembered(derive: Derive[T]) -> Derive[T]:
-    """Cache answers, first by the identity of the arguments, then by their contents."""
+    """Cache answers by the identity of the arguments."""
     known: dict[tuple[int, int, int], tuple[OfRanges, OfRanges, T]] = {}
-    derive_once = lru_cache(maxsize=REMEMBERED_MAX)(derive)
 
     @wraps(derive)
     def find(own: int, voters: OfRanges, newcomers: OfRanges) -> T:
@@ -33,32 +33,43 @@ def _remembered(derive: Derive[T]) -> Derive[T]:
             if len(known) >= REMEMBERED_MAX:
                 known.clear()
             # The entry keeps both objects alive, so that no other objects can get their ids.
-            entry = known[key] = voters, newcomers, derive_once(own, voters, newcomers)
+            entry = known[key] = voters, newcomers, derive(own, voters, newcomers)
         return entry[2]
 
     return find
 
 
+def _runs(
+    voters: OfRanges, newcomers: OfRanges
+) -> Iterator[tuple[int, tuple[int, ...], tuple[int, ...]]]:
+    """Yield each run of ranges with the same devices: its mask as an integer, voters, newcomers."""
+    left = RANGES
+    for devices, run in groupby(zip(voters, newcomers, strict=True)):
+        count = len(list(run))
+        left -= count
+        yield ((1 << count) - 1) << left, *devices
+
+
 @_remembered
 def shared_ranges(own: int, voters: OfRanges, newcomers: OfRanges) -> Mapping[int, bytes]:
     """Return the ranges that a device shares, or will share, with each peer, as masks."""
-    shared: dict[int, list[int]] = {}
-    for number, of_range in enumerate(voters):
-        if own in of_range or own in newcomers[number]:
-            for peer in of_range:
+    shared: dict[int, int] = {}
+    for mask, numbers, joining in _runs(voters, newcomers):
+        if own in numbers or own in joining:
+            for peer in numbers:
                 if peer != own:
-                    shared.setdefault(peer, []).append(number)
-    return {peer: ranges_mask(iter(ranges)) for peer, ranges in shared.items()}
+                    shared[peer] = shared.get(peer, 0) | mask
+    return {peer: mask.to_bytes(RANGES_SIZE_BYTES) for peer, mask in shared.items()}
 
 
 @_remembered
 def foreign_ranges(own: int, voters: OfRanges, newcomers: OfRanges) -> bytes:
     """Return the ranges that a device neither holds nor will hold, as a mask."""
-    return ranges_mask(
-        number
-        for number, of_range in enumerate(voters)
-        if own not in of_range and own not in newcomers[number]
-    )
+    return sum(
+        mask
+        for mask, numbers, joining in _runs(voters, newcomers)
+        if own not in numbers and own not in joining
+    ).to_bytes(RANGES_SIZE_BYTES)
 
 
 @_remembered
