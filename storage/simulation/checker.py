@@ -15,6 +15,7 @@ from __future__ import annotations
 import hashlib
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Sequence
+from functools import lru_cache
 
 from blake3 import blake3
 
@@ -42,6 +43,7 @@ class ViolationError(Exception):
     """The store broke a promise; the message says which."""
 
 
+@lru_cache(maxsize=64)
 def payload_bytes(payload: str) -> bytes:
     """Return the bytes for a payload's name ("id-size"); different names have different bytes."""
     size = int(payload.rpartition("-")[2])

@@ -24,7 +24,6 @@ from storage.simulation.faults import DATA, FaultInjector
 from storage.simulation.machine import MAP_SIZE_BYTES, Machine, Worker
 from storage.simulation.network import Internet
 from storage.simulation.process import Process
-from storage.simulation.seeded import Stops
 
 RING_POWER = 4
 REPLICATED, CODED = 0, 1
@@ -120,7 +119,11 @@ class _Settings(Config):
         for section in SETTINGS:
             if isinstance(section, kind):
                 return section
-        return super().__getitem__(kind)
+        return _DEFAULTS[kind]
+
+
+_DEFAULTS = Config()
+"""Shared by all runs, because a section is slow to build."""
 
 
 @cache
@@ -168,7 +171,6 @@ class Cluster:
     def __init__(self, shape: Shape, random: Random, faults: FaultInjector) -> None:
         self.shape = shape
         self.faults = faults
-        self.stops = Stops()
         self.internet = Internet(random, DELAYS_S_MAX[random.randrange(len(DELAYS_S_MAX))])
         self._random = random
         self._passed_ns = 0
@@ -183,7 +185,6 @@ class Cluster:
                 self.internet,
                 address_of(number),
                 faults,
-                self.stops,
             )
             for number in range(shape.nodes)
         ]

@@ -17,6 +17,7 @@ from storage.simulation.faults import DATA
 from storage.simulation.machine import DARK_S_MAX, DeviceCopy, Machine
 from storage.simulation.network import Host
 from storage.simulation.rot import flip_a_bit
+from storage.simulation.seeded import current_scheduler
 
 PACES_S = (0.2, 1.0, 5.0)
 CUT_S_MAX = 8.0
@@ -162,13 +163,13 @@ class Disasters:
                 self._paused.append(machine)
                 for process in machine.processes.values():
                     if not process.is_dead:
-                        self._cluster.stops.stop(process)
+                        current_scheduler().stop(process)
                 await self._sleep(PAUSE_S_MAX)
                 self._go_on(machine)
 
     def _go_on(self, machine: Machine) -> None:
         for process in machine.processes.values():
-            self._cluster.stops.go_on(process)
+            current_scheduler().resume(process)
         self._paused.clear()
 
     async def _darken(self) -> None:

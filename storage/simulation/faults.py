@@ -48,6 +48,7 @@ KINDS = (
     "an operator changes the devices",
 )
 DATA = StorageFolder(Path("/data"))
+_DEVICES = DATA.devices.name
 _DEVICE_PART = len(DATA.devices.parts)
 _FAILING = frozenset(
     ("create", "write", "sync", "link", "unlink", "rename", "replace", "open", "read", "list")
@@ -63,7 +64,7 @@ SLOW_S_MAX = 6.0
 def device_of(path: Path) -> int:
     """Return the number of the device that a path belongs to; -1 for a path of the node itself."""
     parts = path.parts
-    if len(parts) <= _DEVICE_PART or parts[_DEVICE_PART - 1] != DATA.devices.name:
+    if len(parts) <= _DEVICE_PART or parts[_DEVICE_PART - 1] != _DEVICES:
         return -1
     return int(parts[_DEVICE_PART][1:])
 

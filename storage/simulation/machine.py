@@ -40,7 +40,6 @@ from storage.simulation.doors.swift import SwiftDoor
 from storage.simulation.faults import DATA, FaultInjector, device_of
 from storage.simulation.network import Host, Internet
 from storage.simulation.process import Process, ProcessDiedError
-from storage.simulation.seeded import Stops
 from storage.writer import process as disk_process
 
 ENGINE, SWIFT, S3 = range(3)
@@ -148,7 +147,6 @@ class Machine:
         config: settings of its node.
         internet: the network between the machines.
         faults: decides what goes wrong.
-        stops: pauses and continues processes.
 
     Attributes:
         devices: numbers of its current devices.
@@ -168,7 +166,6 @@ class Machine:
         internet: Internet,
         address: str,
         faults: FaultInjector,
-        stops: Stops,
     ) -> None:
         self.number = number
         self.devices = list(devices)
@@ -183,7 +180,6 @@ class Machine:
         self._random = random
         self._internet = internet
         self._faults = faults
-        self._stops = stops
         self._power = trio.Event()
         self._power.set()
         self._is_dark = trio.Event()
@@ -236,7 +232,6 @@ class Machine:
                 self.host,
                 self._faults,
                 self.clock,
-                self._stops,
                 self.disk.seen_by,
             )
             try:

@@ -16,7 +16,7 @@ import trio
 from typing_extensions import Buffer
 
 from atoll.world import Listener, Random, Stream
-from storage.simulation.seeded import alarms
+from storage.simulation.seeded import current_scheduler
 
 WINDOW_BYTES = 256 * 1024
 """How many bytes one direction may have in transit; the sender has to wait with more."""
@@ -172,7 +172,7 @@ class Pipe:
             self._receiver.unpark_all()
         elif due < self._wakes_at:
             self._wakes_at = due
-            alarms.set(due, self._arrive)
+            current_scheduler().call_at(due, self._arrive)
 
     def _arrive(self) -> None:
         self._wakes_at = math.inf

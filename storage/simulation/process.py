@@ -13,7 +13,8 @@ from atoll.world import Random, World
 from atoll.world.interface import T
 from atoll.world.simulated import MemoryDisk, SimulatedClock
 from storage.simulation.network import Host, Internet, ProcessNetwork
-from storage.simulation.seeded import Stops, owner
+from storage.simulation.scheduler import owner
+from storage.simulation.seeded import current_scheduler
 
 
 class ProcessDiedError(BaseException):
@@ -49,7 +50,6 @@ class Process:
         internet: the network between the machines.
         host: its machine on the network.
         faults: decides what goes wrong.
-        stops: pauses and continues processes.
         see: returns the machine's disk; its argument is called before each disk operation.
 
     Attributes:
@@ -68,7 +68,6 @@ class Process:
         host: Host,
         faults: Faults,
         clock: SimulatedClock,
-        stops: Stops,
         see: Callable[[Callable[[str, Path], None]], MemoryDisk],
     ) -> None:
         self.name = name
@@ -76,7 +75,6 @@ class Process:
         self.is_dead = False
         self.died = trio.Event()
         self._faults = faults
-        self._stops = stops
         self._scope = trio.CancelScope()
         self._nursery: trio.Nursery | None = None
         self._context = copy_context()
@@ -103,7 +101,7 @@ class Process:
             self.died.set()
             self._network.die(with_machine=with_machine)
             self._scope.cancel()
-            self._stops.go_on(self)
+            current_scheduler().resume(self)
 
     async def run(self, main: Callable[[], Awaitable[object]]) -> None:
         """Run a role until it ends or the process dies."""
