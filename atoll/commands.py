@@ -49,6 +49,13 @@ data_option = click.option(
 @click.option("--listen", metavar="HOST:PORT", help="Address of the front doors.")
 @click.option("--nodes", type=int, metavar="N", help="Nodes on this machine, for development.")
 @click.option("--devices", type=int, metavar="N", help="Devices below the data folder.")
+@click.option(
+    "--device-class",
+    "device_classes",
+    multiple=True,
+    metavar="ssd|hdd",
+    help="Class of a new folder's devices; once for all, or once for each. Detected by default.",
+)
 @click.option("--replicas", type=float, metavar="N", help="Copies of each object.")
 @click.option(
     "--policy",
@@ -81,6 +88,7 @@ def up(
     listen: str | None,
     nodes: int | None,
     devices: int | None,
+    device_classes: tuple[str, ...],
     replicas: float | None,
     policies: Sequence[str],
     services: str | None,
@@ -104,6 +112,7 @@ def up(
         "--nodes": ("server.nodes", nodes),
         "--workers": ("server.workers", workers),
         "--devices": ("device.count", devices),
+        "--device-class": ("device.classes", list(device_classes) or None),
         "--replicas": ("placement.replicas", replicas),
         "--services": ("control.services", services and services.split(",")),
         "--policy": ("placement.policies", list(policies) or None),

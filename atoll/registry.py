@@ -195,6 +195,10 @@ COMMANDS: Mapping[str, tuple[str, str]] = MappingProxyType(
         "compute": ("compute.cli:compute_group", "List and drain hosts; find and mend drift."),
         "net": ("net.cli:net_group", "Show this host's networks, or run their agent as root."),
         "reach": ("net.reach.cli:reach", "Tell whether A can reach B, and what stops it."),
+        "policy": (
+            "storage.fleet.policy_cli:policy_group",
+            "List, add and change the storage policies of a running cluster.",
+        ),
         "ring": ("ring.cli:ring_group", "Build and inspect rings."),
         "key": ("storage.auth.cli:key_group", "Create, list and delete access keys for S3."),
         "durability": (

@@ -262,6 +262,15 @@ class Builder:
         self._devices[device_id] = replace(device, weight=check_weight(weight))
         self.version += 1
 
+    def set_meta(self, device_id: int, meta: str) -> None:
+        """Change a device's free text.
+
+        Raises:
+            RingInputError: there is no such device, it is leaving, or the text is not valid.
+        """
+        self._devices[device_id] = replace(self._device(device_id), meta=meta)
+        self.version += 1
+
     def remove_device(self, device_id: int) -> None:
         """Remove a device: at once if it is empty, otherwise once its partitions have moved off.
 

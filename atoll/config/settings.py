@@ -12,10 +12,17 @@ KIB = 2**10
 MIB = 2**20
 GIB = 2**30
 
+DEVICE_CLASSES = ("ssd", "hdd")
+
 
 def addresses_error(addresses: tuple[str, ...]) -> str | None:
     """Return what is wrong with the first of some addresses that has a fault."""
     return next(filter(None, map(address_error, addresses)), None)
+
+
+def _classes_error(classes: tuple[str, ...]) -> str | None:
+    unknown = [one for one in classes if one not in DEVICE_CLASSES]
+    return f"must be {' or '.join(DEVICE_CLASSES)}, not {unknown[0]!r}" if unknown else None
 
 
 def networks_error(networks: tuple[str, ...]) -> str | None:
@@ -90,6 +97,12 @@ class DeviceSettings:
         "policies of a new folder need.",
         low=1,
         high=4096,
+    )
+    classes: tuple[str, ...] = setting(
+        (),
+        "Classes of a new folder's devices, `ssd` or `hdd`: one for all devices, or one for each. "
+        "By default they are detected.",
+        check=_classes_error,
     )
     map_size_bytes: int = setting(
         64 * GIB,

@@ -12,14 +12,15 @@ from typing import TYPE_CHECKING
 import click
 
 from atoll.commands import data_option
+from atoll.config.settings import DEVICE_CLASSES
 
 if TYPE_CHECKING:  # imported when a command runs, so that `atoll --help` is fast
     from storage.fleet.devices import Change, Preview
     from storage.node.running import Running
 
 EXIT_SALVAGED = 3
-_preview_option = click.option("--preview", is_flag=True, help="Show what would move; do nothing.")
-_json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+preview_option = click.option("--preview", is_flag=True, help="Show what would move; do nothing.")
+json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 timeout_option = click.option(
     "--timeout",
     "timeout_s",
@@ -42,7 +43,7 @@ def device_group() -> None:
 
 @device_group.command("list")
 @data_option
-@_json_option
+@json_option
 def list_devices(data: Path, as_json: bool) -> None:
     """Show all devices of the cluster."""
     import trio
@@ -74,14 +75,21 @@ def list_devices(data: Path, as_json: bool) -> None:
     "--region", type=int, help="Failure region; by default that of the node's other devices."
 )
 @click.option("--zone", type=int, help="Failure zone; by default that of the node's other devices.")
-@_preview_option
+@click.option(
+    "--class",
+    "device_class",
+    type=click.Choice(DEVICE_CLASSES),
+    help="Class of the device; detected by default.",
+)
+@preview_option
 @timeout_option
-@_json_option
+@json_option
 def add(
     data: Path,
     weight: float,
     region: int | None,
     zone: int | None,
+    device_class: str | None,
     preview: bool,
     timeout_s: float,
     as_json: bool,
@@ -94,14 +102,15 @@ def add(
     from storage.fleet.devices import Place, add_device, prepare_device
 
     async def work(running: Running) -> None:
-        number, change = add_device(running, Place(weight=weight, region=region, zone=zone))
+        location = Place(weight=weight, region=region, zone=zone, device_class=device_class)
+        number, change = add_device(running, location)
         path = StorageFolder(running.data).device(number)
 
         def prepare() -> None:
             prepare_device(running, number)
 
         facts = {"device": number, "folder": str(path)}
-        await _carry_out(change, facts, preview, as_json, prepare)
+        await carry_out(change, facts, preview, as_json, prepare)
         if not preview:
             _say(as_json, f"device {number} is in use")
 
@@ -111,9 +120,9 @@ def add(
 @device_group.command()
 @data_option
 @_device_argument
-@_preview_option
+@preview_option
 @timeout_option
-@_json_option
+@json_option
 def drain(data: Path, device: int, preview: bool, timeout_s: float, as_json: bool) -> None:
     """Move all data off DEVICE, and report when it is safe to remove."""
     from storage.fleet.devices import Change
@@ -123,7 +132,7 @@ def drain(data: Path, device: int, preview: bool, timeout_s: float, as_json: boo
     async def work(running: Running) -> None:
         known_device(running.node.follower.rings, device)
         change = Change(running, lambda builder: builder.remove_device(device))
-        await _carry_out(change, {"device": device}, preview, as_json)
+        await carry_out(change, {"device": device}, preview, as_json)
         if not preview:
             await prove_whole(running, lambda line: _say(as_json, line))
             _say(as_json, f"device {device} is safe to remove")
@@ -134,14 +143,14 @@ def drain(data: Path, device: int, preview: bool, timeout_s: float, as_json: boo
 @device_group.command()
 @data_option
 @_device_argument
-@_preview_option
+@preview_option
 @click.option(
     "--accept-loss",
     is_flag=True,
     help="Use DEVICE with what was copied so far, because most of the other copies are lost, too.",
 )
 @timeout_option
-@_json_option
+@json_option
 def replace(
     data: Path, device: int, preview: bool, accept_loss: bool, timeout_s: float, as_json: bool
 ) -> None:
@@ -170,9 +179,9 @@ def replace(
 @data_option
 @_device_argument
 @click.argument("weight", type=float)
-@_preview_option
+@preview_option
 @timeout_option
-@_json_option
+@json_option
 def weight(
     data: Path, device: int, weight: float, preview: bool, timeout_s: float, as_json: bool
 ) -> None:
@@ -183,11 +192,33 @@ def weight(
     async def work(running: Running) -> None:
         known_device(running.node.follower.rings, device)
         change = Change(running, lambda builder: builder.set_weight(device, weight))
-        await _carry_out(change, {"device": device}, preview, as_json)
+        await carry_out(change, {"device": device}, preview, as_json)
         if not preview:
             _say(as_json, f"device {device} has weight {weight:g}")
 
     _run(data, work, timeout_s)
+
+
+@device_group.command("class")
+@data_option
+@_device_argument
+@click.argument("name", type=click.Choice(DEVICE_CLASSES), required=False)
+@preview_option
+@timeout_option
+@json_option
+def set_class(
+    data: Path, device: int, name: str | None, preview: bool, timeout_s: float, as_json: bool
+) -> None:
+    """Set the class of DEVICE, or detect it. The data of restricted policies moves accordingly."""
+    from storage.fleet.devices import change_class
+
+    async def run(running: Running) -> None:
+        device_class, change = change_class(running, device, name)
+        await carry_out(change, {"device": device, "class": device_class}, preview, as_json)
+        if not preview:
+            _say(as_json, f"device {device} has class {device_class}")
+
+    _run(data, run, timeout_s)
 
 
 @device_group.command()
@@ -217,7 +248,7 @@ def salvage(data: Path, device: int) -> None:
     sys.exit(EXIT_SALVAGED)
 
 
-async def _carry_out(
+async def carry_out(
     change: Change,
     facts: dict[str, object],
     is_preview: bool,

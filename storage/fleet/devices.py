@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import trio
 
@@ -16,6 +16,7 @@ from ring.builder import Builder
 from storage.data_folder import StorageFolder
 from storage.device.folder import DeviceFolder
 from storage.device.sizes import RANGES_MAX, payload_bytes
+from storage.model.policies import Policies
 from storage.model.sums import RANGE_BITS
 from storage.node.change import next_step
 from storage.node.decisions import Decisions
@@ -30,9 +31,12 @@ from storage.node.planning import (
     plan_change,
     plan_replacement,
 )
+from storage.node.policy_changes import check_upgraded, with_policies
 from storage.node.report import Ask, Report, ask_nodes, ask_supervisor, facts_of_all
 from storage.node.running import Running
+from storage.placement.device_classes import detect_class, meta_with
 from storage.placement.node_file import rpc_address
+from storage.placement.rings import Rings
 from storage.placement.rings_file import Stage
 from storage.placement.voters import Placement
 from storage.proxy.agreement.quorum import majority
@@ -121,16 +125,19 @@ class Change:
     Args:
         running: a node of it.
         edit: is applied to each ring.
+        rings: the rings to start from; by default the node's.
 
     Raises:
         RingInputError: the edit is impossible.
     """
 
-    def __init__(self, running: Running, edit: Callable[[Builder], None]) -> None:
+    def __init__(
+        self, running: Running, edit: Callable[[Builder], None], rings: Rings | None = None
+    ) -> None:
         self._running = running
         self._node = running.node
         now_hours = running.world.clock.wall_ns() / NS_PER_HOUR
-        rings = self._node.follower.rings
+        rings = rings or self._node.follower.rings
         self.plan: Plan = plan_change(rings, self._node.cluster.cluster_id, edit, now_hours)
 
     async def preview(self) -> Preview:
@@ -163,6 +170,40 @@ class Change:
             await trio.sleep(LOOK_INTERVAL_S)
 
 
+async def change_policies(running: Running, edit: Callable[[Policies], Policies]) -> Change:
+    """Plan a change of the storage policies.
+
+    Raises:
+        PolicyError: the edit is impossible.
+        RingInputError: a policy would have too few devices.
+        OperatorError: a node does not respond, or is too old.
+    """
+    node, world = running.node, running.world
+    rings = node.follower.rings
+    policies = edit(rings.policies)
+    ask = ask_supervisor(world, DataFolder(running.data))
+    check_upgraded(await ask_nodes(node.identity, rings, node.peers, ask))
+    lineage, now_hours = world.random.randbytes(16).hex(), world.clock.wall_ns() / NS_PER_HOUR
+    return Change(running, lambda _: None, with_policies(rings, policies, lineage, now_hours))
+
+
+def change_class(running: Running, number: int, device_class: str | None) -> tuple[str, Change]:
+    """Plan a new class for a device; return the class, which is detected if none is given.
+
+    Raises:
+        RingInputError: there is no such device, or a policy would have too few devices.
+        OperatorError: the class cannot be detected.
+    """
+    known_device(running.node.follower.rings, number)
+    device = running.node.follower.rings.devices[number]
+    if device_class is None and running.node.identity.owns(device):
+        device_class = detect_class(StorageFolder(running.data).device(number))
+    if not device_class:
+        raise OperatorError(f"this node cannot detect the class of device {number}; name the class")
+    meta = meta_with(device_class, device.meta)
+    return device_class, Change(running, lambda builder: builder.set_meta(number, meta))
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Place:
     """Where a new device is, as far as the operator says.
@@ -171,11 +212,13 @@ class Place:
         weight: its share of the data, relative to other devices.
         region: the region it is in.
         zone: its zone in the region.
+        device_class: None to detect it.
     """
 
     weight: float
     region: int | None = None
     zone: int | None = None
+    device_class: str | None = None
 
 
 def add_device(running: Running, place: Place) -> tuple[int, Change]:
@@ -191,6 +234,9 @@ def add_device(running: Running, place: Place) -> tuple[int, Change]:
     )
     if sibling is None:
         raise RingInputError("this node has no device yet; atoll node join brings its first ones")
+    if place.device_class is None:
+        detected = detect_class(StorageFolder(running.data).device(number))
+        place = replace(place, device_class=detected)
 
     def edit(builder: Builder) -> None:
         add_like(builder, sibling, number, place)
@@ -207,6 +253,7 @@ def add_like(builder: Builder, sibling: Device, number: int, place: Place) -> No
         port=sibling.port,
         device=f"d{number}",
         weight=place.weight,
+        meta=meta_with(place.device_class or ""),
         replication_node=sibling.replication_node,
         replication_port=sibling.replication_port,
         device_id=number,

@@ -9,6 +9,7 @@ from pathlib import Path
 import click
 
 from atoll.commands import data_option
+from atoll.config.settings import DEVICE_CLASSES, DeviceSettings
 from storage.fleet.device_cli import timeout_option
 from storage.fleet.host_cli import empty_host, host
 from storage.fleet.keys_cli import backup_keys, restore_keys
@@ -68,6 +69,13 @@ _devices_option = click.option(
     show_default=True,
     help="Devices of this node.",
 )
+_classes_option = click.option(
+    "--device-class",
+    "classes",
+    type=click.Choice(DEVICE_CLASSES),
+    multiple=True,
+    help="Class of the devices; once for all, or once for each. Detected by default.",
+)
 _zone_option = click.option(
     "--zone", type=click.IntRange(min=0), default=0, help="Failure zone; by default one of its own."
 )
@@ -87,21 +95,31 @@ cluster_group.add_command(restore_keys)
 @_address_option
 @_listen_option
 @_devices_option
+@_classes_option
 @_zone_option
 @click.option("--policy", "policies", multiple=True, default=("3",), help="See atoll up.")
 def init(
-    data: Path, address: str, listen: str, devices: int, zone: int, policies: tuple[str, ...]
+    data: Path,
+    address: str,
+    listen: str,
+    devices: int,
+    classes: tuple[str, ...],
+    zone: int,
+    policies: tuple[str, ...],
 ) -> None:
     """Create the first node of a cluster in DIR, and show how others join."""
     from atoll.world import real_world
     from storage.data_folder import StorageFolder
     from storage.node.founding import NewNode, found_cluster, join_token
     from storage.node.running import read_config
+    from storage.placement.device_classes import choose_classes
 
     os.umask(0o077)
     config = read_config(data.absolute())
-    node = NewNode(address=address, listen=listen, devices=max(1, devices), zone=zone)
-    folder = StorageFolder(data.absolute())
+    folder, devices = StorageFolder(data.absolute()), max(1, devices)
+    folders = [folder.device(number) for number in range(devices)]
+    classes = choose_classes(classes or config[DeviceSettings].classes, folders)
+    node = NewNode(address=address, listen=listen, devices=devices, zone=zone, classes=classes)
     cluster = found_cluster(real_world(), folder, config, node, policies)
     click.echo(f"start it  atoll up --data {data} --listen {listen}")
     click.echo(f"others    atoll node join {address} --token {join_token(cluster)}")
@@ -136,6 +154,7 @@ def node_group() -> None:
 @_address_option
 @_listen_option
 @_devices_option
+@_classes_option
 @_zone_option
 @click.option(
     "--weight", type=float, default=100.0, show_default=True, help="Weight of each device."
@@ -147,6 +166,7 @@ def join(
     address: str,
     listen: str,
     devices: int,
+    classes: tuple[str, ...],
     zone: int,
     weight: float,
 ) -> None:
@@ -159,14 +179,18 @@ def join(
     from storage.node.founding import NewNode, read_token, refuse_used_folder, settle_in
     from storage.node.joining import ask_to_join
     from storage.node.running import keep_quiet, read_config
+    from storage.placement.device_classes import choose_classes
 
     os.umask(0o077)
     world, folder = real_world(), StorageFolder(data.absolute())
     keep_quiet(world)
     refuse_used_folder(world, folder)
     cluster = read_token(token)
-    node = NewNode(address=address, listen=listen, devices=devices, zone=zone, weight=weight)
     config = read_config(folder.root)
+    classes = choose_classes(classes or config[DeviceSettings].classes, [folder.devices] * devices)
+    node = NewNode(
+        address=address, listen=listen, devices=devices, zone=zone, weight=weight, classes=classes
+    )
     tls = config[NodesSettings].client(world.clock)
     identity, welcome = trio.run(ask_to_join, world, cluster, seed, node, click.echo, tls)
     rings, users, numbers = welcome.rings, welcome.users, welcome.devices

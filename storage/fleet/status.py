@@ -7,7 +7,9 @@ from collections.abc import Mapping
 from typing import Any
 
 from atoll.status import progress_text
+from storage.model.policies import Policies
 from storage.node.report import Report
+from storage.placement.device_classes import class_of
 from storage.placement.node_file import rpc_address
 from storage.placement.rings import Rings
 
@@ -133,6 +135,7 @@ def _device(rings: Rings, number: int, report: Report | None) -> dict[str, Any]:
         "region": known.region,
         "zone": known.zone,
         "weight": known.weight,
+        "class": class_of(known),
         "state": state,
         "reason": "" if disk is None else disk["reason"],
         "objects": facts.get("objects", 0),
@@ -183,7 +186,18 @@ def fleet_lines(fleet: Mapping[str, Any]) -> list[str]:
 def device_lines(fleet: Mapping[str, Any]) -> list[str]:
     """Format the devices as text."""
     return _table(
-        ("DEVICE", "NODE", "ZONE", "WEIGHT", "STATE", "OBJECTS", "FREE", "LACKING", "AUDITED"),
+        (
+            "DEVICE",
+            "NODE",
+            "ZONE",
+            "WEIGHT",
+            "STATE",
+            "OBJECTS",
+            "FREE",
+            "LACKING",
+            "AUDITED",
+            "CLASS",
+        ),
         [
             (
                 one["device"],
@@ -195,8 +209,39 @@ def device_lines(fleet: Mapping[str, Any]) -> list[str]:
                 f"{one['free_bytes'] / 2**30:.1f} GiB",
                 one["lacking"],
                 one["audit"].get("records", "-"),
+                one.get("class") or "-",
             )
             for one in fleet["devices"]
+        ],
+    )
+
+
+def policy_status(policies: Policies) -> list[dict[str, Any]]:
+    """Return the storage policies as commands show them."""
+    return [
+        {
+            "name": one.name,
+            "shape": one.shape,
+            "is_default": one.is_default,
+            "device_class": one.device_class,
+            "storage_classes": list(one.storage_classes),
+        }
+        for one in policies.all
+    ]
+
+
+def policy_lines(policies: list[dict[str, Any]]) -> list[str]:
+    """Format the storage policies as text."""
+    return _table(
+        ("POLICY", "SHAPE", "DEVICES", "STORAGE CLASSES"),
+        [
+            (
+                one["name"] + (" (default)" if one["is_default"] else ""),
+                one["shape"],
+                one["device_class"] or "any",
+                ",".join(one["storage_classes"]) or "-",
+            )
+            for one in policies
         ],
     )
 

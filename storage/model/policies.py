@@ -3,10 +3,12 @@
 A cluster has one or more policies. Each has a number that never changes, and its own ring for
 objects. `replicated` keeps whole copies. `erasure` cuts a payload into k pieces and adds m parity
 pieces, any k of which restore it. Names, the default and deprecation work as in Swift
-(overview_policies.rst). A storage class or location of S3 selects a policy.
+(overview_policies.rst). A storage class or location of S3 selects a policy. A policy may be
+restricted to one class of devices.
 
 The file is beside the rings. It has a version and a checksum, because every node has a copy of it
-and the highest version wins.
+and the highest version wins. Format 2 adds device classes, and means that objects are stored by
+their storage class. Older nodes refuse it, so it is written only where these features are used.
 """
 
 from __future__ import annotations
@@ -21,11 +23,14 @@ from typing import Any, Final
 
 from blake3 import blake3
 
+from atoll.config.settings import DEVICE_CLASSES
 from atoll.errors import RefusedError
 from atoll.world import Disk
 from native.interface import FRAGMENTS_MAX
 
-FORMAT_VERSION: Final = 1
+FORMAT_VERSION: Final = 2
+POLICIES_FORMAT: Final = "policies_format"
+"""In a keeper's status: the newest format of the file that its node can read."""
 FILE_NAME: Final = "policies.json"
 COPIES_MAX: Final = 64
 POLICIES_MAX: Final = 64
@@ -76,6 +81,7 @@ class Policy:
         is_default: whether new containers get it if they ask for none.
         is_deprecated: whether new containers cannot get it; existing ones keep it.
         storage_classes: names of S3 storage classes that select it.
+        device_class: the only class of devices that it uses; empty for all.
     """
 
     number: int
@@ -88,6 +94,7 @@ class Policy:
     is_default: bool = False
     is_deprecated: bool = False
     storage_classes: tuple[str, ...] = ()
+    device_class: str = ""
 
     @property
     def name(self) -> str:
@@ -142,6 +149,9 @@ class Policy:
         for name in self.storage_classes:
             if not _CLASS.fullmatch(name):
                 raise PolicyError(f"storage class {name!r}: only capitals, digits, - and _, to 64")
+        if self.device_class not in ("", *DEVICE_CLASSES):
+            known = " or ".join(DEVICE_CLASSES)
+            raise PolicyError(f"device class {self.device_class!r}: must be {known}")
         if not self.names or not 0 <= self.number < 2**16:
             raise PolicyError(f"policy {self.number} needs a name and a number below 65,536")
         if self.is_erasure:
@@ -163,10 +173,13 @@ class Policies:
     Attributes:
         version: grows with each change.
         all: by number, ascending; number 0 always exists.
+        has_tiers: whether objects are stored in the policy of their storage class, which all nodes
+            must support. Otherwise a storage class selects only the policy of a new bucket.
     """
 
     version: int
     all: tuple[Policy, ...]
+    has_tiers: bool = False
 
     def __post_init__(self) -> None:
         """Check the policies against each other.
@@ -234,6 +247,20 @@ class Policies:
                 return policy
         return None
 
+    def tier_of(self, storage_class: str) -> Policy | None:
+        """Return the policy that stores new objects of a storage class; None for their bucket's."""
+        policy = self.of_storage_class(storage_class) if self.has_tiers else None
+        return None if policy is None or policy.is_deprecated else policy
+
+    def replacing(self, policy: Policy) -> Policies:
+        """Return these policies with a new definition of one of them.
+
+        Raises:
+            PolicyError: the definition contradicts the other policies.
+        """
+        policies = tuple(policy if one.number == policy.number else one for one in self.all)
+        return Policies(self.version + 1, policies, self.has_tiers or _needs_tiers(policy))
+
     def adding(self, policy: Policy) -> Policies:
         """Return these policies and a new one, under the next free number.
 
@@ -244,7 +271,8 @@ class Policies:
         held = self.all
         if policy.is_default:
             held = tuple(replace(one, is_default=False) for one in held)
-        return Policies(self.version + 1, (*held, replace(policy, number=number)))
+        policies = (*held, replace(policy, number=number))
+        return Policies(self.version + 1, policies, self.has_tiers or _needs_tiers(policy))
 
     def deprecating(self, name: str) -> Policies:
         """Return these policies with one of them deprecated, so that new containers cannot get it.
@@ -256,16 +284,16 @@ class Policies:
         if policy is None:
             raise PolicyError(f"there is no policy {name!r}")
         closed = replace(policy, is_deprecated=True)
-        return Policies(
-            self.version + 1, tuple(closed if one is policy else one for one in self.all)
-        )
+        policies = tuple(closed if one is policy else one for one in self.all)
+        return Policies(self.version + 1, policies, self.has_tiers)
 
     def dump(self) -> bytes:
         """Return the contents of the file."""
-        body: dict[str, Any] = {"format_version": FORMAT_VERSION, "version": self.version}
-        body["policies"] = [
-            {**asdict(one), "kind": one.kind.value, "reads": one.reads.value} for one in self.all
-        ]
+        body = {
+            "format_version": FORMAT_VERSION if self.has_tiers else 1,
+            "version": self.version,
+            "policies": [_encode(one) for one in self.all],
+        }
         return json.dumps({**body, "checksum": _checksum(body)}, indent=2).encode() + b"\n"
 
     @classmethod
@@ -280,17 +308,29 @@ class Policies:
             told = body.pop("checksum")
             if told != _checksum(body):
                 raise PolicyError("damaged: its checksum is another")
-            if body["format_version"] != FORMAT_VERSION:
+            if body["format_version"] not in (1, FORMAT_VERSION):
                 raise PolicyError(
                     f"format version {body['format_version']}, this program knows {FORMAT_VERSION}"
                 )
-            return cls(int(body["version"]), tuple(map(_decode, body["policies"])))
+            policies = tuple(map(_decode, body["policies"]))
+            return cls(int(body["version"]), policies, body["format_version"] > 1)
         except (ValueError, KeyError, TypeError, AttributeError) as error:
             raise PolicyError(f"damaged: {error}") from error
 
 
 def _checksum(body: dict[str, Any]) -> str:
     return blake3(json.dumps(body, sort_keys=True).encode()).hexdigest()
+
+
+def _needs_tiers(policy: Policy) -> bool:
+    return bool(policy.storage_classes or policy.device_class)
+
+
+def _encode(policy: Policy) -> dict[str, Any]:
+    fields = {**asdict(policy), "kind": policy.kind.value, "reads": policy.reads.value}
+    if not policy.device_class:
+        del fields["device_class"]  # format 1 does not have it
+    return fields
 
 
 def _decode(fields: dict[str, Any]) -> Policy:
@@ -311,8 +351,8 @@ def parse_policy(text: str, number: int = 0) -> Policy:
     Args:
         text: `[NAME=]SHAPE[,OPTION]…`. Shapes are `3` or `replicated:3` (copies), and `ec:4+2` (k +
             m). Options are `default`, `available` for reads that need no majority (see `Reads`),
-            and `class=NAME` for a storage class of S3. Without a name, it is called "Policy-" and
-            its number.
+            `class=NAME` for a storage class of S3, and `devices=CLASS` for a class of devices.
+            Without a name, it is called "Policy-" and its number.
 
     Raises:
         PolicyError: the text is not valid.
@@ -334,6 +374,8 @@ def parse_policy(text: str, number: int = 0) -> Policy:
         name, _, value = option.partition("=")
         if name == "class" and value:
             policy = replace(policy, storage_classes=(*policy.storage_classes, value))
+        elif name == "devices" and value:
+            policy = replace(policy, device_class=value)
         elif option == "available":
             policy = replace(policy, reads=Reads.AVAILABLE)
         elif option == "default":
@@ -359,7 +401,7 @@ def first_policies(texts: Iterable[str], copies: int = 1) -> Policies:
         made = [Policy(0, (LEGACY_NAME,), copies=copies)]
     if not any(policy.is_default for policy in made):
         made[0] = replace(made[0], is_default=True)
-    return Policies(1, tuple(made))
+    return Policies(1, tuple(made), any(map(_needs_tiers, made)))
 
 
 def read_policies(disk: Disk, rings: Path) -> Policies | None:

@@ -13,6 +13,7 @@ from atoll.world import World
 from storage.data_folder import StorageFolder
 from storage.device.folder import DeviceFolder
 from storage.model.policies import first_policies, write_policies
+from storage.placement.device_classes import admits, shortage
 from storage.placement.first_rings import RingPlace, make_ring
 from storage.placement.node_file import NodeIdentity, write_node
 from storage.placement.rings import ACCOUNTS, CONTAINERS, read_rings, write_rings
@@ -29,6 +30,7 @@ class NewNode:
         devices: how many devices it has.
         region: the region it is in.
         zone: its zone in the region; 0 gives it a zone of its own.
+        classes: the class of each device; empty if none is known.
     """
 
     address: str
@@ -37,6 +39,11 @@ class NewNode:
     weight: float = 100.0
     region: int = 1
     zone: int = 0
+    classes: tuple[str, ...] = ()
+
+    def class_of(self, index: int) -> str:
+        """Return the class of its first, second, … device; empty if it is not known."""
+        return self.classes[index] if self.classes else ""
 
     @property
     def front(self) -> str:
@@ -67,21 +74,27 @@ def found_cluster(
     """
     refuse_used_folder(world, folder)
     wanted = first_policies(policies)
-    widths = dict.fromkeys((ACCOUNTS, CONTAINERS), wanted.default.voter_count)
+    numbers = range(node.devices)
+    widths = dict.fromkeys((ACCOUNTS, CONTAINERS), min(wanted.default.voter_count, node.devices))
     for policy in wanted.all:
+        present = sum(admits(policy, node.class_of(one)) for one in numbers)
+        needed = policy.width if policy.is_erasure else 1
+        if policy.device_class and present < needed:
+            raise RefusedError(shortage(policy, needed, present))
         if policy.is_erasure and policy.width > node.devices:
             raise RefusedError(
                 f"policy {policy.name} ({policy.shape}) needs {policy.width} devices from the start"
             )
-        widths[policy.ring_name] = policy.width
+        widths[policy.ring_name] = min(policy.width, present)
     cluster = create_cluster(world)
-    numbers = range(node.devices)
     make_folder(world, folder, config, cluster, NodeIdentity(_node_id(world), 0, node.address))
     format_devices(world, folder, config, cluster, list(numbers))
-    places = [RingPlace(one, node.zone or 1, node.front, node.address) for one in numbers]
+    zone = node.zone or 1
+    places = [RingPlace(one, zone, node.front, node.address, node.class_of(one)) for one in numbers]
     write_policies(world.disk, folder.rings, wanted)
+    by_ring = {one.ring_name: one for one in wanted.all}
     for name, width in widths.items():
-        make_ring(world, folder.rings, name, places, min(width, node.devices))
+        make_ring(world, folder.rings, name, places, width, by_ring.get(name))
     file = read_rings(world.disk, folder.rings).file
     file = replace(file, cluster_id=cluster.cluster_id, nodes={node.address: 0})
     write_rings(world.disk, folder.rings, file)

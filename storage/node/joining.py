@@ -9,12 +9,14 @@ from typing import Any, NamedTuple
 import trio
 
 from atoll.cluster import Cluster
+from atoll.config.settings import DEVICE_CLASSES
 from atoll.errors import OperatorError
 from atoll.world import World
 from atoll.world.tls import TlsContext
 from ring import RingInputError
 from storage.node.decisions import Decisions
 from storage.node.founding import NewNode
+from storage.placement.device_classes import meta_with
 from storage.placement.epochs import Epochs
 from storage.placement.node_file import NODES_MAX, NodeIdentity, rpc_address
 from storage.placement.rings import Rings
@@ -33,6 +35,8 @@ PATIENCE_S = 900.0
 RETRY_S = 2.0
 _WAIT = "changing"
 """A refusal with this word makes a node of any version ask again."""
+_NO_CLASSES = "unexpected keyword argument 'classes'"
+"""How a node refuses a request with device classes if its version has none."""
 
 
 class Welcome(NamedTuple):
@@ -73,8 +77,8 @@ async def take_in(
     place = replace(node, zone=node.zone or number + 1)
 
     def edit(builder: Any) -> None:
-        for device in devices:
-            _add(builder, device, place)
+        for index, device in enumerate(devices):
+            _add(builder, device, place, node.class_of(index))
 
     now_hours = world.clock.wall_ns() / NS_PER_HOUR
     plan = await world.threads.run(plan_change, rings, cluster_id, edit, now_hours)
@@ -85,7 +89,7 @@ async def take_in(
     return number, devices, file
 
 
-def _add(builder: Any, device: int, node: NewNode) -> None:
+def _add(builder: Any, device: int, node: NewNode, device_class: str) -> None:
     host, _, port = node.front.rpartition(":")
     rpc_host, _, rpc_port = node.address.rpartition(":")
     builder.add_device(
@@ -95,6 +99,7 @@ def _add(builder: Any, device: int, node: NewNode) -> None:
         port=int(port),
         device=f"d{device}",
         weight=node.weight,
+        meta=meta_with(device_class),
         replication_node=rpc_host,
         replication_port=int(rpc_port),
         device_id=device,
@@ -111,6 +116,8 @@ def parse_node(value: Any) -> NewNode:
         node = NewNode(**value)
         if not 0 <= node.devices <= 1024:
             raise ValueError("0 to 1024 devices")
+        if len(node.classes) not in (0, node.devices) or {*node.classes} - {"", *DEVICE_CLASSES}:
+            raise ValueError("one known class for each device, or none")
         for address in (node.listen, node.address):
             int(address.rpartition(":")[2])
     except (TypeError, ValueError, AttributeError) as error:
@@ -137,20 +144,22 @@ async def ask_to_join(
     identity = Identity(lambda: hello, handshake_key(bytes.fromhex(cluster.token_secret)))
     peer = Peer(world, identity, seed, RpcSettings(), tls=tls)
     found: list[Welcome] = []
-    failure, told = "", ""
+    failure, told, request = "", "", asdict(node)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(peer.run)
         with trio.move_on_after(PATIENCE_S):
             while not found and not failure:
                 try:
-                    reply = await peer.call(JOIN, (asdict(node),), JOIN_DEADLINE_S)
+                    reply = await peer.call(JOIN, (request,), JOIN_DEADLINE_S)
                     number, devices, users = reply.value
                     rings = RingsFile.load(bytes(reply.data))
                     found.append(Welcome(number, devices, rings, users))
                 except PeerRefusedError as error:
                     failure = str(error)
                 except CallRefusedError as error:
-                    if _WAIT not in str(error):
+                    if _NO_CLASSES in str(error) and request.pop("classes", None) is not None:
+                        tell(f"{seed} runs an older version; use atoll device class later")
+                    elif _WAIT not in str(error):
                         failure = str(error)
                     elif told != str(error):
                         told = str(error)

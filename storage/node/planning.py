@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 import numpy as np
 
 from ring.builder import Builder
+from ring.device import Device
 from ring.errors import RingInputError
 from ring.limits import NO_DEVICE
 from ring.table import with_rows
-from storage.model.policies import Policies
-from storage.placement.rings import Rings
+from storage.model.policies import Policies, Policy
+from storage.placement.device_classes import admits, class_of, shortage
+from storage.placement.rings import ACCOUNTS, Rings
 from storage.placement.rings_file import RingsFile, Stage
 
 NS_PER_HOUR = 3_600_000_000_000
@@ -60,21 +63,31 @@ def plan_change(rings: Rings, cluster_id: str, edit: Edit, now_hours: float) -> 
         now_hours: hours since 1970.
 
     Raises:
-        RingInputError: the edit is impossible, or changes nothing.
+        RingInputError: the edit is impossible, changes nothing, or leaves a policy with too few
+            devices of its class.
     """
     if rings.file.stage is not Stage.REST:
         raise RingInputError("the rings are changing already; atoll status shows how far they are")
     arrivals: list[Arrival] = []
     other: dict[str, bytes] = {}
     copies: list[int] = []
+    policies = {one.ring_name: one for one in rings.policies.all}
+    unrestricted = Builder.load(rings.by_name[ACCOUNTS].data)
+    edit(unrestricted)
     for name, ring in rings.by_name.items():
         builder = Builder.load(ring.data)
         before = builder.table.copy()
         edit(builder)
+        excluded: list[int] = []
+        if name in policies and rings.policies.has_tiers:
+            excluded = restrict(builder, policies[name], unrestricted.devices)
         _want_copies(builder, name, rings.policies)
         # The minimum number of hours between two moves of a partition protects clusters that do not
         # wait for the first move to end. Here the rings do wait.
         builder.rebalance(rings.file.epoch, now_hours, ignore_min_part_hours=True)
+        for _ in range(len(builder.table)):  # a rebalance moves one replica of each partition
+            if np.isin(builder.table, excluded).any():
+                builder.rebalance(rings.file.epoch, now_hours, ignore_min_part_hours=True)
         other[name] = builder.dump()
         after = builder.table
         came = (after != NO_DEVICE) & (after != with_rows(before, len(after)))
@@ -92,6 +105,36 @@ def plan_change(rings: Rings, cluster_id: str, edit: Edit, now_hours: float) -> 
     )
     power = {name: ring.power for name, ring in rings.by_name.items()}
     return Plan(file, tuple(arrivals), min(copies), power)
+
+
+def restrict(builder: Builder, policy: Policy, devices: Iterable[Device | None]) -> list[int]:
+    """Give the devices that a policy admits their weight in its ring, and all others weight 0.
+
+    Args:
+        builder: the policy's ring.
+        devices: all devices, with their classes and the weights that the operator set.
+
+    Returns:
+        The devices that the policy does not admit.
+
+    Raises:
+        RingInputError: fewer devices are left than a partition has copies or fragments.
+    """
+    known = {one.id: one for one in devices if one is not None}
+    excluded = [number for number, one in known.items() if not admits(policy, class_of(one))]
+    for device in builder.devices:
+        if device is not None and not device.leaving and device.id in known:
+            weight = 0.0 if device.id in excluded else known[device.id].weight
+            if weight != device.weight:
+                builder.set_weight(device.id, weight)
+    needed, present = math.ceil(builder.replicas), _count_usable(builder)
+    if present < needed and (policy.device_class or not builder.is_placed):
+        raise RingInputError(shortage(policy, needed, present))
+    return excluded
+
+
+def _count_usable(builder: Builder) -> int:
+    return sum(1 for one in builder.devices if one and one.weight and not one.leaving)
 
 
 def plan_replacement(rings: Rings, number: int) -> Plan:
@@ -112,7 +155,7 @@ def _want_copies(builder: Builder, name: str, policies: Policies) -> None:
     """Raise the number of copies to what the policy asks for, as soon as there are devices."""
     widths = {one.ring_name: one.width for one in policies.all}
     wanted = widths.get(name, policies.default.voter_count)
-    present = sum(1 for one in builder.devices if one and one.weight and not one.leaving)
+    present = _count_usable(builder)
     if builder.replicas < min(wanted, present):
         builder.set_replicas(min(wanted, present))
 

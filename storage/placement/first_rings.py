@@ -13,6 +13,7 @@ from atoll.world import Disk, World
 from ring.orders import Order, build, build_apart
 from storage.data_folder import StorageFolder
 from storage.model.policies import Policies, Policy, first_policies, write_policies
+from storage.placement.device_classes import admits, meta_with, shortage
 from storage.placement.rings import ACCOUNTS, CONTAINERS, ring_path
 from storage.placement.rings_file import FILE_NAME
 
@@ -30,12 +31,14 @@ class RingPlace(NamedTuple):
         zone: the failure zone that it is in.
         listen: "host:port" of its node's front doors.
         rpc: "host:port" where other nodes reach its node; empty if the node is the only one.
+        device_class: empty if it is not known.
     """
 
     number: int
     zone: int = 1
     listen: str = "127.0.0.1:6200"
     rpc: str = ""
+    device_class: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,28 +106,52 @@ def plan(config: Config, devices: int, copies: int = 1) -> NewPlacement:
 def make_rings(
     folder: StorageFolder, world: World, places: Sequence[RingPlace], new: NewPlacement
 ) -> None:
-    """Create policies and rings; the ring of policy 0 is written last, as proof of completeness."""
+    """Create policies and rings; the ring of policy 0 is written last, as proof of completeness.
+
+    Raises:
+        RefusedError: a policy has too few devices of its class.
+    """
+    check_classes(new.policies, [one.device_class for one in places])
     write_policies(world.disk, folder.rings, new.policies)
-    wanted = new.replicas()
+    wanted, policies = new.replicas(), {one.ring_name: one for one in new.policies.all}
     names = sorted(wanted, key=lambda one: one == FIRST_RING)
-    files = build_apart([_order(world, places, wanted[name]) for name in names])
+    files = build_apart([_order(world, places, wanted[name], policies.get(name)) for name in names])
     for name, file in zip(names, files, strict=True):
         world.disk.replace(ring_path(folder.rings, name), file)
 
 
+def check_classes(policies: Policies, classes: Sequence[str]) -> None:
+    """Check that each restricted policy has enough devices, given the classes of all devices.
+
+    Raises:
+        RefusedError: one has too few.
+    """
+    for policy in policies.all:
+        if policy.device_class and classes.count(policy.device_class) < policy.width:
+            raise RefusedError(shortage(policy, policy.width, classes.count(policy.device_class)))
+
+
 def make_ring(
-    world: World, rings: Path, name: str, places: Sequence[RingPlace], replicas: float
+    world: World,
+    rings: Path,
+    name: str,
+    places: Sequence[RingPlace],
+    replicas: float,
+    policy: Policy | None = None,
 ) -> None:
-    """Create one ring."""
-    world.disk.replace(ring_path(rings, name), build(_order(world, places, replicas)))
+    """Create one ring; that of a policy uses only the devices that the policy admits."""
+    world.disk.replace(ring_path(rings, name), build(_order(world, places, replicas, policy)))
 
 
-def _order(world: World, places: Sequence[RingPlace], replicas: float) -> Order:
+def _order(
+    world: World, places: Sequence[RingPlace], replicas: float, policy: Policy | None
+) -> Order:
     lineage, now_hours = world.random.randbytes(16).hex(), world.clock.wall_ns() / 3.6e12
-    return Order(RING_POWER, replicas, lineage, [*map(_device, places)], RING_SEED, now_hours)
+    devices = [_device(place, policy) for place in places]
+    return Order(RING_POWER, replicas, lineage, devices, RING_SEED, now_hours)
 
 
-def _device(place: RingPlace) -> dict[str, object]:
+def _device(place: RingPlace, policy: Policy | None) -> dict[str, object]:
     host, _, port = place.listen.rpartition(":")
     rpc_host, _, rpc_port = place.rpc.rpartition(":")
     return {
@@ -133,7 +160,8 @@ def _device(place: RingPlace) -> dict[str, object]:
         "node": host,
         "port": int(port),
         "device": f"d{place.number}",
-        "weight": 100.0,
+        "weight": 100.0 if policy is None or admits(policy, place.device_class) else 0.0,
+        "meta": meta_with(place.device_class),
         "replication_node": rpc_host or None,
         "replication_port": int(rpc_port) if rpc_port else None,
     }

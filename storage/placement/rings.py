@@ -39,9 +39,11 @@ class Rings:
     @property
     def devices(self) -> dict[int, Device]:
         """All devices of the cluster, by number."""
+        # The ring of accounts comes last: a restricted policy's ring has other weights.
         return {
             device.id: device
-            for ring in (*self.other.values(), *self.by_name.values())
+            for rings in (self.other, self.by_name)
+            for _, ring in sorted(rings.items(), key=lambda item: item[0] == ACCOUNTS)
             for device in ring.devices
             if device is not None
         }

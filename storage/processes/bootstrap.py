@@ -17,9 +17,11 @@ from atoll.world.own_address import reachable
 from storage.auth.users_file import User, create_users_file, read_users_file
 from storage.data_folder import StorageFolder
 from storage.device.folder import DEVICE_ENTRIES, DeviceFolder
+from storage.placement.device_classes import choose_classes
 from storage.placement.first_rings import (
     FIRST_RING,
     RingPlace,
+    check_classes,
     check_policies,
     devices_of_node,
     is_complete,
@@ -85,6 +87,8 @@ def _make_store(config: Config, folder: StorageFolder, world: World) -> None:
     settings = config[DeviceSettings]
     devices = devices_of_node(config)
     new = plan(config, devices)
+    classes = choose_classes(settings.classes, [folder.device(one) for one in range(devices)])
+    check_classes(new.policies, classes)
     cluster = read_cluster(world.disk, folder.root)
     if cluster is None:
         cluster = create_cluster(world)
@@ -93,7 +97,8 @@ def _make_store(config: Config, folder: StorageFolder, world: World) -> None:
         device = DeviceFolder(world.disk, folder.device(number))
         if device.read() is None:
             device.format(world, cluster.cluster_id, number, settings.map_size_bytes)
-    make_rings(folder, world, [RingPlace(number) for number in range(devices)], new)
+    places = [RingPlace(number, device_class=one) for number, one in enumerate(classes)]
+    make_rings(folder, world, places, new)
 
 
 def check_request(config: Config, data: Path, rings: Rings, *, nodes: int = 1) -> None:

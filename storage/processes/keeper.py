@@ -24,6 +24,7 @@ from storage.metrics import KEEPER_ACTIONS
 from storage.model.errors import StoreError
 from storage.model.event import EXPIRATION, occasion
 from storage.model.index import IndexFailedError
+from storage.model.policies import FORMAT_VERSION, POLICIES_FORMAT
 from storage.model.timestamp import ClockDriftError
 from storage.node.node import KEEPER_SLOT, Node, open_node
 from storage.node.report import ask_supervisor
@@ -172,6 +173,7 @@ class Keeper:
         return {
             **actions,
             **rings,
+            POLICIES_FORMAT: FORMAT_VERSION,
             "durability": self._durability,
             "duties": self.duties.facts(),
             **self._facts,

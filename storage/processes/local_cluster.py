@@ -31,6 +31,7 @@ from atoll.ticking import rest
 from atoll.world import Disk, DiskError, World
 from storage.data_folder import StorageFolder
 from storage.device.folder import DeviceFolder
+from storage.placement.device_classes import choose_classes
 from storage.placement.first_rings import (
     RingPlace,
     check_policies,
@@ -130,8 +131,9 @@ def _make_rings(
     count = devices_of_node(config, len(nodes))
     devices = len(nodes) * count
     new = plan(config, devices, copies=min(COPIES, devices))
+    classes = choose_classes(config[DeviceSettings].classes, [folder.root] * count)
     places = [
-        RingPlace(number, zone=index + 1, listen=node.listen, rpc=node.rpc)
+        RingPlace(number, index + 1, node.listen, node.rpc, classes[number % count])
         for index, node in enumerate(nodes)
         for number in range(index * count, (index + 1) * count)
     ]

@@ -1,0 +1,117 @@
+"""``atoll policy``: commands for the storage policies of a running cluster."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
+
+import click
+
+from atoll.commands import data_option
+from atoll.config.settings import DEVICE_CLASSES
+from storage.fleet.device_cli import carry_out, json_option, preview_option, timeout_option
+from storage.model.policies import Policies, PolicyError, parse_policy
+
+_ANY = "any"
+
+
+@click.group("policy")
+def policy_group() -> None:
+    """List, add and change the storage policies of a running cluster."""
+
+
+@policy_group.command("list")
+@data_option
+@json_option
+def list_policies(data: Path, as_json: bool) -> None:
+    """Show all storage policies."""
+    from atoll.world import real_world
+    from storage.data_folder import StorageFolder
+    from storage.fleet.status import policy_lines, policy_status
+    from storage.node.running import find_node
+    from storage.placement.rings import read_rings
+
+    rings = read_rings(real_world().disk, StorageFolder(find_node(data).root).rings)
+    policies = policy_status(rings.policies)
+    for line in [json.dumps(policies, indent=2)] if as_json else policy_lines(policies):
+        click.echo(line)
+
+
+@policy_group.command()
+@data_option
+@click.argument("text", metavar="NAME=SHAPE[,OPTION]...")
+@preview_option
+@timeout_option
+@json_option
+def add(data: Path, text: str, preview: bool, timeout_s: float, as_json: bool) -> None:
+    """Add a storage policy, such as cold=ec:4+2,devices=hdd,class=GLACIER."""
+
+    def edit(policies: Policies) -> Policies:
+        return policies.adding(parse_policy(text, policies.all[-1].number + 1))
+
+    _change(data, edit, text, preview, timeout_s, as_json)
+
+
+@policy_group.command("set")
+@data_option
+@click.argument("name")
+@click.option(
+    "--devices",
+    type=click.Choice((*DEVICE_CLASSES, _ANY)),
+    help="Class of devices that the policy uses; its data moves there.",
+)
+@click.option(
+    "--storage-classes",
+    metavar="CLASS,...",
+    help="All S3 storage classes whose objects it stores from now on; empty for none.",
+)
+@preview_option
+@timeout_option
+@json_option
+def set_policy(
+    data: Path,
+    name: str,
+    devices: str | None,
+    storage_classes: str | None,
+    preview: bool,
+    timeout_s: float,
+    as_json: bool,
+) -> None:
+    """Restrict the policy NAME to a class of devices, or map S3 storage classes to it."""
+    if devices is None and storage_classes is None:
+        raise click.UsageError("give --devices, --storage-classes or both")
+
+    def edit(policies: Policies) -> Policies:
+        policy = policies.find(name)
+        if policy is None:
+            raise PolicyError(f"there is no policy {name!r}; atoll policy list shows all")
+        if devices is not None:
+            policy = replace(policy, device_class="" if devices == _ANY else devices)
+        if storage_classes is not None:
+            names = tuple(filter(None, storage_classes.split(",")))
+            policy = replace(policy, storage_classes=names)
+        return policies.replacing(policy)
+
+    _change(data, edit, name, preview, timeout_s, as_json)
+
+
+def _change(
+    data: Path,
+    edit: Callable[[Policies], Policies],
+    name: str,
+    is_preview: bool,
+    timeout_s: float,
+    as_json: bool,
+) -> None:
+    from storage.fleet.devices import change_policies
+    from storage.node.running import Running, run_on_cloud
+
+    async def run(running: Running) -> None:
+        change = await change_policies(running, edit)
+        await carry_out(change, {"policy": name}, is_preview, as_json)
+        if not is_preview:
+            click.echo("all nodes use the new policies", err=as_json)
+
+    run_on_cloud(data, run, timeout_s)

@@ -1,0 +1,69 @@
+"""Changes the storage policies of a running cluster: the rings that such a change starts from."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+from atoll.errors import OperatorError
+from ring.builder import Builder
+from storage.model.policies import FORMAT_VERSION, POLICIES_FORMAT, Policies, Policy
+from storage.node.planning import restrict
+from storage.node.report import Report
+from storage.placement.rings import ACCOUNTS, Rings, open_rings
+
+
+def with_policies(rings: Rings, policies: Policies, lineage: str, now_hours: float) -> Rings:
+    """Return the rings with other policies, and with a first ring for each new policy.
+
+    Args:
+        lineage: for new rings.
+        now_hours: hours since 1970.
+
+    Raises:
+        RingInputError: a new policy has too few devices.
+    """
+    files = dict(rings.file.rings)
+    for policy in policies.all:
+        if policy.ring_name not in files:
+            files[policy.ring_name] = _first_ring(rings, policy, lineage, now_hours)
+    return open_rings(replace(rings.file, rings=files, policies=policies.dump()), "new policies")
+
+
+def _first_ring(rings: Rings, policy: Policy, lineage: str, now_hours: float) -> bytes:
+    model = rings.by_name[ACCOUNTS]
+    builder = Builder(model.power, policy.width, lineage=lineage)
+    devices = [one for one in model.devices if one is not None and not one.leaving]
+    for one in devices:
+        builder.add_device(
+            region=one.region,
+            zone=one.zone,
+            node=one.node,
+            port=one.port,
+            device=one.device,
+            weight=one.weight,
+            meta=one.meta,
+            replication_node=one.replication_node,
+            replication_port=one.replication_port,
+            device_id=one.id,
+        )
+    restrict(builder, policy, devices)
+    builder.rebalance(rings.file.epoch, now_hours)
+    return builder.dump()
+
+
+def check_upgraded(reports: Mapping[str, Report | None]) -> None:
+    """Check that all nodes know device classes, and objects outside their bucket's policy.
+
+    Raises:
+        OperatorError: a node does not, or does not respond.
+    """
+    for address, report in sorted(reports.items()):
+        if report is None:
+            raise OperatorError(f"node {address} does not respond; all nodes must be running")
+        formats = (one["status"].get(POLICIES_FORMAT, 1) for one in report["roles"])
+        if max(formats, default=1) < FORMAT_VERSION:
+            raise OperatorError(
+                f"node {address} runs an older version, or is still starting; upgrade all nodes "
+                "before you change storage policies"
+            )
