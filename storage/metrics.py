@@ -91,10 +91,16 @@ DEVICE_SIZE = Metric(
 DEVICE_FREE = Metric(
     "atoll_device_free_bytes", "gauge", "Free space in a device's file system.", ("device",)
 )
+DEVICE_NEARLY_FULL = Metric(
+    "atoll_device_nearly_full",
+    "gauge",
+    "1 while less than 10% of a device is available for new data.",
+    ("device",),
+)
 DEVICE_FULL = Metric(
     "atoll_device_full",
     "gauge",
-    "1 while a device has less free space than `device.reserve_size_bytes`.",
+    "1 while a device refuses new data, because its disk or its index is full.",
     ("device",),
 )
 
@@ -148,6 +154,7 @@ METRICS = (
     DEVICE_FILLING,
     DEVICE_SIZE,
     DEVICE_FREE,
+    DEVICE_NEARLY_FULL,
     DEVICE_FULL,
     KEEPER_PAUSED,
     KEEPER_PROGRESS,

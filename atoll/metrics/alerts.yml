@@ -45,11 +45,11 @@ groups:
           runbook: docs/how-to/troubleshoot.md#atolldevicedown
 
       - alert: AtollDeviceNearlyFull
-        expr: atoll_device_free_bytes / atoll_device_size_bytes < 0.1
+        expr: atoll_device_nearly_full == 1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Device {{ $labels.device }} on {{ $labels.instance }} has less than 10% free space."
+          summary: "Device {{ $labels.device }} on {{ $labels.instance }} has less than 10% of its space available."
           runbook: docs/how-to/troubleshoot.md#atolldevicenearlyfull
 
       - alert: AtollDeviceFull

@@ -199,6 +199,9 @@ class Disk(Protocol):
     def total_bytes(self, path: Path) -> int:
         """Return the size of the file system that has the path."""
 
+    def file_system(self, path: Path) -> int:
+        """Return a number that is equal for paths of this machine that share their free space."""
+
     def misses(self) -> int:
         """Return a count that grows whenever the calling thread misses the page cache."""
 

@@ -422,6 +422,10 @@ class MemoryDisk:
         """Return the size of the disk."""
         return self.size_bytes
 
+    def file_system(self, path: Path) -> int:
+        """Return a number that no other disk has."""
+        return id(self._platter)
+
     def misses(self) -> int:
         """Return 0: all is in memory."""
         return 0

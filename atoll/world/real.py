@@ -303,6 +303,13 @@ class RealDisk:
         facts = _measure(path)
         return facts.f_blocks * facts.f_frsize
 
+    def file_system(self, path: Path) -> int:
+        """Return the device number of the file system that has the path."""
+        try:
+            return os.stat(path).st_dev
+        except OSError as error:
+            raise disk_error("measure", path, error) from error
+
     def misses(self) -> int:
         """Return a count that grows whenever the calling thread misses the page cache."""
         usage = resource.getrusage(resource.RUSAGE_THREAD)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 
@@ -68,12 +68,20 @@ class Preview:
 
 async def estimate(running: Running, plan: Plan) -> Preview:
     """Return how much data a plan moves, and how long that takes."""
-    policies = running.node.follower.rings.policies
-    moved = bytes_by_device(plan, await _sizes(running.node, plan), policies)
+    moved = await incoming_bytes(running.node, plan)
     settings = running.config[StorageSettings]
     filling_s = max(moved.values(), default=0) / settings.keeper_bytes_per_s_max
     seconds = filling_s + settings.write_deadline_s + STEPS_S
     return Preview(moved.total(), seconds, plan.copies_min)
+
+
+async def incoming_bytes(node: Node, plan: Plan) -> Counter[int]:
+    """Return how many bytes of payload each device receives by a plan.
+
+    Raises:
+        OperatorError: no device of a partition reports its size.
+    """
+    return bytes_by_device(plan, await _sizes(node, plan), node.follower.rings.policies)
 
 
 async def _sizes(node: Node, plan: Plan) -> dict[tuple[str, int], int]:

@@ -9,8 +9,6 @@ from typing import Any, NamedTuple
 from storage.fleet.status import FILLING, UP
 from storage.ledger.copy_count import Stock
 
-FREE_RATIO_MIN = 0.1
-"""A device with less free space is nearly full. The alert rules use the same limit."""
 DUTY_FAILURES_MAX = 2
 
 
@@ -81,16 +79,17 @@ def check_fleet(fleet: Mapping[str, Any], clock_drift_s_max: float) -> Iterator[
 
 
 def _check_device(device: Mapping[str, Any]) -> Iterator[Reason]:
-    name, free, size = f"device {device['device']}", device["free_bytes"], device["total_bytes"]
+    name = f"device {device['device']}"
     if device["state"] == FILLING:
         yield _warning("device_filling", f"{name} is still being filled")
     elif device["state"] != UP:
         reason = f": {device['reason']}" if device["reason"] else ""
         yield _warning("device_down", f"{name} is down ({device['state']}){reason}")
     elif device["is_full"]:
-        yield critical("device_full", f"{name} is full and refuses writes")
-    elif free < FREE_RATIO_MIN * size:
-        yield _warning("device_nearly_full", f"{name} has only {free / size:.1%} free space")
+        yield critical("device_full", f"{name} is full: writes lack their copy on it, or fail")
+    elif device["is_nearly_full"]:
+        ratio = device["available_bytes"] / device["total_bytes"]
+        yield _warning("device_nearly_full", f"{name} is nearly full: {ratio:.1%} is available")
 
 
 def check_services(roles: Iterable[Mapping[str, Any]]) -> Iterator[Reason]:

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from atoll.status import progress_text
+from storage.fleet.space import space_in
 from storage.model.policies import Policies
 from storage.node.report import Report
 from storage.placement.device_classes import class_of
@@ -141,6 +142,8 @@ def _device(rings: Rings, number: int, report: Report | None) -> dict[str, Any]:
         "objects": facts.get("objects", 0),
         "free_bytes": facts.get("free_bytes", 0),
         "total_bytes": facts.get("total_bytes", 0),
+        "available_bytes": space_in(facts).available_bytes,
+        "is_nearly_full": space_in(facts).is_nearly_full,
         "is_full": facts.get("is_full", False),
         "outbox": facts.get("outbox", 0),
         "quarantined": facts.get("quarantined", 0),
@@ -206,7 +209,7 @@ def device_lines(fleet: Mapping[str, Any]) -> list[str]:
                 f"{one['weight']:g}",
                 f"{one['state']} {one['reason']}".strip(),
                 one["objects"],
-                f"{one['free_bytes'] / 2**30:.1f} GiB",
+                _free_text(one),
                 one["lacking"],
                 one["audit"].get("records", "-"),
                 one.get("class") or "-",
@@ -244,6 +247,11 @@ def policy_lines(policies: list[dict[str, Any]]) -> list[str]:
             for one in policies
         ],
     )
+
+
+def _free_text(device: Mapping[str, Any]) -> str:
+    warning = " (full)" if device["is_full"] else " (nearly full)" * device["is_nearly_full"]
+    return f"{device['free_bytes'] / 2**30:.1f} GiB{warning}"
 
 
 def _clock(ahead_s: float | None) -> str:

@@ -79,7 +79,9 @@ class LocalDevices:
         replicas: MutableMapping[int, Replica],
         open_index: OpenIndex,
         past: CommitHistory,
+        reserve_bytes: int = 0,
     ) -> None:
+        self._reserve_bytes = reserve_bytes
         self._world = world
         self._folder = folder
         self._cluster = cluster
@@ -293,7 +295,9 @@ class LocalDevices:
             if not description.has_index:
                 raise
             raise RefusedError(f"{folder.root}: {error}; {remedy(number)}") from error
-        replica = LocalReplica(number, index, folder.payloads, client, self._world)
+        replica = LocalReplica(
+            number, index, folder.payloads, client, self._world, self._reserve_bytes
+        )
         replica.is_filled = description.is_filled
         device_id = description.device_id
         watch = FolderWatch(folder, device_id)

@@ -187,7 +187,10 @@ async def open_node(
     replicas: dict[int, Replica] = {}
     epochs = Epochs()
     past = CommitHistory(world.disk, folder.past)
-    local = LocalDevices(world, folder, cluster, identity, replicas, open_index, past)
+    reserve_bytes = config[DeviceSettings].reserve_size_bytes
+    local = LocalDevices(
+        world, folder, cluster, identity, replicas, open_index, past, reserve_bytes
+    )
     try:
         await local.open_all(rings, config[SupervisorSettings].hang_s_max)
         tls = config[NodesSettings].client(world.clock)

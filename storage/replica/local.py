@@ -72,6 +72,7 @@ class LocalReplica:
         number: the device's id in the rings.
         index: open for reading.
         world: threads and disk.
+        reserve_bytes: see `storage.device.space`.
 
     Attributes:
         failed: why the device must not be used any more.
@@ -79,8 +80,15 @@ class LocalReplica:
     """
 
     def __init__(
-        self, number: int, index: Index, payloads: PayloadFolder, client: DiskClient, world: World
+        self,
+        number: int,
+        index: Index,
+        payloads: PayloadFolder,
+        client: DiskClient,
+        world: World,
+        reserve_bytes: int = 0,
     ) -> None:
+        self._reserve_bytes = reserve_bytes
         self._number = number
         self._index = index
         self._payloads = payloads
@@ -196,7 +204,9 @@ class LocalReplica:
             raise ReplicaFailedError(self._number, self.failed)
         if self._hangs():
             raise ReplicaFailedError(self._number, HANGS)
-        return LocalUpload(self._payloads, write_id, self._world, self._upload_steps)
+        return LocalUpload(
+            self._payloads, write_id, self._world, self._upload_steps, self._reserve_bytes
+        )
 
     def _hangs(self) -> bool:
         """Tell whether a step of an upload has taken too long."""

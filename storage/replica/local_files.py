@@ -10,6 +10,7 @@ from typing_extensions import Buffer
 
 from atoll.world import DiskError, ExhaustedError, World
 from storage.device.payload import PayloadFolder, PayloadReader, PayloadWriter
+from storage.device.space import SEGMENT_BYTES_MAX, check_upload, may_use_reserve
 from storage.model.object import Location, Where
 from storage.replica.interface import ReplicaFailedError
 from storage.replica.page_cache import CachedReads
@@ -78,14 +79,21 @@ class LocalUpload:
     Args:
         world: threads and clock.
         steps: the steps under way, shared by all uploads: when each began, by the monotonic clock.
+        reserve_bytes: the device's reserve; 0 lets the upload fill the disk.
     """
 
     __slots__ = (
-        "_free", "_is_abandoned", "_is_begun", "_payloads", "_steps", "_world", "_write_id",
+        "_free", "_is_abandoned", "_is_begun", "_payloads", "_reserve_bytes", "_size_bytes",
+        "_steps", "_world", "_write_id",
     )  # fmt: skip
 
     def __init__(
-        self, payloads: PayloadFolder, write_id: bytes, world: World, steps: dict[bytes, float]
+        self,
+        payloads: PayloadFolder,
+        write_id: bytes,
+        world: World,
+        steps: dict[bytes, float],
+        reserve_bytes: int = 0,
     ) -> None:
         self._payloads = payloads
         self._write_id = write_id
@@ -94,30 +102,39 @@ class LocalUpload:
         self._is_begun = False
         self._is_abandoned = False
         self._steps = steps
+        self._reserve_bytes = reserve_bytes
+        self._size_bytes = 0
 
     async def write(self, data: Buffer) -> None:
         """Append data."""
-        await self._do(lambda writer: writer.write(data))
+        self._size_bytes += len(memoryview(data))
+        # Only the description at its end tells whose payload it is, unless it is too large.
+        await self._do(lambda writer: writer.write(data), self._size_bytes > SEGMENT_BYTES_MAX)
 
     async def publish(self, description: dict[str, str]) -> tuple[Location, bytes]:
         """Make the payload durable under its final name."""
-        seal, identity = await self._do(lambda writer: writer.publish(description))
+        owner = description.get("account", ""), description.get("container", "")
+        is_data = not may_use_reserve(*owner)
+        seal, identity = await self._do(lambda writer: writer.publish(description), is_data)
         return Location(Where.FILE, seal), identity
 
-    async def _do(self, step: Callable[[PayloadWriter], T]) -> T:
+    async def _do(self, step: Callable[[PayloadWriter], T], is_data: bool) -> T:
         until = trio.current_time() + ROOM_S_MAX
         while True:
             try:
-                return await self._world.threads.run_apart(self._work, step)
+                return await self._world.threads.run_apart(self._work, step, is_data)
             except ExhaustedError:
                 if self._is_begun or trio.current_time() >= until:
                     raise
             await trio.sleep(ROOM_INTERVAL_S)
 
-    def _work(self, step: Callable[[PayloadWriter], T]) -> T:
+    def _work(self, step: Callable[[PayloadWriter], T], is_data: bool) -> T:
         """Run a step in a thread; the first step creates the file."""
         self._steps[self._write_id] = self._world.clock.monotonic_s()
         try:
+            if self._reserve_bytes:
+                payloads = self._payloads
+                check_upload(payloads.disk, payloads.root, self._reserve_bytes, is_data=is_data)
             if not self._is_begun:
                 self._free.append(self._payloads.create(self._write_id))
                 self._is_begun = True

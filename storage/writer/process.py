@@ -18,10 +18,12 @@ from storage.data_folder import StorageFolder
 from storage.device.folder import DeviceFolder, FolderWatch, remedy
 from storage.device.lmdb_index import AHEAD_SIZE_BYTES, LmdbIndex
 from storage.device.probe import fail_deadly
+from storage.device.space import measure_space
 from storage.metrics import (
     DEVICE_FILLING,
     DEVICE_FREE,
     DEVICE_FULL,
+    DEVICE_NEARLY_FULL,
     DEVICE_SIZE,
     OUTBOX_ENTRIES,
     QUARANTINED,
@@ -99,6 +101,7 @@ async def _serve(context: RoleContext, folder: DeviceFolder, index: Index, devic
         folder.payloads,
         reclaim_age_s=settings.reclaim_age_s,
         reserve_bytes=reserve_bytes,
+        floor_bytes=measure_space(world, folder.root, reserve_bytes).floor_bytes,
         clock=world.clock,
         drift_ms_max=settings.clock_drift_ms_max,
     )
@@ -122,17 +125,7 @@ async def _serve(context: RoleContext, folder: DeviceFolder, index: Index, devic
         try:
             measured = index.measure()
             owed[number] = float(measured["outbox"])
-            size, free = world.disk.total_bytes(folder.root), world.disk.free_bytes(folder.root)
-            is_full = free < reserve_bytes
-            for metric, value in (DEVICE_SIZE, size), (DEVICE_FREE, free), (DEVICE_FULL, is_full):
-                context.metrics.gauge(metric)[number] = float(value)
-            return {
-                **facts,
-                "total_bytes": size,
-                "free_bytes": free,
-                "is_full": is_full,
-                **measured,
-            }
+            return {**facts, **_report_space(context, folder, index), **measured}
         except (DiskError, IndexFailedError) as error:
             return {**facts, "trouble": str(error)}
 
@@ -148,6 +141,21 @@ async def _serve(context: RoleContext, folder: DeviceFolder, index: Index, devic
             nursery.cancel_scope.cancel()
     finally:
         index.close()
+
+
+def _report_space(context: RoleContext, folder: DeviceFolder, index: Index) -> dict[str, object]:
+    """Set the gauges of the device's space, and return the same for `atoll status`."""
+    reserve_bytes = context.config[DeviceSettings].reserve_size_bytes
+    space = measure_space(context.world, folder.root, reserve_bytes)
+    is_full = space.is_full or index.is_nearly_full()
+    for metric, value in (
+        (DEVICE_SIZE, space.total_bytes),
+        (DEVICE_FREE, space.free_bytes),
+        (DEVICE_NEARLY_FULL, space.is_nearly_full),
+        (DEVICE_FULL, is_full),
+    ):
+        context.metrics.gauge(metric)[(str(context.index),)] = float(value)
+    return {**space._asdict(), "is_full": is_full}
 
 
 async def _watch_folder(folder: DeviceFolder, device_id: str) -> None:

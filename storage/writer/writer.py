@@ -19,6 +19,7 @@ import storage.object.stretch
 from atoll.world import Clock, DiskError, DiskFullError, wall_ms
 from storage.device.events import append_event, remove_events, withdraw_event
 from storage.device.payload import PayloadFolder
+from storage.device.space import RESERVE_FILE, may_use_reserve
 from storage.device.transaction import Decision, Transaction
 from storage.model.due import DueKind
 from storage.model.index import Index, IndexCorruptedError, IndexFailedError, IndexFullError
@@ -57,12 +58,11 @@ from storage.model.mutation import (
     WithdrawRow,
 )
 from storage.model.object import State
-from storage.model.reserved import SYSTEM_ACCOUNT, VOLUME_SEGMENTS, VOLUMES
+from storage.model.reserved import SYSTEM_ACCOUNT
 from storage.model.seal import DamagedError, pack
 from storage.model.sums import ring_key
 from storage.model.timestamp import DRIFT_MS_MAX
 
-RESERVE_FILE = "reserve"
 SHORT_WRITE_ROOM_BYTES = 1024 * 1024
 
 
@@ -152,20 +152,19 @@ _GROWING = (AmendObject, PutContainer, PutAccount, PutFragment, PutStretch, PutR
 
 def frees_space(group: Sequence[Mutation]) -> bool:
     """Tell whether a full device accepts a group, because it deletes or is internal bookkeeping."""
-    return not any(
-        isinstance(one, _GROWING) or (isinstance(one, PutObject) and _adds_data(one))
-        for one in group
-    )
+    return not any(isinstance(one, _GROWING) or _adds_data(one) for one in group)
 
 
-def _adds_data(put: PutObject) -> bool:
-    """Volumes reserve their room beforehand, and have to write in order to give any back."""
-    record = put.record
-    is_of_volume = record.account == SYSTEM_ACCOUNT and record.container in (
-        VOLUMES,
-        VOLUME_SEGMENTS,
-    )
-    return record.state == State.DATA and not is_of_volume
+def _adds_data(mutation: Mutation) -> bool:
+    """Tell whether a mutation stops at the floor; see `storage.device.space`."""
+    if isinstance(mutation, PutObject):
+        record = mutation.record
+        return record.state == State.DATA and not may_use_reserve(record.account, record.container)
+    if isinstance(mutation, PutContainer):
+        return mutation.record.account != SYSTEM_ACCOUNT
+    if isinstance(mutation, PutAccount):
+        return mutation.record.name != SYSTEM_ACCOUNT
+    return isinstance(mutation, AmendObject)
 
 
 class _GroupFailedError(Exception):
@@ -182,6 +181,7 @@ class Writer:
         index: open for writing.
         reclaim_age_s: after how many seconds a tombstone may be reclaimed.
         reserve_bytes: with less free space than this, only deletions are accepted.
+        floor_bytes: with less free space than this, new data is refused.
         clock: the clock of the device's node; without it, no timestamp is refused for being in the
             future.
         drift_ms_max: how far a timestamp may be ahead of the clock.
@@ -194,6 +194,7 @@ class Writer:
         *,
         reclaim_age_s: int,
         reserve_bytes: int,
+        floor_bytes: int = 0,
         clock: Clock | None = None,
         drift_ms_max: int = DRIFT_MS_MAX,
     ) -> None:
@@ -201,6 +202,7 @@ class Writer:
         self._payloads = payloads
         self._reclaim_age_s = reclaim_age_s
         self._reserve_bytes = reserve_bytes
+        self._floor_bytes = floor_bytes
         self._clock = clock
         self._drift_ms_max = drift_ms_max
         self._reserve = payloads.root.parent / RESERVE_FILE
@@ -216,9 +218,11 @@ class Writer:
             IndexFailedError: the outcome is unknown and the device has to be failed.
         """
         verdicts: dict[int, Outcome] = {}
-        if self._is_full():
-            full = Outcome(Status.FULL)
+        full, room_bytes = Outcome(Status.FULL), self._room_bytes()
+        if self._index.is_nearly_full() or room_bytes < self._reserve_bytes:
             verdicts = {n: full for n, group in enumerate(groups) if not frees_space(group)}
+        elif room_bytes < self._floor_bytes:
+            verdicts = {n: full for n, group in enumerate(groups) if any(map(_adds_data, group))}
         while True:
             try:
                 return self._attempt(groups, verdicts)
@@ -273,9 +277,6 @@ class Writer:
 
     def _now_ms(self) -> int:
         return sys.maxsize if self._clock is None else wall_ms(self._clock)
-
-    def _is_full(self) -> bool:
-        return self._index.is_nearly_full() or self._room_bytes() < self._reserve_bytes
 
     def _room_bytes(self) -> int:
         return self._payloads.disk.free_bytes(self._payloads.root)

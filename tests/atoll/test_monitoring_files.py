@@ -29,10 +29,7 @@ CONDITIONS = {
     "AtollDeviceCorruption": {"atoll_quarantined_payloads": (1, 2)},
     "AtollDeviceDown": {"atoll_device_down": (0, 1)},
     "AtollDeviceFull": {"atoll_device_full": (0, 1)},
-    "AtollDeviceNearlyFull": {
-        "atoll_device_free_bytes": (11, 9),
-        "atoll_device_size_bytes": (100, 100),
-    },
+    "AtollDeviceNearlyFull": {"atoll_device_nearly_full": (0, 1)},
     "AtollDutyFailing": {"atoll_control_duty_failures": (2, 3)},
     "AtollKeeperPaused": {"atoll_keeper_paused": (0, 1)},
     "AtollLastCopy": {

@@ -18,7 +18,8 @@ DEVICE = {
     "state": "up",
     "reason": "",
     "is_full": False,
-    "free_bytes": 10,
+    "is_nearly_full": False,
+    "available_bytes": 10,
     "total_bytes": 100,
 }
 
@@ -38,8 +39,8 @@ def summary(reasons):
         ({"troubles": ["worker-0: starting"]}, {}, WARNING, ["node_trouble"]),
         ({"clock_ahead_s": -6}, {}, WARNING, ["clock"]),
         ({}, {"state": "filling"}, WARNING, ["device_filling"]),
-        ({}, {"free_bytes": 9}, WARNING, ["device_nearly_full"]),
-        ({}, {"free_bytes": 1, "is_full": True}, CRITICAL, ["device_full"]),
+        ({}, {"is_nearly_full": True}, WARNING, ["device_nearly_full"]),
+        ({}, {"is_nearly_full": True, "is_full": True}, CRITICAL, ["device_full"]),
     ],
 )
 def test_nodes_and_devices(node, device, severity, checks):

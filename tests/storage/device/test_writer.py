@@ -17,6 +17,7 @@ from storage.device.ledger import PROOFS, encode_proofs, read_proofs
 from storage.device.lmdb_index import LmdbIndex
 from storage.device.memory_index import MemoryIndex
 from storage.device.payload import PayloadFolder
+from storage.device.space import RESERVE_FILE
 from storage.device.transaction import read_highest
 from storage.model.blocks import BLOCK_SIZE_BYTES
 from storage.model.container import VERSIONING, read_container
@@ -57,7 +58,7 @@ from storage.model.sums import RANGES, Sum, read_sum, ring_key
 from storage.model.timestamp import ZERO
 from storage.model.versions import decode_entry, find_version
 from storage.writer.recount import count_sums, find_damages
-from storage.writer.writer import RESERVE_FILE, Writer
+from storage.writer.writer import Writer
 from tests.storage.storage_samples import (
     ACCOUNT_HASH,
     ACCOUNT_ID,
