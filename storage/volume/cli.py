@@ -256,8 +256,11 @@ def usage(data: Path, name: str, as_json: bool) -> None:
     """Show the bytes of a volume and its snapshots, and how many deleting each would free."""
     found = _do(data, lambda client: client.usage(name))
     named = {f"{name}@{kept}".removesuffix("@"): one for kept, one in found.items()}
-    rows = [("", "used", "unique"), *((key, *astuple(one)) for key, one in named.items())]
-    lines = ["{:32} {:>16} {:>16}".format(*row) for row in rows]
+    rows = [
+        ("", "used", "unique", "open segments"),
+        *((key, *astuple(one)) for key, one in named.items()),
+    ]
+    lines = ["{:32} {:>16} {:>16} {:>16}".format(*row) for row in rows]
     _print({key: asdict(one) for key, one in named.items()}, lines, as_json)
 
 

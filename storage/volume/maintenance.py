@@ -74,6 +74,7 @@ class Upkeep:
             nursery.start_soon(_every, AUDIT_S, self.audit)
             nursery.start_soon(_every, TIDY_S, self.merge)
             nursery.start_soon(_every, CLEAN_S, self.order)
+            nursery.start_soon(_every, CLEAN_S, self.reclaim_trimmed)
 
     async def sweep(self) -> None:
         """Remove the files of this node that no register names, or ever will."""
@@ -144,6 +145,15 @@ class Upkeep:
                 except ERRORS:
                     wanted.add(family)
                     raise
+
+    async def reclaim_trimmed(self) -> None:
+        """On full devices, free trimmed blocks at once: objects may be waiting for the space."""
+        owner = self._volumes.owner
+        trimmed = [one for one in owner.open.values() if one.log.has_trimmed]
+        for volume in trimmed:
+            volume.log.has_trimmed = False
+        if trimmed and not await self._volumes.copies.free_bytes():
+            await owner.make_room(trimmed)
 
     async def audit(self) -> None:
         """Close segments early whose copies lack entries. Closing verifies the blocks."""

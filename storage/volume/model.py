@@ -112,10 +112,12 @@ class Usage:
     Attributes:
         used_bytes: written and not trimmed.
         unique_bytes: shared with no other volume or snapshot; deleting it frees these.
+        open_bytes: the size of a volume's open segments, which are allocated whole.
     """
 
     used_bytes: int
     unique_bytes: int
+    open_bytes: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,12 +126,14 @@ class Room:
 
     Attributes:
         free_bytes: how much more guests can write to the devices that answer.
-        stored_bytes: what the volumes of all pools take, in one copy.
+        stored_bytes: what the closed segments of all pools take, in one copy.
         provisioned_bytes: the sum of the sizes of the pool's volumes.
         quota_bytes: the limit of that sum; 0 for none.
+        open_bytes: what the open segments of the pool's volumes take, in one copy.
     """
 
     free_bytes: int
     stored_bytes: int
     provisioned_bytes: int
     quota_bytes: int
+    open_bytes: int = 0

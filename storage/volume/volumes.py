@@ -484,12 +484,20 @@ class Volumes:
 
     async def room(self, pool: str) -> Room:
         """Return how much is used and free."""
+        registers = await self.catalog.of_pool(pool)
         return Room(
             await self.copies.free_bytes(),
             await self.cluster.segments.size_bytes(),
-            await self._provisioned_bytes(pool),
+            _provisioned_bytes(registers),
             (await self.catalog.pools.get(pool) or Pool()).quota_bytes,
+            sum(map(self.open_bytes, registers)),
         )
+
+    def open_bytes(self, register: Register) -> int:
+        """Return the size of one copy of a volume's open segments."""
+        layout = self.copies.layout
+        names = (one.copies[0].name for one in register.log)
+        return sum(layout.block_offset(layout.blocks_of(name)) for name in names)
 
     async def set_quota(self, pool: str, size_bytes: int) -> None:
         """Limit the sum of the sizes of a pool's volumes; 0 for no limit."""
@@ -499,18 +507,20 @@ class Volumes:
             pool, lambda now: replace(now or Pool(), quota_bytes=size_bytes)
         )
 
-    async def _provisioned_bytes(self, pool: str) -> int:
-        counted = (one for one in await self.catalog.of_pool(pool) if one.phase != Phase.DELETED)
-        return sum(max(one.size_bytes, one.claimed_bytes) for one in counted)
-
     async def _check_quota(self, key: str) -> None:
         """Refuse a claim that is written already. Of two at once, one sees the other."""
         pool = key.partition("/")[0]
         quota_bytes = (await self.catalog.pools.get(pool) or Pool()).quota_bytes
-        if quota_bytes and (size_bytes := await self._provisioned_bytes(pool)) > quota_bytes:
+        size_bytes = _provisioned_bytes(await self.catalog.of_pool(pool)) if quota_bytes else 0
+        if size_bytes > quota_bytes:
             raise NoRoomError(
                 f"the volumes would have {size_bytes} bytes, and their quota is {quota_bytes}"
             )
+
+
+def _provisioned_bytes(registers: Collection[Register]) -> int:
+    counted = (one for one in registers if one.phase != Phase.DELETED)
+    return sum(max(one.size_bytes, one.claimed_bytes) for one in counted)
 
 
 def _deleted(now: Register) -> Register:

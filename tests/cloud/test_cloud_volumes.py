@@ -10,6 +10,7 @@ import subprocess
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from pathlib import Path
+from unittest.mock import ANY
 
 import pytest
 import trio
@@ -193,7 +194,8 @@ def test_backups_are_rehearsed_and_restored(cloud: RunningCloud) -> None:
     volume(cloud, "restore", "monday", "again")
     volume(cloud, "limit", "again", "--iops", "100", "--bytes", "50M")
     qemu_io(volume(cloud, "attach", "again")["uri"], "read -P 3 5M 1M")
-    assert volume(cloud, "usage", "disk") == {"disk": {"used_bytes": MIB, "unique_bytes": MIB}}
+    usage = volume(cloud, "usage", "disk")
+    assert usage == {"disk": {"used_bytes": MIB, "unique_bytes": MIB, "open_bytes": ANY}}
     assert volume(cloud, "quota", "2G")["provisioned_bytes"] == 2048 * MIB
     assert "quota" in cloud.atoll("volume", "restore", "monday", "third").stderr
 

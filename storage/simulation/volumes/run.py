@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 import trio
 from blake3 import blake3
@@ -15,7 +15,7 @@ from storage.simulation.seeded import run_seeded
 from storage.simulation.volumes.faults import OPEN, Faults, Troubles, draw_troubles
 from storage.simulation.volumes.guests import SECTORS_OF_A_BLOCK, Guest, LostError, Server, Stage
 from storage.simulation.volumes.history import SECTOR_BYTES, filled
-from storage.simulation.volumes.machine import COPIES, Fleet, Machine
+from storage.simulation.volumes.machine import COPIES, LAYOUT, Fleet, Machine
 from storage.simulation.volumes.operators import Copier, Mover
 from storage.volume.catalog.register import Phase
 from storage.volume.model import Origin
@@ -24,6 +24,8 @@ VOLUMES = 2
 GUESTS_OF_A_VOLUME = 2
 SECTORS_OF_A_GUEST = 12 * SECTORS_OF_A_BLOCK
 NODES = (1, 3, 3, 4)
+SHORT_BLOCKS = 6
+"""With odd seeds, logs begin with segments of this capacity."""
 DISK_SEGMENTS = (24, 400, 400)
 RUN_S_MAX = 3600.0
 SETTLING_S = 10.0
@@ -82,7 +84,9 @@ def simulate_volumes(seed: int, steps: int, nodes: int | None = None) -> Volumes
 
 async def _run(report: VolumesReport, steps: int, nodes: int, nursery: trio.Nursery) -> None:
     world = simulated_world(report.seed)
-    fleet = Fleet(world, nursery, nodes, DISK_SEGMENTS[world.random.randrange(len(DISK_SEGMENTS))])
+    segments = DISK_SEGMENTS[world.random.randrange(len(DISK_SEGMENTS))]
+    layout = replace(LAYOUT, short_blocks=SHORT_BLOCKS) if report.seed % 2 else LAYOUT
+    fleet = Fleet(world, nursery, nodes, segments, layout)
     fleet.machines[-1].is_leaving = nodes > COPIES and world.random.random() < 0.5
     report.faults = fleet.counts
 

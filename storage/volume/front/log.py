@@ -21,7 +21,8 @@ from native.volume import BLOCK_BYTES, Kind, PageMap, Place, Syncs, Tail, write_
 from storage.volume.catalog.register import Listing
 from storage.volume.errors import FailedError, NoRoomError
 from storage.volume.front.watermark import Watermark
-from storage.volume.segments.copies import MARGIN, URGENT_MARGIN, Copies
+from storage.volume.segments.copies import Copies
+from storage.volume.segments.files import MARGIN, URGENT_MARGIN
 from storage.volume.segments.layout import PIECE_BLOCKS, FileName
 from storage.volume.segments.reading import Reader
 from storage.volume.segments.replication import OpenSegment
@@ -46,6 +47,7 @@ class Log:
         changed: no entry from this position on changes the map.
         spans: serial → first and last position of segments that have ended, and last.
         is_short: whether one of them ended with too few copies.
+        has_trimmed: set by each trim; whoever reclaims the space resets it.
         failure: why it takes nothing any more.
     """
 
@@ -75,7 +77,8 @@ class Log:
         self.map = page_map
         self.end = self.changed = self._noted = end
         self.spans: dict[int, tuple[int, int]] = {}
-        self.is_short = False
+        self.is_short = self.has_trimmed = False
+        self._cuts = end, end  # the positions of the last two; what followed them is recent
         self.failure = ""
         self._watermark = watermark
         self._copies = copies
@@ -110,7 +113,7 @@ class Log:
         """Append blocks. They are in the system's cache then, and in the map."""
         while data:
             segment = await self._with_room(is_urgent=False)
-            count = min(len(data) // BLOCK_BYTES, self._layout.blocks - segment.count)
+            count = min(len(data) // BLOCK_BYTES, segment.capacity - segment.count)
             await self._reader.fill(self.map, address, count)
             guard()
             some, at = data[: count * BLOCK_BYTES], Place(segment.number, segment.block)
@@ -131,13 +134,14 @@ class Log:
             guard()
             self._mark(segment, Kind.ZEROES, first, some)
             self.map.clear(first, some)
+            self.has_trimmed = True
             self._note_change()
 
     async def store_pages(self, page_map: PageMap) -> None:
         """Append some of the pages of a map that are not stored."""
         segment = await self._with_room(is_urgent=True)
         at = Place(segment.number, segment.block)
-        pages = page_map.store(at, min(self._layout.blocks - segment.count, PIECE_BLOCKS))
+        pages = page_map.store(at, min(segment.capacity - segment.count, PIECE_BLOCKS))
         entries, places = write_blocks(
             segment.key, at, segment.count, Kind.PAGE, 0, self._lag(), pages
         )
@@ -151,7 +155,7 @@ class Log:
     def note(self) -> bool:
         """Append an entry that says how much is synced; return False if there is no room for it."""
         segment = self._current
-        if segment is None or segment.count == self._layout.blocks:
+        if segment is None or segment.count == segment.capacity:
             return False
         self._mark(segment, Kind.NOTE)
         self._noted = self.end
@@ -173,7 +177,7 @@ class Log:
             segment.key,
             at,
             segment.count,
-            layout.blocks,
+            segment.capacity,
             self._lag(),
             may_sync,
             line,
@@ -207,7 +211,7 @@ class Log:
                 await self._turn()  # without a first entry it would be the end of the log
         if self._current:
             self._current.end()
-        self._current = None
+        self._current, self._cuts = None, (self._cuts[1], self.end)
 
     def _note_change(self) -> None:
         self.changed = self.end
@@ -234,14 +238,16 @@ class Log:
     def _grow(self, segment: OpenSegment, blocks: int) -> None:
         segment.grow(blocks)
         self.end = segment.start + segment.count
-        if self._next is None and segment.count * 8 > self._layout.blocks:
+        is_due = segment.count * 8 > self._layout.blocks or segment.count * 2 > segment.capacity
+        if self._next is None and is_due:
             self._next = self._open(is_urgent=False)  # before anybody waits for it
 
     def _open(self, *, is_urgent: bool) -> OpenSegment:
         self.check()
         pages = self.map.count_pages(unstored=True) // self._layout.blocks
         margin = URGENT_MARGIN if is_urgent else MARGIN + pages
-        segment = OpenSegment(self._copies, self._announce, margin)
+        recent = 0 if is_urgent else self.end - self._cuts[0]
+        segment = OpenSegment(self._copies, self._announce, margin, self._layout.blocks_for(recent))
         if is_urgent:
             self._borrowed = [*self._borrowed[-1:], segment]
         self._nursery.start_soon(self._run, segment)
@@ -259,7 +265,7 @@ class Log:
         while True:
             segment = self._current
             is_allowed = is_urgent or segment not in self._borrowed
-            if segment and is_allowed and segment.count < self._layout.blocks:
+            if segment and is_allowed and segment.count < segment.capacity:
                 return segment
             was_prepared = self._next is not None  # when there may have been less room
             try:

@@ -240,13 +240,16 @@ class Owner:
                 if register is None or register.watermark != name:
                     memory.remove(name)
 
-    async def make_room(self) -> None:
-        """Give back what this node can, at any price. Who waits for it meanwhile shares it."""
+    async def make_room(self, volumes: Collection[Volume] = ()) -> None:
+        """Give back what some volumes can, by default all, at any price.
+
+        Who waits for it meanwhile shares it.
+        """
         is_first = not self._making_room.locked()
         async with self._making_room:
             if not is_first:
                 return
-            volumes = list(self.open.values())
+            volumes = volumes or list(self.open.values())
             for volume in volumes:
                 with suppress(*ERRORS):
                     await self._cleaner.close(volume.register)

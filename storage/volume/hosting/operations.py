@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from typing import Any
 
 from atoll.log import get_logger
@@ -131,6 +131,8 @@ class Operations:
 
     async def _do_usage(self, name: str) -> Json:
         found = await self._volumes.usage(self._key(name))
+        open_bytes = self._volumes.open_bytes(await self._volumes.catalog.named(self._key(name)))
+        found[""] = replace(found[""], open_bytes=open_bytes)
         return {snapshot: asdict(one) for snapshot, one in found.items()}
 
     async def _do_room(self) -> Json:

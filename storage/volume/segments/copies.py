@@ -18,15 +18,11 @@ from storage.rpc.connection import Reply
 from storage.volume.catalog.register import Copy
 from storage.volume.cluster import NO_DEVICE, Cluster, Site
 from storage.volume.errors import ERRORS, UnreachableError, VolumeError
-from storage.volume.segments.files import SegmentFiles, Writable
+from storage.volume.segments.files import MARGIN, SegmentFiles, Writable
 from storage.volume.segments.layout import FileName, Layout
 from storage.volume.segments.line import GREETING_S, Line, LineServer
 from storage.volume.waiting import gather
 
-URGENT_MARGIN: Final = 2
-"""Room for so many segments always stays free: closing and cleaning write before they remove."""
-MARGIN: Final = 6
-"""Data leaves so many; the difference is for trims and the pages of maps."""
 REMOVE_S_MAX: Final = 1.0
 
 
@@ -81,9 +77,13 @@ class Copies:
         node, up = self.cluster.node, self.cluster.nodes()
         return sorted(copies, key=lambda one: (one.site.node != node, one.site.node not in up))
 
-    async def create(self, site: Site, name: FileName, margin: int, index: int = 0) -> Copy:
-        """Make a new copy; see `SegmentFiles.create`."""
-        copy = Copy(site, str(name._replace(nonce=self.world.random.randbytes(6).hex())))
+    async def create(
+        self, site: Site, name: FileName, margin: int, index: int = 0, blocks: int = 0
+    ) -> Copy:
+        """Make a new copy, by default of full capacity; see `SegmentFiles.create`."""
+        capacity = f"-{blocks}" if 0 < blocks < self.layout.blocks else ""
+        nonce = self.world.random.randbytes(6).hex() + capacity
+        copy = Copy(site, str(name._replace(nonce=nonce)))
         await self._call(copy, "copy.create", index, margin)
         return copy
 

@@ -25,6 +25,7 @@ from native.volume import (
     INLINE_SYNC_ENTRIES,
     read_entries,
 )
+from storage.device.space import RESERVE_FILE
 from storage.volume.errors import (
     FailedError,
     HangingError,
@@ -33,6 +34,10 @@ from storage.volume.segments.disk_work import DiskWork
 from storage.volume.segments.layout import OPEN_HEAD, Layout
 from storage.volume.segments.table import pieces
 
+URGENT_MARGIN: Final = 2
+"""Room for so many segments stays free if possible: closing and cleaning write before they free."""
+MARGIN: Final = 6
+"""Data leaves so many; the difference is for trims and the pages of maps."""
 SPARES_MAX: Final = 64
 SPARE_S: Final = 30.0
 """Spare files go back to the disk when none was needed for so long."""
@@ -178,26 +183,45 @@ class SegmentFiles:
         Raises:
             NoRoomError: it would not.
         """
-        self._needed_at = trio.current_time()
+        if self._layout.blocks_of(name) == self._layout.blocks:
+            self._needed_at = trio.current_time()
         is_synced_often = self.work.syncs - self._syncs_before >= FREQUENT_SYNCS
         self._syncs_before = self.work.syncs
         async with self._lock:
             await self.work.change(self._create, name, margin, is_synced_often)
             file = await self.work.read(self._disk.open_blocks, self.open / name)
-        self._own.add(name)
+        if self._layout.blocks_of(name) == self._layout.blocks:  # only these are recycled
+            self._own.add(name)
         self._writable[name] = Writable(file, self._layout, self.work, index)
         return self._writable[name]
 
-    def _create(self, name: str, margin: int, is_synced_often: bool) -> None:
-        disk, path = self._disk, self.open / name
+    def _claim(self, size_bytes: int, margin: int) -> None:
+        """Check that a new file leaves enough space; see `storage.device.space`."""
+        full_bytes, reserve_bytes = self._layout.size_bytes, self._reserve_bytes
+        kept_bytes = reserve_bytes + margin * full_bytes
+        is_urgent = margin <= URGENT_MARGIN and size_bytes < full_bytes
+        if is_urgent:
+            kept_bytes = min(kept_bytes, max(reserve_bytes * 3 // 4, full_bytes))
+
+        def fits() -> bool:
+            return self._disk.free_bytes(self.root) - size_bytes >= kept_bytes
+
         if self._room() <= max(margin, PLENTY_SEGMENTS):
             self._drop_spares()
-            if self._room() <= margin:
+            if is_urgent and not fits():
+                self._disk.unlink(self.root / RESERVE_FILE)
+            if not fits():
                 raise DiskFullError("reserve room in", self.root, "no space left")
-        is_new = not self._spares
+
+    def _create(self, name: str, margin: int, is_synced_often: bool) -> None:
+        disk, path = self._disk, self.open / name
+        blocks = self._layout.blocks_of(name)
+        size_bytes = self._layout.block_offset(blocks)
+        self._claim(size_bytes, margin)
+        is_new = not self._spares or blocks < self._layout.blocks
         if is_new:
             disk.make_folder(self.root, [self.open.name, self._spare.name])
-            file = disk.create_blocks(self.open, self._layout.size_bytes)
+            file = disk.create_blocks(self.open, size_bytes)
         else:
             disk.rename(self._spare / self._spares.pop(), path)
             file = disk.open_blocks(path)
@@ -209,7 +233,7 @@ class SegmentFiles:
             for offset in range(BLOCK_BYTES, layout.data_offset, BLOCK_BYTES):
                 file.write_at([zeroes], offset)
             if is_new and is_synced_often:
-                file.write_at([zeroes] * layout.blocks, layout.data_offset)
+                file.write_at([zeroes] * blocks, layout.data_offset)
             if is_new:
                 file.link(path)
             file.sync()

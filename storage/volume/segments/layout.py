@@ -22,6 +22,7 @@ _CLOSED_MAGIC: Final = b"ATOLLBLK\x01\0\0\0"
 _CLOSED: Final = struct.Struct(f"<12sQ{SEGMENT_BLOCKS_MAX // 8}s")
 PIECE_BLOCKS: Final = 256
 """So many are read or sent at once."""
+GROWTH: Final = 8
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,12 +32,14 @@ class Layout:
     Attributes:
         blocks: the number of blocks that a segment has room for, and entries.
         numbers: how many segments a family can have at a time.
+        short_blocks: the same for the smallest segment, whose file ends early.
         log_segments: a log that is longer gets a new root.
     """
 
     blocks: int = SEGMENT_BLOCKS_MAX
     numbers: int = SEGMENTS_MAX - 1
     log_segments: int = 32
+    short_blocks: int = 512
 
     @property
     def data_offset(self) -> int:
@@ -47,6 +50,16 @@ class Layout:
     def size_bytes(self) -> int:
         """The size of its file."""
         return self.block_offset(self.blocks)
+
+    def blocks_for(self, recent: int) -> int:
+        """Return the capacity of a new segment, given how many entries its log got recently."""
+        is_quiet = recent * 2 < self.short_blocks
+        return min(self.blocks, self.short_blocks if is_quiet else recent * GROWTH)
+
+    def blocks_of(self, name: str) -> int:
+        """Return the capacity of a copy, which its name has unless it is the full one."""
+        blocks = name.rpartition("+")[2].partition("-")[2]
+        return min(self.blocks, int(blocks)) if blocks.isdecimal() else self.blocks
 
     def entry_offset(self, index: int) -> int:
         """Return where an entry lies."""
@@ -62,7 +75,12 @@ class Layout:
 
 
 class FileName(NamedTuple):
-    """What the name of a copy tells: enough to find out whether anybody needs it."""
+    """What the name of a copy tells: enough to find out whether anybody needs it.
+
+    Attributes:
+        nonce: random digits; for a short segment, also "-" and its capacity in blocks. Older nodes
+            do not interpret it, and create a full file.
+    """
 
     key: str
     id: str

@@ -29,8 +29,8 @@ from native.volume import (
 from storage.volume.catalog.register import Copy, Listing
 from storage.volume.cluster import NO_DEVICE, Site
 from storage.volume.errors import ERRORS, FailedError, HangingError, NoRoomError, UnreachableError
-from storage.volume.segments.copies import URGENT_MARGIN, Copies
-from storage.volume.segments.files import Writable
+from storage.volume.segments.copies import Copies
+from storage.volume.segments.files import URGENT_MARGIN, Writable
 from storage.volume.segments.layout import PIECE_BLOCKS, FileName
 from storage.volume.segments.line import Line
 from storage.volume.waiting import Signal
@@ -72,13 +72,18 @@ class OpenSegment:
         number: by which maps name it, once it is opened.
         home: the copy to write to, once it is opened; `grow` has to follow each write.
         start: the position of its first entry in the log.
+        capacity: how many entries it takes.
         block: the next that is written.
         synced: how many entries last.
         is_short: whether it has ended with fewer copies than it should have.
     """
 
     def __init__(
-        self, copies: Copies, announce: Callable[[Listing], Awaitable[None]], margin: int
+        self,
+        copies: Copies,
+        announce: Callable[[Listing], Awaitable[None]],
+        margin: int,
+        capacity: int,
     ) -> None:
         """Be nowhere yet.
 
@@ -88,6 +93,7 @@ class OpenSegment:
             margin: room for so many segments has to stay free on each device.
         """
         self.key = int.from_bytes(copies.world.random.randbytes(8), "little")
+        self.capacity = capacity
         self.name: FileName
         self.home: Writable
         self._home: Copy
@@ -235,7 +241,7 @@ class OpenSegment:
         failure: Exception = UnreachableError("this node has no device")
         for site in self._copies.cluster.homes():
             try:
-                copy = await self._copies.create(site, self.name, self._margin)
+                copy = await self._copies.create(site, self.name, self._margin, 0, self.capacity)
             except ERRORS as error:
                 failure = error
                 continue
@@ -297,9 +303,8 @@ class OpenSegment:
             self._scope.cancel()
 
     async def _mirror(self, site: Site) -> None:
-        mirror = _Follower(
-            await self._copies.create(site, self.name, self._margin or URGENT_MARGIN)
-        )
+        margin = self._margin or URGENT_MARGIN
+        mirror = _Follower(await self._copies.create(site, self.name, margin, 0, self.capacity))
         self._followers.append(mirror)
         self._members.notify()
         try:
