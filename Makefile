@@ -53,7 +53,7 @@ check: lint
 
 # The tests do not wait for the compiler here; those that start a cloud do (tests/schedule.py).
 test: .venv/installed-test
-	@$(MAKE) --no-print-directory --jobs=4 .venv/compiled lint run-tests
+	@$(MAKE) --no-print-directory --jobs=4 .venv/compiled-for-tests lint run-tests
 
 run-tests: .venv-clients/installed build/tiny.qcow2
 	$(SANDBOX) tools/test.sh $(ARGS)
@@ -99,4 +99,10 @@ build/tiny.qcow2: tools/servers.sh $(shell find compute/tiny -type f)
 .venv/compiled: .venv/installed-run $(COMPILED_INPUTS)
 	@echo "compile: the data path (takes some minutes)" >&2
 	@flock .venv/compile.lock $(BIN)/python tools/compile.py >/dev/null
+	@touch $@
+
+# The same C code without optimization, unless an optimized build is current.
+.venv/compiled-for-tests: .venv/installed-run $(COMPILED_INPUTS)
+	@echo "compile: the data path, unoptimized" >&2
+	@flock .venv/compile.lock $(BIN)/python tools/compile.py --unoptimized >/dev/null
 	@touch $@

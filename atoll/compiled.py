@@ -235,7 +235,7 @@ def stamp() -> str:
 def is_current() -> bool:
     """Tell whether there are compiled modules that match the current sources."""
     try:
-        return STAMP.read_text() == stamp()
+        return STAMP.read_text().partition("\n")[0] == stamp()  # the rest describes the build
     except FileNotFoundError:
         return False
 

@@ -47,8 +47,9 @@ def test_without_a_stamp_the_source_is_used(root: Path) -> None:
     assert not load()
 
 
-def test_what_was_made_from_these_sources_is_used(root: Path) -> None:
-    compiled.STAMP.write_text(compiled.stamp())
+@pytest.mark.parametrize("build", ["", "\nunoptimized"])
+def test_what_was_made_from_these_sources_is_used(root: Path, build: str) -> None:
+    compiled.STAMP.write_text(compiled.stamp() + build)
     os.utime(compiled.source_of(MODULE), ns=(1, 1))  # as installing a wheel does
     assert compiled.choose()
     assert load()
