@@ -7,6 +7,7 @@ import re
 import typing
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Any
 
 _METADATA_KEY = "atoll.setting"
@@ -93,7 +94,7 @@ def settings_of(section: type) -> Mapping[str, Setting]:
     A plain dataclass can be a section, too. Its settings are then documented by the "Attributes:"
     of its docstring, and only their types are checked.
     """
-    kinds = typing.get_type_hints(section)
+    kinds = _type_hints(section)
     attributes = _attribute_docs(section.__doc__ or "")
     found = {}
     for field in dataclasses.fields(section):
@@ -103,6 +104,12 @@ def settings_of(section: type) -> Mapping[str, Setting]:
             default = field.default_factory()
         found[field.name] = Setting(field.name, kinds[field.name], default, doc, bounds)
     return found
+
+
+@lru_cache(maxsize=256)
+def _type_hints(section: type) -> Mapping[str, Any]:
+    """Evaluating annotations takes most of the time of reading a section."""
+    return typing.get_type_hints(section)
 
 
 def _attribute_docs(docstring: str) -> dict[str, str]:
