@@ -19,6 +19,7 @@ pytest_plugins = (
     "tests.flaky",
     "tests.garbage",
     "tests.migrated_databases",
+    "tests.sampling",
     "tests.schedule",
     "tests.tiers",
 )

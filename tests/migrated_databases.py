@@ -2,6 +2,9 @@
 
 Migrations take three quarters of the time to open a service. Tests of migrations are not affected:
 they call `open_engines` and `upgrade` themselves.
+
+The copies also share SQLAlchemy's compiled statements, which each test would otherwise compile
+anew, and do not wait for the disk: no test in this process cuts the power under them.
 """
 
 from collections.abc import Iterator
@@ -9,6 +12,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import pytest
+from sqlalchemy import event
+from sqlalchemy.util import LRUCache
 
 from atoll.sql import DatabaseSettings, Schema, opening
 from atoll.sql.engines import Engines
@@ -16,7 +21,19 @@ from atoll.sql.migration import upgrade
 from atoll.sql.opening import FOLDER, open_engines
 from atoll.world import World, real_world
 
+
+class _SharedStatements(LRUCache):
+    """A statement cache for many engines: ignores the engine's dialect, which begins each key."""
+
+    def get(self, key, default=None):
+        return super().get(key[1:], default)
+
+    def __setitem__(self, key, value):
+        super().__setitem__(key[1:], value)
+
+
 _templates: dict[tuple[str, ...], bytes] = {}
+_statements = _SharedStatements(5000)
 
 
 @pytest.fixture(scope="session", autouse=True)
@@ -28,9 +45,18 @@ def _databases_start_migrated() -> Iterator[None]:
 
 def _open_copy(schema: Schema, settings: DatabaseSettings, data: Path, world: World) -> Engines:
     engines = open_engines(schema, settings, data, world)  # connects only when first used
-    if not settings.url and not _file(schema, data).exists():
+    if settings.url:
+        return engines
+    if not _file(schema, data).exists():
         _file(schema, data).write_bytes(_template(schema))
+    for engine in (engines.reader, engines.writer):
+        engine.update_execution_options(compiled_cache=_statements)
+        event.listen(engine, "connect", _skip_syncs)
     return engines
+
+
+def _skip_syncs(connection, _record) -> None:
+    connection.execute("PRAGMA synchronous=OFF")
 
 
 def _template(schema: Schema) -> bytes:

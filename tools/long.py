@@ -17,7 +17,8 @@ from xml.etree import ElementTree
 
 RESULTS = Path("build/long.json")
 FORMAT = 1
-PYTEST = (sys.executable, "-m", "pytest", "-m", "long")
+PYTEST = (sys.executable, "-m", "pytest", "-m", "long or hypothesis")
+"""`make test` gives Hypothesis tests only a part of their examples."""
 PART_DEADLINE_S = 9 * 3600
 """Above the longest deadline of a sandbox, which reports its tests one by one."""
 

@@ -109,6 +109,7 @@ def test_request_under_way_is_finished(cloud: Cloud) -> None:
 
 
 @pytest.mark.parametrize("round_", range(3))
+@pytest.mark.sample(round_=[0, 2])
 def test_killed_supervisor_takes_its_roles_along(cloud: Cloud, round_: int) -> None:
     cloud.up("--workers", "2")
     supervisor = cloud.supervisor()

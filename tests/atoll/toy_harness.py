@@ -14,8 +14,12 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, TypeVar
 
+import trio
+
 from atoll.data_folder import DataFolder
+from atoll.supervisor.answer import ask
 from atoll.supervisor.lock import holder
+from atoll.world import real_world
 
 HERE = Path(__file__).parent
 ATOLL = [sys.executable, "-c", "from atoll.cli import main; main()"]
@@ -81,7 +85,7 @@ class Cloud:
         """Run `atoll up --detach`."""
         done = self.atoll(*self._up_arguments(flags), "--detach")
         if done.returncode == 0:
-            self.port = int(self.status()["listen"].rpartition(":")[2])
+            self.port = int(self._ask_status()["listen"].rpartition(":")[2])
         return done
 
     def _up_arguments(self, flags: tuple[str, ...]) -> list[str]:
@@ -93,9 +97,13 @@ class Cloud:
         status: dict[str, Any] = json.loads(self.atoll("status", "--json").stdout)
         return status
 
+    def _ask_status(self) -> dict[str, Any]:
+        """The same from the supervisor's socket, which saves starting a process for each poll."""
+        return trio.run(ask, real_world().network, self.folder.socket, "status")
+
     def role(self, name: str) -> dict[str, Any]:
         """Return the status of one role instance."""
-        return next(role for role in self.status()["roles"] if role["name"] == name)
+        return next(role for role in self._ask_status()["roles"] if role["name"] == name)
 
     def story(self) -> list[tuple[str, str]]:
         """Return (event, name) as the roles noted them."""

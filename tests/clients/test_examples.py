@@ -66,6 +66,7 @@ def run(example: str, folder: Path) -> str:
 @pytest.mark.parametrize(
     ("number", "printed"), [(0, "debian-logo.png"), (1, "debian-logo.png"), (2, "photos")]
 )
+@pytest.mark.sample(number=[0, 1])
 def test_start_screen(cloud: RunningCloud, tmp_path: Path, number: int, printed: str) -> None:
     flags = ("--listen", "127.0.0.1:0", "--workers", "1", "--services", "storage,identity")
     done = cloud.atoll("up", "--detach", *flags)

@@ -32,6 +32,8 @@ STORE = ("--services", "storage")
 PATIENCE_S = 30.0
 LOOK_S, LOOK_S_MAX = 0.01, 0.1
 """Between two looks at what is waited for: each takes the processor from what is to happen."""
+PAUSE_S_MAX = 1.0
+"""After a condition that took long to evaluate."""
 _PR_SET_PDEATHSIG = 1
 _EXCEPTION = re.compile(r"^[ |]*([A-Za-z_][\w.]*): ", re.MULTILINE)
 _libc = ctypes.CDLL(None)
@@ -45,7 +47,8 @@ def wait_for(condition: Callable[[], T | None], patience_s: float = PATIENCE_S) 
     while (waited_s := time.monotonic() - began_s) < patience_s:
         if value := condition():
             return value
-        time.sleep(min(LOOK_S_MAX, max(LOOK_S, waited_s / 20)))
+        took_s = time.monotonic() - began_s - waited_s  # much, if the condition runs a command
+        time.sleep(max(LOOK_S, min(LOOK_S_MAX, waited_s / 20), min(PAUSE_S_MAX, 3 * took_s)))
     raise AssertionError("waited in vain")
 
 

@@ -90,6 +90,7 @@ def check_at_rest(cloud: RunningCloud) -> None:
 
 
 @pytest.mark.root
+@pytest.mark.sample(small_disk=[mount_ext4])
 def test_clients_fill_the_disk(small_disk: Path, cloud: RunningCloud) -> None:
     cloud.start(*FLAGS)
     with SwiftClient(cloud) as client:
@@ -117,6 +118,7 @@ def test_clients_fill_the_disk(small_disk: Path, cloud: RunningCloud) -> None:
 
 
 @pytest.mark.root
+@pytest.mark.sample(small_disk=[mount_ext4])
 def test_others_fill_the_disk_to_the_last_byte(small_disk: Path, cloud: RunningCloud) -> None:
     cloud.start(*FLAGS)
     cloud.expected_errors += ("OSError",)  # a worker that starts has no room for metrics

@@ -73,6 +73,7 @@ def flip_some(
     return places
 
 
+@pytest.mark.long
 def test_a_flipped_bit_never_leads_to_a_wrong_answer(cloud: RunningCloud) -> None:
     login, pristine = fill_and_stop(cloud)
     right = right_answers(cloud, login)
@@ -177,7 +178,8 @@ def grown(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Grown]:
 
 
 @pytest.mark.parametrize("table", ["objects", "rows", "containers", "inline"])
-@pytest.mark.parametrize("how", ["stale", pytest.param("zeroed", marks=pytest.mark.long)])
+@pytest.mark.parametrize("how", ["stale", "zeroed"])
+@pytest.mark.sample(table=["objects"], how=["stale"])
 def test_a_lost_subtree_fails_the_device(
     cloud: RunningCloud, grown: Grown, table: str, how: str
 ) -> None:

@@ -82,6 +82,7 @@ def test_a_killed_role_comes_back(cloud: RunningCloud, name: str) -> None:
 
 
 @pytest.mark.parametrize("sign", [signal.SIGTERM, signal.SIGINT])
+@pytest.mark.sample(sign=[signal.SIGTERM])
 def test_requests_under_way_are_finished(cloud: RunningCloud, sign: signal.Signals) -> None:
     cloud.start("--workers", "2")
     login = log_in(cloud)

@@ -31,6 +31,7 @@ def rig(tmp_path: Path, tiny_image: Path) -> Iterator[QemuRig]:
     rig.close()
 
 
+@pytest.mark.long
 async def test_a_guest_waits_for_its_disk(rig: QemuRig) -> None:
     """No read or write fails, however long what serves the disk is away."""
     async with rig.open() as driver:

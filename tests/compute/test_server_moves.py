@@ -280,6 +280,7 @@ def twice(step: Step, *, fails: bool = False) -> Step:
         (shelve.SHELVE, "shelve", 3),
     ],
 )
+@pytest.mark.sample(action=["migrate", "os-migrateLive"])
 async def test_a_saga_that_fails_at_any_step_leaves_all_as_it_was(
     server: Server, monkeypatch: pytest.MonkeyPatch, saga: Any, action: str, count: int
 ) -> None:
@@ -292,6 +293,7 @@ async def test_a_saga_that_fails_at_any_step_leaves_all_as_it_was(
         assert len(server.cloud.shelf.volumes) == len(server.cloud.shelf.images) == 1
 
 
+@pytest.mark.sample(database_url=["sqlite", "postgresql"])
 async def test_a_move_outlives_control_on_every_database(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, database_url: str
 ) -> None:

@@ -65,6 +65,7 @@ class Thing:
 
 
 @pytest.mark.parametrize("seed", range(8))
+@pytest.mark.sample(seed=[0, 1])
 def test_it_is_exact_in_any_order(seed: int) -> None:
     """Things come, change hands, grow and go; clocks jump, and somebody counts now and then."""
     rng, machine = random.Random(seed), Machine()

@@ -136,6 +136,7 @@ class Dying:
 
 
 @pytest.mark.parametrize("seed", range(3))
+@pytest.mark.sample(seed=[0])
 async def test_a_life_full_of_deaths(mortal: Mortal, seed: int) -> None:
     tenant = mortal.heat.tenant
     path = await tenant.create("s", FIRST, disable_rollback=False)

@@ -6,6 +6,7 @@ whose thing it is, the thing must be a real one: `things` has them by the names 
 
 import re
 from collections.abc import Awaitable, Callable, Iterator, Mapping
+from functools import cache
 from typing import Any
 
 from atoll.policy import parse_rule
@@ -67,11 +68,17 @@ async def walk(
         path = re.sub(r"{(\w+)}", lambda match: things.get(match[1], NOTHING), route.path)
         if service.dialect.is_signed:  # the form names the action, and so may the query
             path += f"?Action={route.action}"
-        body = None if route.body is None else example(route.body.model_json_schema())
+        body = None if route.body is None else example_of(route.body)
         status = await ask(route, path, body)
         if status not in expected:
             complaints.append(f"{status} {route.method} {route.path}")
     return complaints
+
+
+@cache
+def example_of(model: Any) -> Any:
+    """Return the smallest body that fits a model. Callers must not change it."""
+    return example(model.model_json_schema())
 
 
 def example(schema: Mapping[str, Any], root: Mapping[str, Any] | None = None) -> Any:

@@ -24,7 +24,7 @@ from tests.identity.identity_cloud import QUICK, TurnableClock
 from tests.services.refusals import (
     Ask,
     creations,
-    example,
+    example_of,
     guarded_routes,
     is_owned,
     needs_role,
@@ -97,7 +97,8 @@ class Cloud:
 
 @pytest.fixture
 async def cloud(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Cloud]:
-    monkeypatch.setattr("compute.defaults.first_start.IMAGE_DEADLINE_S", 0)  # no store will take it
+    # No store would take the guest image.
+    monkeypatch.setattr("compute.defaults.first_start.first_image", lambda: tmp_path / "no.qcow2")
     real = real_world()
     clock = TurnableClock(real.clock)
     world = replace(real, clock=clock)
@@ -127,7 +128,7 @@ async def make_things(cloud: Cloud, name: str) -> dict[str, str]:
     things = dict(cloud.things)
     for parameter, route in creations(DECLARATIONS[name]):
         if parameter not in things:
-            body = example(route.body.model_json_schema()) if route.body else None
+            body = example_of(route.body) if route.body else None
             answer = await cloud.admin.ask(route.method, f"/{name}{route.path}", body)
             made = answer.json if answer.status < 300 else {}
             for shown in (made, *made.values()):  # with an envelope, or without

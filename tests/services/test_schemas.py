@@ -51,6 +51,7 @@ def test_migrations_lead_to_what_is_declared(schema: Schema, engines: Engines) -
 
 
 @pytest.mark.slow
+@pytest.mark.sample(database_url=["sqlite"])
 def test_data_goes_up_and_back(schema: Schema, engines: Engines) -> None:
     """One row in every table, at every revision but the last; each step back and up again."""
     filled = []  # a revision that only adds columns finds its rows there

@@ -64,6 +64,7 @@ def test_a_large_file(aws: Command, bench: Bench, bucket: str) -> None:
 
 
 @both("conditional_writes", "checksums", "versions", "tags")
+@pytest.mark.long
 def test_versions_of_an_object(aws: Command, bench: Bench, s3: Any, bucket: str) -> None:
     def api(operation: str, *arguments: str, **how: bool) -> Any:
         printed = aws("s3api", operation, "--bucket", bucket, *arguments, **how)
@@ -88,6 +89,7 @@ def test_versions_of_an_object(aws: Command, bench: Bench, s3: Any, bucket: str)
 
 
 @both("object_lock")
+@pytest.mark.long
 def test_a_locked_object(aws: Command, bench: Bench, bucket: str) -> None:
     bucket += "-locked"
     (bench.folder / "one").write_bytes(b"one")
@@ -115,6 +117,7 @@ def sign_with(bench: Bench, key: dict[str, str]) -> None:
 
 
 @both("iam", "sts")
+@pytest.mark.long
 def test_users_and_sessions(aws: Command, bench: Bench, client: str, bucket: str) -> None:
     user = ("--user-name", client)
     reads = statement("s3:ListBucket", f"arn:aws:s3:::{bucket}")

@@ -340,6 +340,7 @@ def test_rclone(cloud: RunningCloud, tmp_path: Path, container: str) -> None:
 
 @needs_restic
 @pytest.mark.proves("restic", "backup")
+@pytest.mark.long
 def test_restic(cloud: RunningCloud, tmp_path: Path, container: str) -> None:
     tree = tmp_path / "tree"
     tree.mkdir()

@@ -64,6 +64,7 @@ def test_the_device_has_trees_worth_flipping(device: Path) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("table", TABLES)
 @pytest.mark.parametrize("part", PROVEN, ids=lambda part: part.name)
+@pytest.mark.sample(table=["objects", "inline"])
 def test_no_bit_of_a_key_or_value_leads_to_a_wrong_answer(
     device: Path, tmp_path: Path, table: str, part: Part
 ) -> None:

@@ -242,6 +242,7 @@ async def hurt(env: MemoryStore, _: ContainerRecord, rng: random.Random) -> None
 @pytest.mark.slow
 @pytest.mark.parametrize("policy", ["3", "ec:2+2"])
 @pytest.mark.parametrize("seed", range(4))
+@pytest.mark.sample(seed=[0])
 async def test_ledger_and_disks_agree(autojump_clock: object, seed: int, policy: str) -> None:
     rng = random.Random(seed)
     async with memory_store(seed=seed, devices=5, replicas=3, policies=[policy]) as env:

@@ -358,9 +358,8 @@ async def write_on(cluster: QuotaCluster, process: Process, who: int, stop_s: fl
 
 @pytest.mark.slow
 @pytest.mark.parametrize("of_account", [False, True])
-@pytest.mark.parametrize(
-    "seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 6))]
-)
+@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.sample(seed=[0])
 async def test_many_processes_never_pass_a_limit(
     seed: int, of_account: bool, autojump_clock: Autojump
 ) -> None:

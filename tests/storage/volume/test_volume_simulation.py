@@ -26,6 +26,7 @@ def check(seed: int) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", FIXED)
+@pytest.mark.sample(seed=[0, 1])
 def test_every_promise_is_kept(seed: int) -> None:
     check(seed)
 

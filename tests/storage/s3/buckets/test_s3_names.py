@@ -227,6 +227,7 @@ class InterruptedEngine(MortalEngine):
     ],
     ids=shown,
 )
+@pytest.mark.sample(before=[None])
 async def test_whoever_overtakes_one_has_the_name(before: Act | None, act: Act) -> None:
     sequences = [(one,) for one in ACTS] + [(one, two) for one in ACTS for two in ACTS]
     async with memory_store() as memory:
