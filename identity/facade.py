@@ -124,7 +124,7 @@ class Identity(Authenticator):
 
     async def project_names(self) -> dict[str, str]:
         """Return the names of all projects by id."""
-        return await self._database.read(projects.names)
+        return await self.database.read(projects.names)
 
     async def default_domain_users(self) -> dict[str, str]:
         """Return the ids of the default domain's users by name."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Concatenate, ParamSpec, TypeVar
+from typing import ParamSpec, TypeVar
 
 import trio
 
@@ -17,7 +17,6 @@ from identity.roster.file import RosterFile
 from identity.roster.tokens import Tokens
 from identity.service.login_throttle import LoginThrottle
 from identity.service.publisher import catch_up
-from identity.service.transaction import Transaction
 from identity.service.transactions import Transactions
 from identity.settings import IdentitySettings
 
@@ -50,26 +49,9 @@ class Authenticator(Transactions):
         self.tokens = Tokens(roster)
         self._guesses = LoginThrottle(settings.guesses_per_minute_max)
         self._hashing = trio.Semaphore(HASHES_AT_ONCE_MAX)
-        self._is_shared = database.is_shared
         self._publishing = trio.Lock()
         self._published = 0
         self._requested = 0
-
-    async def write(
-        self, function: Callable[Concatenate[Transaction, P], T], *args: P.args, **kwargs: P.kwargs
-    ) -> T:
-        """Run a function and commit its changes; return its result once the roster has the changes.
-
-        On cancel: the changes may have been committed.
-
-        Raises:
-            DatabaseError: the database cannot store the changes.
-            RosterError: the changes are committed, but storage workers do not see them yet.
-        """
-        result, is_stale = await self._write(lambda tx: function(tx, *args, **kwargs))
-        if is_stale:
-            await self.publish()
-        return result
 
     async def publish(self) -> None:
         """Update the roster from the tables. Concurrent callers share one update."""
@@ -83,7 +65,7 @@ class Authenticator(Transactions):
 
     async def catch_up(self) -> None:
         """Apply changes that other processes have made so far, if they share the database."""
-        if self._is_shared:
+        if self.database.is_shared:
             await self.publish()
 
     async def refresh_roster(self) -> Report:

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from types import MappingProxyType
 
-from sqlalchemy import Connection, delete, func, insert, select, update
+from sqlalchemy import Connection, delete, func, insert, select
 
 from identity.errors import NotFoundError
 from identity.model.delegation import application_credentials, credentials, trusts
@@ -34,28 +34,8 @@ from identity.service import application_credentials as application_credentials_
 from identity.service.tables import PROJECTS, ROLES
 from identity.service.transaction import Transaction
 
-REVISIONS_KEPT = 10_000
-"""A roster that is more revisions behind is written in full."""
 REVISIONS_SKIPPED = 2**20
 """Larger than the number of revisions that can be lost when a copy replaces the tables."""
-
-
-def record_changes(tx: Transaction) -> None:
-    """Log the roster entries that the transaction changed, under a new revision. Call it last."""
-    if not tx.stale:
-        return
-    latest = tx.connection.scalar(select(revisions.c.latest))
-    revision = (latest or 0) + 1
-    if latest is None:
-        tx.connection.execute(insert(revisions).values(id=1, latest=revision))
-    else:
-        tx.connection.execute(update(revisions).values(latest=revision))
-    rows = [{"revision": revision, "entry": entry} for entry in sorted(tx.stale)]
-    tx.connection.execute(insert(changes), rows)
-    if revision % 100 == 0:
-        tx.connection.execute(
-            delete(changes).where(changes.c.revision <= revision - REVISIONS_KEPT)
-        )
 
 
 def skip_revisions(connection: Connection) -> None:

@@ -9,17 +9,20 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Final
 
-from sqlalchemy import Connection
+from sqlalchemy import Connection, insert, select
 
 from atoll.json_types import Json
 from atoll.sealer import Sealer
 from atoll.sql import TableOperations, transaction
 from identity.driver.by_domain import DirectoriesByDomain
 from identity.errors import ConflictError, NotFoundError, duplicate
+from identity.model.tokens import changes, revisions
 from identity.service.records import RecordT
 from identity.settings import IdentitySettings
 
 ID_SIZE_BYTES: Final = 16
+REVISIONS_KEPT: Final = 10_000
+"""A roster that is more revisions behind is written in full."""
 
 
 @dataclass(kw_only=True, eq=False)
@@ -44,6 +47,21 @@ class Transaction(transaction.Transaction):
     def __post_init__(self) -> None:
         """Derive the time in milliseconds."""
         self.now_ms = int(self.now_s * 1000)
+
+    def finish(self) -> None:
+        """Log the stale roster entries under a new revision."""
+        if not self.stale:
+            return
+        latest = self.connection.scalar(select(revisions.c.latest))
+        revision = (latest or 0) + 1
+        if latest is None:
+            self.insert(revisions, id=1, latest=revision)
+        else:
+            self.update(revisions, latest=revision)
+        rows = [{"revision": revision, "entry": entry} for entry in sorted(self.stale)]
+        self.execute(insert(changes), rows)
+        if revision % 100 == 0:
+            self.delete(changes, changes.c.revision <= revision - REVISIONS_KEPT)
 
     def new_id(self) -> str:
         """Return a new unique id, without dashes as in Keystone."""

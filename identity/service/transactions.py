@@ -7,44 +7,32 @@ back, and is run again once the answer is there.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
-from functools import partial
-from typing import Any, Concatenate, ParamSpec, TypeAlias, TypeVar
+from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from sqlalchemy import Connection
 
 from atoll.sealer import Sealer
 from atoll.sql import Database
-from atoll.sql.transaction import SYSTEM
+from atoll.sql.runner import TransactionRunner
+from atoll.sql.transaction import SYSTEM, Caller
 from atoll.world import World, wall_s
 from identity.driver.loader import Directories, read_config
 from identity.driver.options import LDAP
 from identity.driver.remote import DirectoryQuery, UnansweredError, translated
 from identity.driver.shadow_users import ShadowActor, ShadowActors
 from identity.roster.entries import SECRETS_CONTEXT, EntryKind
-from identity.service.publisher import record_changes
 from identity.service.tables import PROJECTS
 from identity.service.transaction import Transaction
 from identity.settings import IdentitySettings
 
 P = ParamSpec("P")
 T = TypeVar("T")
-Answers: TypeAlias = dict[DirectoryQuery, Any]
 
 
 class Transactions:
-    """Runs functions in transactions on identity's tables and directories.
+    """Runs functions as `SYSTEM` on identity's tables and directories.
 
-    Args:
-        database: identity's database.
-        secret: the cluster's secret.
-        settings: identity's settings.
-        world: provides clock and random numbers.
-        directories: opens the directories of users and groups.
-
-    Attributes:
-        settings: the same.
-        world: the same.
-        directories: the same.
+    It is not a `TransactionRunner` itself, because the released `read` and `write` take no caller.
     """
 
     def __init__(
@@ -57,8 +45,8 @@ class Transactions:
     ) -> None:
         self.settings = settings
         self.world = world
-        self._database = database
-        self._sealer = Sealer(secret, SECRETS_CONTEXT, world.random)
+        self.database = database
+        self.sealer = Sealer(secret, SECRETS_CONTEXT, world.random)
         self.directories = directories
 
     def now_s(self) -> float:
@@ -73,21 +61,28 @@ class Transactions:
         Raises:
             DatabaseError: the database cannot answer.
         """
-        find = partial(self._find, lambda tx: function(tx, *args, **kwargs))
-        return await self._run_with_answers(partial(self._database.read, find))
+        runner = _Runner(self)
+        return await runner.with_answers(lambda: runner.read(SYSTEM, function, *args, **kwargs))
 
     async def write(
         self, function: Callable[Concatenate[Transaction, P], T], *args: P.args, **kwargs: P.kwargs
     ) -> T:
-        """Run a function, commit its changes and return its result. Rosters are updated later.
+        """Run a function and commit its changes; return its result after `publish`.
 
         On cancel: the changes may have been committed.
 
         Raises:
             DatabaseError: the database cannot store the changes.
+            RosterError: the changes are committed, but storage workers do not see them yet.
         """
-        result, _ = await self._write(lambda tx: function(tx, *args, **kwargs))
+        runner = _Runner(self)
+        result = await runner.with_answers(lambda: runner.write(SYSTEM, function, *args, **kwargs))
+        if runner.is_roster_stale:
+            await self.publish()
         return result
+
+    async def publish(self) -> None:
+        """Hook that updates the roster. A command has none, and leaves that to the service."""
 
     async def ask(self, question: DirectoryQuery) -> Any:
         """Return the answer of a domain's LDAP server, and store the users and groups in it.
@@ -97,60 +92,50 @@ class Transactions:
             DatabaseError: the database cannot answer.
         """
         domain_id = question.domain_id
-        config = await self._database.read(read_config, self._sealer, domain_id)
+        config = await self.database.read(read_config, self.sealer, domain_id)
         server = self.directories.server(domain_id, config.get(LDAP, {}))
         answer, actors = translated(await server.ask(question.method, *question.arguments))
-        if actors and await self._database.read(
-            lambda tables: ShadowActors(tables).changed(actors)
-        ):
+        if actors and await self.database.read(lambda tables: ShadowActors(tables).changed(actors)):
             await self.write(_keep, domain_id, actors)
         return answer
 
-    async def _write(self, function: Callable[[Transaction], T]) -> tuple[T, bool]:
-        """Run a function in a transaction.
 
-        Return its result, and whether rosters need an update.
-        """
-        change = partial(self._change, function)
-        return await self._run_with_answers(partial(self._database.write, change))
+class _Runner(TransactionRunner[Transaction]):
+    """Runs one function, and keeps the LDAP server's answers between its attempts."""
 
-    async def _run_with_answers(self, run: Callable[[Answers], Awaitable[T]]) -> T:
-        """Run a transaction, restarting it with the result of each LDAP query that it needs."""
-        answers: Answers = {}
-        while True:
-            try:
-                return await run(answers)
-            except UnansweredError as error:
-                answers[error.query] = await self.ask(error.query)
+    def __init__(self, owner: Transactions) -> None:
+        super().__init__(owner.database)
+        self.is_roster_stale = False
+        self._owner = owner
+        self._answers: dict[DirectoryQuery, Any] = {}
 
-    def _transaction(self, connection: Connection, answers: Answers) -> Transaction:
-        def lookup(query: DirectoryQuery) -> Any:
-            if query not in answers:
-                raise UnansweredError(query)
-            return answers[query]
-
+    def new_transaction(self, connection: Connection, caller: Caller) -> Transaction:
+        owner = self._owner
         return Transaction(
             connection=connection,
-            directory=self.directories.open(connection, self._sealer, lookup),
-            settings=self.settings,
-            random=self.world.random,
-            sealer=self._sealer,
-            now_s=self.now_s(),
-            caller=SYSTEM,
+            directory=owner.directories.open(connection, owner.sealer, self._lookup),
+            settings=owner.settings,
+            random=owner.world.random,
+            sealer=owner.sealer,
+            now_s=owner.now_s(),
+            caller=caller,
         )
 
-    def _find(
-        self, function: Callable[[Transaction], T], connection: Connection, answers: Answers
-    ) -> T:
-        return function(self._transaction(connection, answers))
+    def committed(self, tx: Transaction) -> None:
+        self.is_roster_stale = bool(tx.stale)
 
-    def _change(
-        self, function: Callable[[Transaction], T], connection: Connection, answers: Answers
-    ) -> tuple[T, bool]:
-        tx = self._transaction(connection, answers)
-        result = function(tx)
-        record_changes(tx)
-        return result, bool(tx.stale)
+    async def with_answers(self, attempt: Callable[[], Awaitable[T]]) -> T:
+        """Repeat a transaction with the result of each LDAP query that it needs."""
+        while True:
+            try:
+                return await attempt()
+            except UnansweredError as error:
+                self._answers[error.query] = await self._owner.ask(error.query)
+
+    def _lookup(self, query: DirectoryQuery) -> Any:
+        if query not in self._answers:
+            raise UnansweredError(query)
+        return self._answers[query]
 
 
 def _keep(tx: Transaction, domain_id: str, actors: Sequence[ShadowActor]) -> None:

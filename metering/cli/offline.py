@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import TypeVar
 
 from sqlalchemy import Connection
 
@@ -16,7 +15,8 @@ from atoll.errors import OperatorError
 from atoll.registry import SERVICES
 from atoll.sql import Database, DatabaseSettings, open_database
 from atoll.sql.opening import FOLDER
-from atoll.sql.transaction import SYSTEM
+from atoll.sql.runner import TransactionRunner
+from atoll.sql.transaction import SYSTEM, Caller
 from atoll.world import World, moment, real_world
 from identity.facade import read_project_names
 from metering.model import SCHEMA
@@ -29,10 +29,8 @@ from metering.sources import find_sources
 from metering.usage.costs import Cost, costs
 from metering.usage.readings import Signer
 
-T = TypeVar("T")
 
-
-class Tables:
+class Tables(TransactionRunner[Transaction]):
     """Read access to metering's database.
 
     Attributes:
@@ -42,9 +40,9 @@ class Tables:
     def __init__(
         self, database: Database, data: Path, config: Config, world: World, signer: Signer
     ) -> None:
+        super().__init__(database)
         self.settings = config[MeteringSettings]
         self.signer = signer
-        self._metering = database
         self._data = data
         self._config = config
         self._world = world
@@ -56,7 +54,7 @@ class Tables:
     async def costs(self, month: str | None, project_id: str | None) -> list[Cost]:
         """Return the usage and costs of a month so far; by default of the current one."""
         period = month or month_of(moment(self._world.clock).wall_ms)
-        totals = await self._read(lambda tx: used(tx, period, project_id))
+        totals = await self.read(SYSTEM, lambda tx: used(tx, period, project_id))
         sources = find_sources(self.settings.collect, SERVICES)
         meters = [pair for source in sources.values() for pair in source.meters.items()]
         return costs(totals, dict(meters), self.settings.prices)
@@ -64,20 +62,14 @@ class Tables:
     async def verify(self, known_head: str) -> Verifier:
         """Verify the whole ledger."""
         verifier = Verifier(self.signer, known_head, self.settings.keep_days)
-        while await self._read(verifier.verify_next):
+        while await self.read(SYSTEM, verifier.verify_next):
             pass
         return verifier
 
-    async def _read(self, function: Callable[[Transaction], T]) -> T:
-        def run(connection: Connection) -> T:
-            now = moment(self._world.clock)
-            return function(
-                Transaction(
-                    connection=connection, random=self._world.random, moment=now, caller=SYSTEM
-                )
-            )
-
-        return await self._metering.read(run)
+    def new_transaction(self, connection: Connection, caller: Caller) -> Transaction:
+        """Return a transaction at the current time."""
+        random, now = self._world.random, moment(self._world.clock)
+        return Transaction(connection=connection, random=random, moment=now, caller=caller)
 
 
 @asynccontextmanager
