@@ -68,13 +68,3 @@ def check_quota(
 def below_usage(limits: Limits, used: Mapping[str, int]) -> list[str]:
     """Return the resources whose usage exceeds the limits that an operator is about to set."""
     return [name for name in used if remaining(limit_of(limits, name), used[name]) < 0]
-
-
-def quota_details(
-    limits: Limits, used: Mapping[str, int], used_key: str = "in_use"
-) -> dict[str, dict[str, int]]:
-    """Return the detailed view of quotas. Nothing is ever reserved: usage is counted on demand."""
-    return {
-        name: {"limit": limit, used_key: used.get(name, 0), "reserved": 0}
-        for name, limit in limits.items()
-    }

@@ -91,7 +91,7 @@ ROUTES: tuple[Route[Net, Any], ...] = (
     Route("GET", "/v2.0", get_version, "network:look"),
     *chain.from_iterable(one.routes() for one in collections.ALL),
     *extensions.ROUTES,
-    *quotas.Quotas("network", DEFAULTS, TABLES).routes("/v2.0/quotas"),
+    *quotas.Quotas(service="network", defaults=DEFAULTS, tables=TABLES).routes("/v2.0/quotas"),
     *agents.ROUTES,
     *flavors.ROUTES,
     *bindings.ROUTES,

@@ -57,7 +57,7 @@ def _operation(
     route: Route[Any, Any], body: Any, media_type: str, *, is_public: bool
 ) -> dict[str, Any]:
     operation: dict[str, Any] = {
-        "operationId": f"{route.handler.__name__}",
+        "operationId": route.operation_id or route.handler.__name__,
         "summary": route.summary,
         "parameters": [
             {"name": name, "in": "path", "required": True, "schema": {"type": "string"}}

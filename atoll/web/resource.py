@@ -29,6 +29,7 @@ from functools import partial
 from typing import Any, ClassVar, NamedTuple, Protocol, TypeAlias, TypeVar
 
 from pydantic import BaseModel, ConfigDict, create_model
+from starlette.responses import Response
 
 from atoll.failures import InvalidError
 from atoll.ids import new_uuid
@@ -138,13 +139,17 @@ class Resource:
     """
 
     UPDATE_METHOD: ClassVar[str] = "PATCH"
+    KEY: ClassVar[str] = "id"
+    """The attribute by which a path names a resource."""
+    IS_ENCLOSED: ClassVar[bool] = True
+    """Whether bodies have the resource under its name. If not, requests are passed on whole."""
 
     service: str
     name: str
     plural: str
     path: str
     owner: Owner = NOBODY
-    listing: Listing = BY_ID
+    listing: Listing | None = BY_ID
     new: type[BaseModel] | None = None
     changes: type[BaseModel] | None = None
     get: Callable[[Any, str], Row]
@@ -157,10 +162,10 @@ class Resource:
 
     def routes(self) -> Iterator[Route[Any, Any]]:
         """Yield the routes of the available operations."""
-        one = f"{self.path}/{{{self.name}_id}}"
+        one = f"{self.path}/{{{self._parameter}}}"
         if self.find:
-            handle = partial(self.handle_list, self.find)
-            yield self._route("GET", self.path, handle, "list", listing=self.listing)
+            find = partial(self.handle_list, self.find)
+            yield self._route("GET", self.path, find, "list", listing=self.listing)
         if self.create:
             handle, body = partial(self.handle_create, self.create), self.create_body()
             yield self._route("POST", self.path, handle, "create", body=body, status=201)
@@ -175,9 +180,8 @@ class Resource:
             method, verb = ("PUT", "update") if action.body else ("GET", "get")
             handle = partial(self.handle_action, action)
             route = self._route(method, f"{one}/{action.name}", handle, verb, body=action.body)
-            route.handler.__name__ = f"{self.name}_{action.name}"
             route.handler.__doc__ = action.run.__doc__
-            yield route
+            yield replace(route, operation_id=f"{self.name}_{action.name}")
 
     def permissions(self, readers: str, writers: str) -> dict[str, str]:
         """Return the rules of all five operations, given one for reading and one for writing."""
@@ -188,6 +192,10 @@ class Resource:
             for verb in _WORDS
         }
 
+    @property
+    def _parameter(self) -> str:
+        return f"{self.name}_id" if self.KEY == "id" else self.KEY
+
     def _operation(self, verb: str) -> str:
         return f"{verb}_{self.plural if verb == 'list' else self.name}"
 
@@ -195,13 +203,13 @@ class Resource:
         self,
         method: str,
         path: str,
-        handle: Callable[[Any, Call[Any]], Awaitable[ResponseBody]],
+        handle: Callable[[Any, Call[Any]], Awaitable[ResponseBody | Response]],
         verb: str,
         **more: Any,
     ) -> Route[Any, Any]:
         """Return a route whose handler has a name and a description, for the reference."""
 
-        async def handler(state: Any, call: Call[Any]) -> ResponseBody:
+        async def handler(state: Any, call: Call[Any]) -> ResponseBody | Response:
             return await handle(state, call)
 
         article = "an" if self.name[0] in "aeio" else "a"
@@ -212,11 +220,14 @@ class Resource:
 
     def create_body(self) -> type[BaseModel]:
         """Return the model of a request that creates a resource."""
-        return enclosed(self.name, self.new)
+        return self._body(self.new)
 
     def update_body(self) -> type[BaseModel]:
         """Return the model of a request that changes a resource."""
-        return enclosed(self.name, self.changes)
+        return self._body(self.changes)
+
+    def _body(self, model: Any) -> type[BaseModel]:
+        return enclosed(self.name, model) if self.IS_ENCLOSED else model
 
     async def transact(self, state: Any, call: Call[Any], function: Callable[[Any], T]) -> T:
         """Run a function in a transaction, which is read-only for GET and HEAD."""
@@ -230,19 +241,19 @@ class Resource:
 
     def show(self, _call: Call[Any], ref: Ref) -> ResponseBody:
         """Return the answer that is one resource."""
-        return {self.name: ref}
+        return {self.name: ref} if self.IS_ENCLOSED else ref
 
-    def show_all(self, call: Call[Any], refs: Sequence[Ref]) -> ResponseBody:
+    def show_all(self, call: Call[Any], refs: Sequence[Ref]) -> ResponseBody | Response:
         """Return the answer that is a page of resources, and the way to the next one."""
         return {self.plural: refs, **next_links(call, self.plural, refs)}
 
     def admitted(self, work: Any, call: Call[Any]) -> Row:
         """Return the resource that a request is about, if the caller may do it."""
-        found = self.get(work, call.path[f"{self.name}_id"])
+        found = self.get(work, call.path[self._parameter])
         self.owner.judge(call, found)
         return found
 
-    async def handle_list(self, find: Work, state: Any, call: Call[Any]) -> ResponseBody:
+    async def handle_list(self, find: Work, state: Any, call: Call[Any]) -> ResponseBody | Response:
         """List the page of resources that the caller may see."""
         page = self.owner.visible(call)
         views = await self.transact(state, call, lambda tx: self.view(tx, find(tx, page)))
@@ -250,7 +261,8 @@ class Resource:
 
     async def handle_create(self, create: Work, state: Any, call: Call[Any]) -> ResponseBody:
         """Create a resource with a new id."""
-        ref = self.owner.named(call, {"id": self.new_id(call), **new_attributes(call)})
+        values = new_attributes(call) if self.IS_ENCLOSED else call.body.model_dump()
+        ref = self.owner.named(call, {self.KEY: self.new_id(call), **values})
         self.owner.judge(call, ref)
         return await self._respond(state, call, lambda tx: create(tx, ref))
 
@@ -262,7 +274,8 @@ class Resource:
         """Change the resource that the path names."""
 
         def run(tx: Any) -> Any:
-            resource_id, changes = self.admitted(tx, call)["id"], attributes(call)
+            resource_id = self.admitted(tx, call)[self.KEY]
+            changes = attributes(call) if self.IS_ENCLOSED else call.body.model_dump()
             if changes.pop("id", resource_id) != resource_id:
                 raise InvalidError(f"Cannot change the id of {self.name} {resource_id}.")
             return change(tx, resource_id, changes)
@@ -271,7 +284,7 @@ class Resource:
 
     async def handle_delete(self, delete: Work, state: Any, call: Call[Any]) -> ResponseBody:
         """Delete the resource that the path names."""
-        await self.transact(state, call, lambda tx: delete(tx, self.admitted(tx, call)["id"]))
+        await self.transact(state, call, lambda tx: delete(tx, self.admitted(tx, call)[self.KEY]))
         return None
 
     async def handle_action(self, action: Action, state: Any, call: Call[Any]) -> ResponseBody:

@@ -61,6 +61,7 @@ class Route(Generic[S, B]):
         limits: the limits for one request.
         is_change: whether it is recorded in the audit log; by default every operation is except
             GET.
+        operation_id: the name in the OpenAPI document, if it is not the handler's.
     """
 
     method: str
@@ -76,6 +77,7 @@ class Route(Generic[S, B]):
     until: Microversion = field(default=LAST, kw_only=True)
     limits: Limits = field(default=NORMAL, kw_only=True)
     is_change: bool | None = field(default=None, kw_only=True)
+    operation_id: str = field(default="", kw_only=True)
 
     @property
     def name(self) -> str:

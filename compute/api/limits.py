@@ -8,9 +8,10 @@ from typing import Annotated, Any
 from pydantic import Field, create_model
 
 from atoll.failures import InvalidError
-from atoll.quotas import below_usage, quota_details
+from atoll.quotas import Limits, below_usage
 from atoll.sql.transaction import SYSTEM
 from atoll.web import Call, ResponseBody, enclosed
+from atoll.web.quotas import DEFAULTS, QuotaApi
 from compute.api.bodies import Body
 from compute.api.calls import NovaListing, payload, route
 from compute.errors import NotFoundError
@@ -101,29 +102,6 @@ async def get_limits(compute: Compute, call: Call[None]) -> ResponseBody:
     return {"limits": {"rate": [], "absolute": absolute}}
 
 
-async def get_quotas(compute: Compute, call: Call[None]) -> ResponseBody:
-    """Show the quotas of a project, or of a user in it."""
-    project_id = call.project_in_path()
-    return {
-        "quota_set": {"id": project_id, **await _limits(compute, call, project_id, _user(call))}
-    }
-
-
-async def get_default_quotas(compute: Compute, call: Call[None]) -> ResponseBody:
-    """Show the default quotas."""
-    return {"quota_set": {"id": call.project_in_path(), **await _limits(compute, call, "")}}
-
-
-async def get_quota_details(compute: Compute, call: Call[None]) -> ResponseBody:
-    """Show a project's quotas with their usage."""
-    project_id = call.project_in_path()
-    limit, has = (
-        await _limits(compute, call, project_id, _user(call)),
-        await _used(compute, call, project_id),
-    )
-    return {"quota_set": {"id": project_id, **quota_details(limit, has)}}
-
-
 def _requested(call: Call[Any]) -> dict[str, int]:
     requested: dict[str, int] = payload(call).model_dump(exclude_unset=True, exclude={"force"})
     for name in requested.keys() - _names(call):
@@ -137,71 +115,62 @@ def _by_service(requested: Mapping[str, int]) -> dict[str, dict[str, int]]:
     return {"compute": ours, **({"network": theirs} if theirs else {})}
 
 
-async def set_quotas(compute: Compute, call: Call[Any]) -> ResponseBody:
-    """Set quotas of a project, or of a user in it. A limit below current usage needs `force`."""
-    project_id, user_id, requested = call.project_in_path(), _user(call), _requested(call)
-    has = await _used(compute, call, project_id)
-    too_low = [] if payload(call).force else below_usage(requested, has)
+class _QuotaApi(QuotaApi[Compute]):
+    """With `?user_id=`, a request concerns one user's quotas in the project."""
+
+    async def limits(self, compute: Compute, call: Call[Any], project_id: str) -> Limits:
+        return await _limits(compute, call, project_id, project_id and _user(call))
+
+    async def usage(self, compute: Compute, call: Call[Any], project_id: str) -> Mapping[str, int]:
+        return await _used(compute, call, project_id)
+
+    async def store(self, compute: Compute, call: Call[Any], project_id: str) -> None:
+        identity, requested = compute.clients.identity, _requested(call)
+        if project_id == DEFAULTS:
+            for kind, some in _by_service(requested).items():
+                await identity.set_default_quotas(kind, some)
+            return
+        _check(call, requested, await _used(compute, call, project_id))
+        if user_id := _user(call):
+            await compute.write(SYSTEM, quotas.set_of_user, project_id, user_id, requested)
+        else:
+            for kind, some in _by_service(requested).items():
+                await identity.set_quotas(kind, project_id, some)
+
+    async def reset(self, compute: Compute, call: Call[Any], project_id: str) -> None:
+        await compute.write(SYSTEM, quotas.reset_users, project_id, _user(call))
+        if not _user(call):
+            await compute.clients.identity.reset_quotas("compute", project_id)
+
+    def authorize_class(self, call: Call[Any]) -> None:
+        call.allow()
+        if call.path["class_id"] != "default":
+            raise NotFoundError(f"Quota class {call.path['class_id']} could not be found.")
+
+
+def _check(call: Call[Any], requested: Limits, used: Mapping[str, int]) -> None:
+    too_low = [] if payload(call).force else below_usage(requested, used)
     for name, limit in requested.items():
         if name in too_low:
             raise InvalidError(
                 f"Quota limit {limit} for {name} must be greater than or equal to already used and "
-                f"reserved {has[name]}."
+                f"reserved {used[name]}."
             )
-        if user_id and name not in quotas.COUNTED:
+        if _user(call) and name not in quotas.COUNTED:
             raise InvalidError(f"The quota {name} can be set only for a project, not for a user.")
-    if user_id:
-        await compute.write(SYSTEM, quotas.set_of_user, project_id, user_id, requested)
-    else:
-        for kind, some in _by_service(requested).items():
-            await compute.clients.identity.set_quotas(kind, project_id, some)
-    return {"quota_set": await _limits(compute, call, project_id, user_id)}
 
 
-async def reset_quotas(compute: Compute, call: Call[None]) -> None:
-    """Reset a project's quotas to the defaults, or a user's to those of the project."""
-    await compute.write(SYSTEM, quotas.reset_users, call.project_in_path(), _user(call))
-    if not _user(call):
-        await compute.clients.identity.reset_quotas("compute", call.project_in_path())
-
-
-async def get_quota_class(compute: Compute, call: Call[Any]) -> ResponseBody:
-    """Show the default quotas. The only quota class is `default`."""
-    call.allow()
-    if call.path["class_id"] != "default":
-        raise NotFoundError(f"Quota class {call.path['class_id']} could not be found.")
-    return {"quota_class_set": {"id": "default", **await _limits(compute, call, "")}}
-
-
-async def set_quota_class(compute: Compute, call: Call[Any]) -> ResponseBody:
-    """Set the default quotas."""
-    await get_quota_class(compute, call)
-    for kind, some in _by_service(_requested(call)).items():
-        await compute.clients.identity.set_default_quotas(kind, some)
-    return {"quota_class_set": await _limits(compute, call, "")}
-
-
+_API = _QuotaApi(reset_status=202)
 _SET, _CLASS = "os-quota-sets/{project_id}", "os-quota-class-sets/{class_id}"
-_OF_USER = NovaListing(also=("user_id",))
+_OF_USER, _OF_PROJECT = NovaListing(also=("user_id",)), NovaListing(also=("tenant_id", "reserved"))
+_CLASS_BODY = enclosed("quota_class_set", Annotated[Quotas, "class"])
 ROUTES = (
-    route(
-        "GET",
-        "limits",
-        get_limits,
-        "get_limits",
-        listing=NovaListing(also=("tenant_id", "reserved")),
-    ),
-    route("GET", _SET, get_quotas, "get_quotas", listing=_OF_USER),
-    route("GET", f"{_SET}/defaults", get_default_quotas, "get_quotas"),
-    route("GET", f"{_SET}/detail", get_quota_details, "get_quotas", listing=_OF_USER),
-    route("PUT", _SET, set_quotas, "update_quotas", body=enclosed("quota_set", Quotas)),
-    route("DELETE", _SET, reset_quotas, "update_quotas", 202),
-    route("GET", _CLASS, get_quota_class, "update_quotas"),
-    route(
-        "PUT",
-        _CLASS,
-        set_quota_class,
-        "update_quotas",
-        body=enclosed("quota_class_set", Annotated[Quotas, "class"]),
-    ),
+    route("GET", "limits", get_limits, "get_limits", listing=_OF_PROJECT),
+    route("GET", _SET, _API.get_quotas, "get_quotas", listing=_OF_USER),
+    route("GET", f"{_SET}/defaults", _API.get_default_quotas, "get_quotas"),
+    route("GET", f"{_SET}/detail", _API.get_quota_details, "get_quotas", listing=_OF_USER),
+    route("PUT", _SET, _API.set_quotas, "update_quotas", body=enclosed("quota_set", Quotas)),
+    route("DELETE", _SET, _API.reset_quotas, "update_quotas", _API.reset_status),
+    route("GET", _CLASS, _API.get_quota_class, "update_quotas"),
+    route("PUT", _CLASS, _API.set_quota_class, "update_quotas", body=_CLASS_BODY),
 )

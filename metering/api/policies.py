@@ -2,19 +2,26 @@
 
 from __future__ import annotations
 
-from typing import Any
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+from functools import partial
+from typing import Any, TypeVar, cast
 
 from pydantic import BaseModel, ConfigDict, Field
 from starlette.responses import Response
 
-from atoll.web import Call, ResponseBody, Route
+from atoll.json_types import Json
+from atoll.web import Call, Owner, Page, Resource, Route
 from metering.api.calls import any_caller_of, caller_of, json
 from metering.facade import Metering
 from metering.model import RuleRow
 from metering.service import policies
 
+T = TypeVar("T")
+
 POLICIES = "/v1/archive_policy"
 RULES = "/v1/archive_policy_rule"
+_READ, _CHANGE = "metering:list_archive_policies", "metering:change_archive_policies"
 _CLOSED = ConfigDict(extra="forbid")
 
 
@@ -60,82 +67,62 @@ class RuleChange(BaseModel):
     name: str = Field(min_length=1, max_length=255, pattern="^[^/]+$")
 
 
-async def list_policies(metering: Metering, call: Call[None]) -> Response:
-    """List archive policies."""
-    rows = await metering.read(any_caller_of(call), policies.list_all)
-    return json([policies.show(one) for one in rows])
+class _Shared(Owner):
+    """All projects share these resources, so `transact` authorizes requests."""
+
+    def judge(self, _call: Call[Any], _ref: Json) -> None:
+        pass
+
+    def visible(self, call: Call[Any]) -> Page:
+        return call.page
 
 
-async def get_policy(metering: Metering, call: Call[None]) -> ResponseBody:
-    """Show an archive policy."""
-    return policies.show(await metering.read(any_caller_of(call), policies.get, call.path["name"]))
+class _Resource(Resource):
+    """A resource in Gnocchi's format."""
+
+    KEY, IS_ENCLOSED = "name", False
+
+    def routes(self) -> Iterator[Route[Metering, Any]]:
+        for route in super().routes():
+            yield (route := replace(route, permission=_READ if route.method == "GET" else _CHANGE))
+            if route.method == "PATCH":  # gnocchiclient sends two slashes
+                yield replace(route, path=route.path.replace("/{", "//{"))
+
+    async def transact(
+        self, metering: Metering, call: Call[Any], function: Callable[[Any], T]
+    ) -> T:
+        if call.is_read:
+            return await metering.read(any_caller_of(call), function)
+        return await metering.write(caller_of(call), function)
+
+    def show_all(self, _call: Call[Any], refs: Sequence[Json]) -> Response:
+        return json(refs)
 
 
-async def create_policy(metering: Metering, call: Call[NewPolicy]) -> ResponseBody:
-    """Create an archive policy."""
-    body = call.body.model_dump()
-    return policies.show(await metering.write(caller_of(call), policies.create, body))
-
-
-async def update_policy(metering: Metering, call: Call[PolicyChange]) -> ResponseBody:
-    """Change how long an archive policy keeps its rollups."""
-    definition: list[dict[str, Any]] = call.body.model_dump()["definition"]
-    caller, name = caller_of(call), call.path["name"]
-    return policies.show(await metering.write(caller, policies.change, name, definition))
-
-
-async def delete_policy(metering: Metering, call: Call[None]) -> ResponseBody:
-    """Delete an archive policy that no metric or rule uses."""
-    await metering.write(caller_of(call), policies.remove, call.path["name"])
-    return None
-
-
-async def list_rules(metering: Metering, call: Call[None]) -> Response:
-    """List archive policy rules, in the order in which they are tried."""
-    return json(await metering.read(any_caller_of(call), policies.list_rules))
-
-
-async def get_rule(metering: Metering, call: Call[None]) -> ResponseBody:
-    """Show an archive policy rule."""
-    return dict(await metering.read(any_caller_of(call), policies.get_rule, call.path["name"]))
-
-
-async def create_rule(metering: Metering, call: Call[NewRule]) -> ResponseBody:
-    """Create an archive policy rule."""
-    body = call.body
-    rule = RuleRow(
-        name=body.name,
-        metric_pattern=body.metric_pattern,
-        archive_policy_name=body.archive_policy_name,
-    )
-    return dict(await metering.write(caller_of(call), policies.create_rule, rule))
-
-
-async def update_rule(metering: Metering, call: Call[RuleChange]) -> ResponseBody:
-    """Rename an archive policy rule."""
-    names = (call.path["name"], call.body.name)
-    return dict(await metering.write(caller_of(call), policies.rename_rule, *names))
-
-
-async def delete_rule(metering: Metering, call: Call[None]) -> ResponseBody:
-    """Delete an archive policy rule."""
-    await metering.write(caller_of(call), policies.remove_rule, call.path["name"])
-    return None
-
-
-_READ, _CHANGE = "metering:list_archive_policies", "metering:change_archive_policies"
-ROUTES = (
-    Route("GET", POLICIES, list_policies, _READ),
-    Route("POST", POLICIES, create_policy, _CHANGE, body=NewPolicy, status=201),
-    Route("GET", f"{POLICIES}/{{name}}", get_policy, _READ),
-    Route("PATCH", f"{POLICIES}/{{name}}", update_policy, _CHANGE, body=PolicyChange),
-    # gnocchiclient sends two slashes in its PATCH requests.
-    Route("PATCH", f"{POLICIES}//{{name}}", update_policy, _CHANGE, body=PolicyChange),
-    Route("DELETE", f"{POLICIES}/{{name}}", delete_policy, _CHANGE, status=204),
-    Route("GET", RULES, list_rules, _READ),
-    Route("POST", RULES, create_rule, _CHANGE, body=NewRule, status=201),
-    Route("GET", f"{RULES}/{{name}}", get_rule, _READ),
-    Route("PATCH", f"{RULES}/{{name}}", update_rule, _CHANGE, body=RuleChange),
-    Route("PATCH", f"{RULES}//{{name}}", update_rule, _CHANGE, body=RuleChange),
-    Route("DELETE", f"{RULES}/{{name}}", delete_rule, _CHANGE, status=204),
+_resource = partial(_Resource, service="metering", owner=_Shared(), listing=None)
+_POLICIES = _resource(
+    name="policy",
+    plural="policies",
+    path=POLICIES,
+    new=NewPolicy,
+    changes=PolicyChange,
+    find=lambda tx, _page: policies.list_all(tx),
+    get=policies.get,
+    create=policies.create,
+    change=lambda tx, name, changes: policies.change(tx, name, changes["definition"]),
+    delete=policies.remove,
+    view=lambda _tx, rows: list(map(policies.show, rows)),
 )
+_RULES = _resource(
+    name="rule",
+    plural="rules",
+    path=RULES,
+    new=NewRule,
+    changes=RuleChange,
+    find=lambda tx, _page: policies.list_rules(tx),
+    get=policies.get_rule,
+    create=lambda tx, rule: policies.create_rule(tx, cast("RuleRow", rule)),
+    change=lambda tx, name, changes: policies.rename_rule(tx, name, changes["name"]),
+    delete=policies.remove_rule,
+)
+ROUTES = (*_POLICIES.routes(), *_RULES.routes())

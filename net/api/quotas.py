@@ -4,14 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from functools import partial
 from typing import Annotated, Any
 
 from pydantic import BaseModel, Field, create_model
 from sqlalchemy import Table
 
-from atoll.quotas import below_usage, quota_details
+from atoll.quotas import below_usage
 from atoll.sql.transaction import SYSTEM
 from atoll.web import Call, ResponseBody, Route
+from atoll.web.quotas import QuotaApi
 from net.api.bodies import Body
 from net.errors import BadRequest
 from net.facade import Net
@@ -20,8 +22,8 @@ Limit = Annotated[int, Field(ge=-1, lt=2**31)]
 _OLDER = {"loadbalancer": "load_balancer", "healthmonitor": "health_monitor"}  # clients use both
 
 
-@dataclass(frozen=True, slots=True)
-class Quotas:
+@dataclass(frozen=True, kw_only=True)
+class Quotas(QuotaApi[Net]):
     """The quota routes of one service.
 
     Attributes:
@@ -33,25 +35,29 @@ class Quotas:
     service: str
     defaults: Mapping[str, int]
     tables: Mapping[str, Table]
+    set_status: int = 200
+    reset_status: int = 204
+    member: str = "quota"
+    shows_id: bool = False
+    used_key: str = "used"
+    details_unused: bool = False
 
-    def routes(
-        self, path: str, *, set_status: int = 200, reset_status: int = 204
-    ) -> tuple[Route[Net, Any], ...]:
+    def routes(self, path: str) -> tuple[Route[Net, Any], ...]:
         """Return the quota routes below a path."""
-        one, get, update = (
-            f"{path}/{{project_id}}",
-            f"{self.service}:get_quota",
-            f"{self.service}:update_quota",
-        )
+        one = f"{path}/{{project_id}}"
+        get, update = f"{self.service}:get_quota", f"{self.service}:update_quota"
+        defaults, body = partial(Route, operation_id="get_default_quota"), self._body()
+        put = partial(Route, operation_id="set_quota", status=self.set_status)
+        delete = partial(Route, operation_id="reset_quota", status=self.reset_status)
         return (
             Route("GET", path, self.list_quotas, update),
-            Route("GET", one, self.get_quota, get),
-            Route("GET", f"{path}/defaults", self.get_default_quota, get),
-            Route("GET", f"{one}/default", self.get_default_quota, get),
+            Route("GET", one, self.get_quotas, get, operation_id="get_quota"),
+            defaults("GET", f"{path}/defaults", self.get_default_quotas, get),
+            defaults("GET", f"{one}/default", self.get_default_quotas, get),
             Route("GET", f"{one}/details", self.get_quota_details, get),
             Route("GET", f"{one}/details.json", self.get_quota_details, get),
-            Route("PUT", one, self.set_quota, update, body=self._body(), status=set_status),
-            Route("DELETE", one, self.reset_quota, update, status=reset_status),
+            put("PUT", one, self.set_quotas, update, body=body),
+            delete("DELETE", one, self.reset_quotas, update),
         )
 
     async def list_quotas(self, net: Net, call: Call[None]) -> ResponseBody:
@@ -60,54 +66,39 @@ class Quotas:
         ids = await net.identity.projects_with_quotas(self.defaults)
         return {
             "quotas": [
-                {"project_id": id_, "tenant_id": id_, **await self._limits(net, id_)}
+                {"project_id": id_, "tenant_id": id_, **await self.limits(net, call, id_)}
                 for id_ in sorted(ids)
             ]
         }
 
-    async def get_quota(self, net: Net, call: Call[Any]) -> ResponseBody:
-        """Show a project's quotas."""
-        return {"quota": await self._limits(net, call.project_in_path())}
-
-    async def get_default_quota(self, net: Net, call: Call[None]) -> ResponseBody:
-        """Show the default quotas."""
-        call.project_in_path()
-        return {"quota": await self._limits(net, "")}
-
-    async def get_quota_details(self, net: Net, call: Call[None]) -> ResponseBody:
-        """Show a project's quotas and usage."""
-        project_id = call.project_in_path()
-        used, limit = await self._used(net, project_id), await self._limits(net, project_id)
-        return {"quota": quota_details({name: limit[name] for name in used}, used, "used")}
-
-    async def set_quota(self, net: Net, call: Call[Any]) -> ResponseBody:
-        """Set a project's quotas; with `check_limit`, reject limits below the current usage."""
-        project_id, quota = call.project_in_path(), call.body.quota
-        limits = quota.model_dump(exclude_none=True, include=set(self.defaults))
-        if quota.check_limit and not quota.force:
-            used = await self._used(net, project_id)
-            if too_low := below_usage(limits, used):
-                name = too_low[0]
-                raise BadRequest("quota", f"the limit of {name} is below the {used[name]} in use")
-        await net.identity.set_quotas(self.service, project_id, limits)
-        return await self.get_quota(net, call)
-
-    async def reset_quota(self, net: Net, call: Call[None]) -> ResponseBody:
-        """Reset a project's quotas to the defaults."""
-        await net.identity.reset_quotas(self.service, call.project_in_path())
-        return None
-
-    async def _limits(self, net: Net, project_id: str) -> dict[str, int]:
+    async def limits(self, net: Net, _call: Call[Any], project_id: str) -> dict[str, int]:
+        """Return a project's limits, some under two names."""
         limits = {**self.defaults, **await net.identity.quotas(self.service, project_id)}
         return limits | {older: limits[name] for name, older in _OLDER.items() if name in limits}
 
-    async def _used(self, net: Net, project_id: str) -> dict[str, int]:
+    async def usage(self, net: Net, _call: Call[Any], project_id: str) -> dict[str, int]:
+        """Count a project's rows."""
         return await net.read(
             SYSTEM,
             lambda tx: {
                 name: tx.count(table, project_id=project_id) for name, table in self.tables.items()
             },
         )
+
+    async def store(self, net: Net, call: Call[Any], project_id: str) -> None:
+        """Store a project's limits; with `check_limit`, reject those below the current usage."""
+        quota = call.body.quota
+        limits = quota.model_dump(exclude_none=True, include=set(self.defaults))
+        if quota.check_limit and not quota.force:
+            used = await self.usage(net, call, project_id)
+            if too_low := below_usage(limits, used):
+                name = too_low[0]
+                raise BadRequest("quota", f"the limit of {name} is below the {used[name]} in use")
+        await net.identity.set_quotas(self.service, project_id, limits)
+
+    async def reset(self, net: Net, _call: Call[Any], project_id: str) -> None:
+        """Delete a project's own limits."""
+        await net.identity.reset_quotas(self.service, project_id)
 
     def _body(self) -> type[BaseModel]:
         fields: dict[str, Any] = {

@@ -5,7 +5,7 @@ import itertools
 import pytest
 
 from atoll.failures import TooLargeError
-from atoll.quotas import UNLIMITED, admit, below_usage, check_quota, quota_details
+from atoll.quotas import UNLIMITED, admit, below_usage, check_quota
 
 
 def test_admit_returns_the_most_items_that_fit():
@@ -37,4 +37,3 @@ def test_usage_is_counted_only_if_a_limit_applies():
 def test_limits_are_compared_with_usage():
     limits, used = {"a": 1, "b": 2, "c": UNLIMITED, "d": 0}, {"a": 2, "b": 2, "c": 2, "e": 2}
     assert below_usage(limits, used) == ["a"]
-    assert quota_details(limits, used)["d"] == {"limit": 0, "in_use": 0, "reserved": 0}

@@ -1,11 +1,13 @@
 """The services use the shared mechanisms in `atoll/`, and keep no copies of them."""
 
+import ast
 import importlib
 import re
 
 import pytest
 
 from atoll.failures import Failure
+from metering.api import policies
 from tests.project.source_tree import LAYERS, sources
 
 SERVICES = LAYERS[LAYERS.index("identity") :]
@@ -66,6 +68,10 @@ COPIES = {
         r"^    is_signed = True|\"(ResponseMetadata|ErrorResponse)\"",
         "    is_signed = True",
     ),
+    "atoll.web.quotas.QuotaApi": (
+        r'\{"quota(_set|_class_set)?": ',
+        'return {"quota_set": limits}',
+    ),
     "atoll.quotas": (
         r"(quotas|limits)(\(.*\))?\)?\.get\([\w.\"]+, -1\)|\"reserved\": 0\}",
         "limit = caller.quotas.get(name, -1)",
@@ -108,3 +114,20 @@ def test_services_are_assembled_in_their_declarations():
     names = [source.name for source in services if assembly.search(source.text)]
     assert "compute/declaration.py" in names
     assert [name for name in names if not name.endswith("/declaration.py")] == []
+
+
+def test_only_runners_create_transactions():
+    creators = {
+        f"{source.name}: {function.name}"
+        for source in sources(*SERVICES)
+        for function in source.nodes
+        if isinstance(function, ast.FunctionDef | ast.AsyncFunctionDef)
+        and function.name != "new_transaction"
+        for node in ast.walk(function)
+        if isinstance(node, ast.Call) and getattr(node.func, "id", "") == "Transaction"
+    }
+    assert not creators, "subclass atoll.sql.runner.TransactionRunner"
+
+
+def test_archive_policies_have_no_handlers_of_their_own():
+    assert {route.handler.__module__ for route in policies.ROUTES} == {"atoll.web.resource"}

@@ -93,13 +93,16 @@ def operation(
     body: type[BaseModel] | None = None,
     status: int = 200,
     since: int = 0,
+    *,
+    id_: str = "",
 ) -> Route[Volumes, Any]:
     """Return the route "METHOD path". A path without a leading slash is below the project's."""
     method, path = name.split()
     path = path if path.startswith("/") else f"{OF_PROJECT}/{path}"
     first = Microversion(3, since) if since else FIRST
+    permission = f"volume:{permission}"
     return Route(
-        method, path, handler, f"volume:{permission}", body=body, status=status, since=first
+        method, path, handler, permission, body=body, status=status, since=first, operation_id=id_
     )
 
 

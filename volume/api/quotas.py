@@ -5,13 +5,12 @@ from __future__ import annotations
 from typing import Annotated, Any
 
 from pydantic import ConfigDict, Field
-from starlette.responses import Response
 
 from atoll.failures import InvalidError
-from atoll.json_types import Json
-from atoll.quotas import limit_of, quota_details
+from atoll.quotas import Limits, limit_of
 from atoll.sql.transaction import SYSTEM
 from atoll.web import Call, ResponseBody, enclosed
+from atoll.web.quotas import DEFAULTS, QuotaApi
 from volume.api.bodies import SIZE_GIB_MAX, Open, OptionalText
 from volume.api.calls import body_of, caller_of, operation
 from volume.facade import Volumes
@@ -38,21 +37,6 @@ class Quotas(Open):
     class_name: OptionalText = None
 
 
-async def _of(state: Volumes, call: Call[Any], project_id: str) -> dict[str, int]:
-    """Return a project's limits, or the defaults for "", including those of the visible types."""
-    kinds = await state.read(caller_of(call), types.list_types, is_public=None)
-    by_type = (f"{name}_{kind['name']}" for kind in kinds for name in usage.BY_TYPE)
-    quotas = await state.quotas(project_id)
-    return {name: limit_of(quotas, name) for name in (*usage.QUOTAS, *by_type)}
-
-
-async def _requested(state: Volumes, call: Call[Any]) -> dict[str, int]:
-    params: dict[str, int] = body_of(call).model_extra
-    if unknown := params.keys() - await _of(state, call, ""):
-        raise InvalidError(f"Bad key(s) in quota set: {', '.join(sorted(unknown))[:200]}")
-    return params
-
-
 async def get_limits(state: Volumes, call: Call[None]) -> ResponseBody:
     """Show the project's limits and usage."""
     caller = caller_of(call)
@@ -65,53 +49,48 @@ async def get_limits(state: Volumes, call: Call[None]) -> ResponseBody:
     return {"limits": {"rate": [], "absolute": absolute}}
 
 
-async def get_quotas(state: Volumes, call: Call[None]) -> ResponseBody:
-    """Show the quotas of a project, and with `usage=true` its usage."""
-    project_id = call.project_in_path("target_id")
-    view: Json = await _of(state, call, project_id)
-    if call.query.flag("usage"):
-        in_use = await state.read(SYSTEM, usage.used, project_id)
-        view = quota_details(view, in_use)
-    return {"quota_set": {"id": project_id, **view}}
+class _QuotaApi(QuotaApi[Volumes]):
+    """Each volume type that the caller can see has quotas of its own."""
+
+    async def limits(self, state: Volumes, call: Call[Any], project_id: str) -> Limits:
+        kinds = await state.read(caller_of(call), types.list_types, is_public=None)
+        by_type = (f"{name}_{kind['name']}" for kind in kinds for name in usage.BY_TYPE)
+        quotas = await state.quotas(project_id)
+        return {name: limit_of(quotas, name) for name in (*usage.QUOTAS, *by_type)}
+
+    async def usage(self, state: Volumes, _call: Call[Any], project_id: str) -> dict[str, int]:
+        return await state.read(SYSTEM, usage.used, project_id)
+
+    async def store(self, state: Volumes, call: Call[Any], project_id: str) -> None:
+        params: dict[str, int] = body_of(call).model_extra
+        if unknown := params.keys() - await self.limits(state, call, DEFAULTS):
+            raise InvalidError(f"Bad key(s) in quota set: {', '.join(sorted(unknown))[:200]}")
+        if project_id == DEFAULTS:
+            await state.identity.set_default_quotas(KIND, params)
+        else:
+            await state.identity.set_quotas(KIND, project_id, params, register=True)
+
+    async def reset(self, state: Volumes, call: Call[Any], project_id: str) -> None:
+        caller_of(call)  # rejects a URL of another project than the token's
+        await state.identity.reset_quotas(KIND, project_id)
+
+    async def get_quotas(self, state: Volumes, call: Call[Any]) -> ResponseBody:
+        """Show a project's quotas, and with `usage=true` its usage."""
+        call.project_in_path(self.project_parameter)
+        caller_of(call)  # both can fail, and do so before an invalid flag does
+        show = self.get_quota_details if call.query.flag("usage") else super().get_quotas
+        return await show(state, call)
 
 
-async def get_defaults(state: Volumes, call: Call[None]) -> ResponseBody:
-    """Show the quotas of projects that have none of their own."""
-    return {"quota_set": {"id": call.project_in_path("target_id"), **await _of(state, call, "")}}
-
-
-async def set_quotas(state: Volumes, call: Call[Any]) -> ResponseBody:
-    """Set quotas of a project."""
-    params, project_id = await _requested(state, call), call.project_in_path("target_id")
-    await state.identity.set_quotas(KIND, project_id, params, register=True)
-    return {"quota_set": await _of(state, call, project_id)}
-
-
-async def reset_quotas(state: Volumes, call: Call[None]) -> Response:
-    """Reset a project's quotas to the defaults."""
-    caller_of(call)
-    await state.identity.reset_quotas(KIND, call.project_in_path("target_id"))
-    return Response()
-
-
-async def get_class(state: Volumes, call: Call[None]) -> ResponseBody:
-    """Show the default quotas."""
-    return {"quota_class_set": {"id": "default", **await _of(state, call, "")}}
-
-
-async def set_class(state: Volumes, call: Call[Any]) -> ResponseBody:
-    """Set the default quotas."""
-    await state.identity.set_default_quotas(KIND, await _requested(state, call))
-    return {"quota_class_set": await _of(state, call, "")}
-
-
+_API = _QuotaApi(project_parameter="target_id", reset_status=200)
 _SET, _CLASS = "os-quota-sets/{target_id}", "os-quota-class-sets/default"
+_GET, _UPDATE, _CLASS_BODY = "get_quotas", "update_quotas", enclosed("quota_class_set", Quotas)
 ROUTES = (
     operation("GET limits", get_limits, "get_limits"),
-    operation(f"GET {_SET}", get_quotas, "get_quotas"),
-    operation(f"GET {_SET}/defaults", get_defaults, "get_quotas"),
-    operation(f"PUT {_SET}", set_quotas, "update_quotas", enclosed("quota_set", Quotas)),
-    operation(f"DELETE {_SET}", reset_quotas, "update_quotas"),
-    operation(f"GET {_CLASS}", get_class, "get_quotas"),
-    operation(f"PUT {_CLASS}", set_class, "update_quotas", enclosed("quota_class_set", Quotas)),
+    operation(f"GET {_SET}", _API.get_quotas, _GET),
+    operation(f"GET {_SET}/defaults", _API.get_default_quotas, _GET, id_="get_defaults"),
+    operation(f"PUT {_SET}", _API.set_quotas, _UPDATE, enclosed("quota_set", Quotas)),
+    operation(f"DELETE {_SET}", _API.reset_quotas, _UPDATE),
+    operation(f"GET {_CLASS}", _API.get_quota_class, _GET, id_="get_class"),
+    operation(f"PUT {_CLASS}", _API.set_quota_class, _UPDATE, _CLASS_BODY, id_="set_class"),
 )

@@ -253,7 +253,10 @@ async def _open(context: ServiceContext) -> AsyncIterator[Net]:
     yield context.service(Net)
 
 
-_QUOTAS = Quotas(KIND, parts.QUOTAS, {one.kind.table.name: one.kind.table for one in _PARTS})
+_TABLES = {one.kind.table.name: one.kind.table for one in _PARTS}
+_QUOTAS = Quotas(
+    service=KIND, defaults=parts.QUOTAS, tables=_TABLES, set_status=202, reset_status=202
+)
 _ROUTES: tuple[Route[Net, Any], ...] = (
     *(route for one in COLLECTIONS for route in one.routes()),
     Route(
@@ -271,7 +274,7 @@ _ROUTES: tuple[Route[Net, Any], ...] = (
         list_capabilities,
         f"{KIND}:list_flavorprofiles",
     ),
-    *_QUOTAS.routes(f"{_ROOT}/quotas", set_status=202, reset_status=202),
+    *_QUOTAS.routes(f"{_ROOT}/quotas"),
 )
 
 SERVICE = Service(
@@ -282,7 +285,7 @@ SERVICE = Service(
         *_ROUTES,
         # gophercloud uses these paths below /v2.0.
         *(replace(one, path=one.path.replace("/v2/", "/v2.0/")) for one in _ROUTES),
-        *_QUOTAS.routes("/v2.0/quotas", set_status=202, reset_status=202),
+        *_QUOTAS.routes("/v2.0/quotas"),
     ),
     permissions={
         f"{KIND}:look": "public",
