@@ -26,7 +26,7 @@ from compute.protocol.reports import Report
 from compute.service import desired_state, interfaces, usage
 from compute.service.bundle_key import BundleKey
 from compute.service.hosts import reports
-from compute.service.hosts.hosts import Contact
+from compute.service.hosts.hosts import ReportMonitor
 from compute.service.quotas import QUOTAS
 from compute.service.transaction import Transaction
 from compute.settings import ComputeSettings
@@ -75,7 +75,7 @@ class Compute(TransactionRunner[Transaction]):
         self.on_saga: Callable[[str], None] = lambda _server_id: None
         self._context = context
         self._opened_s, self._has_heard = trio.current_time(), trio.Event()
-        self.contact = Contact(self.now_ms())
+        self.contact = ReportMonitor(self.now_ms())
 
     def new_transaction(self, connection: Connection, caller: Caller) -> Transaction:
         """Return a transaction on a connection."""

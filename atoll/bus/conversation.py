@@ -100,14 +100,14 @@ class Conversation:
                     case ["ask", int(number), dict(question)]:
                         self._begin(number, question, size_bytes, nursery)
                     case ["tell", int(number), dict(answer)]:
-                        self._hear(number, answer)
+                        self._handle_answer(number, answer)
                     case ["drop", int(number)]:
                         if number in self._answering:
                             self._answering[number].cancel()
                     case _:
                         raise ConnectionAbortedError("the other side does not speak as a bus does")
 
-    def _hear(self, number: int, answer: Body) -> None:
+    def _handle_answer(self, number: int, answer: Body) -> None:
         asked = self._asked.get(number)
         if asked is not None:  # otherwise the question was dropped
             asked.reply = answer
@@ -124,9 +124,9 @@ class Conversation:
             return
         self._answering[number] = trio.CancelScope()
         self._answering_bytes += size_bytes
-        nursery.start_soon(self._tell, number, question, size_bytes)
+        nursery.start_soon(self._send_answer, number, question, size_bytes)
 
-    async def _tell(self, number: int, question: Body, size_bytes: int) -> None:
+    async def _send_answer(self, number: int, question: Body, size_bytes: int) -> None:
         try:
             with self._answering[number]:
                 reply = await outcome(partial(self._answer, question), "the bus")

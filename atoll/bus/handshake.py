@@ -35,7 +35,7 @@ async def greet(wire: Wire, credential: Credential, random: Random) -> None:
     """
     nonce = random.randbytes(_NONCE_SIZE_BYTES).hex()
     await _say(wire, "hello", VERSION, credential.role, credential.host, nonce)
-    match await _hear(wire):
+    match await _receive(wire):
         case ["hello", int(), str(theirs), proof]:
             pass
         case _:
@@ -43,7 +43,7 @@ async def greet(wire: Wire, credential: Credential, random: Random) -> None:
     if not is_proven(proof, credential.prove(_HUB, nonce, theirs)):
         raise HandshakeError("the bus has another secret than this credential")
     await _say(wire, "proof", credential.prove(_AGENT, nonce, theirs))
-    if await _hear(wire) != ["welcome"]:
+    if await _receive(wire) != ["welcome"]:
         raise ConnectionAbortedError("there is no bus")
 
 
@@ -60,7 +60,7 @@ async def admit(wire: Wire, find: Callable[[str, str], Credential], random: Rand
         ConnectionError: the other side is gone.
     """
     nonce = random.randbytes(_NONCE_SIZE_BYTES).hex()
-    match await _hear(wire):
+    match await _receive(wire):
         case ["hello", int(version), str(role), str(host), str(theirs)]:
             pass
         case _:
@@ -73,7 +73,7 @@ async def admit(wire: Wire, find: Callable[[str, str], Credential], random: Rand
         await _refuse(wire, str(error))
     await _say(wire, "hello", VERSION, nonce, credential.prove(_HUB, theirs, nonce))
     wanted = credential.prove(_AGENT, theirs, nonce)
-    match await _hear(wire):
+    match await _receive(wire):
         case ["proof", proof] if is_proven(proof, wanted):
             pass
         case _:
@@ -87,7 +87,7 @@ async def _refuse(wire: Wire, reason: str) -> NoReturn:
     raise HandshakeError(reason)
 
 
-async def _hear(wire: Wire) -> Any:
+async def _receive(wire: Wire) -> Any:
     messages: list[tuple[int, Any]] = []
     while not messages:
         messages = await wire.receive()

@@ -21,13 +21,13 @@ class Parent:
 
     def show(self, screen: Sequence[str]) -> None:
         """Have the parent print these lines and exit with success."""
-        self._tell({"screen": list(screen)})
+        self._report({"screen": list(screen)})
 
     def fail(self, line: str, exit_code: int) -> None:
         """Have the parent print one line on standard error, and exit."""
-        self._tell({"error": line, "exit_code": exit_code})
+        self._report({"error": line, "exit_code": exit_code})
 
-    def _tell(self, message: dict[str, object]) -> None:
+    def _report(self, message: dict[str, object]) -> None:
         if self._fd < 0:
             return
         try:

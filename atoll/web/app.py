@@ -169,18 +169,20 @@ class ServiceApp(Generic[S]):
         except ClientDisconnect:
             raise
         except (Failure, HttpError) as error:
-            return self._tell(request, problem_of(error, id_))
+            return self._error_response(request, problem_of(error, id_))
         except trio.TooSlowError as error:
             log.error("a request took too long", error, path=request.scope["path"])
-            return self._tell(request, Problem(503, "It took too long; try again.", request_id=id_))
+            return self._error_response(
+                request, Problem(503, "It took too long; try again.", request_id=id_)
+            )
         except DatabaseError as error:
             log.error("the database failed", error, path=request.scope["path"])
-            return self._tell(
+            return self._error_response(
                 request, Problem(503, "The database cannot answer now.", request_id=id_)
             )
         except Exception as error:
             log.error("a request failed", error, path=request.scope["path"])
-            return self._tell(request, Problem(500, UNEXPECTED, request_id=id_))
+            return self._error_response(request, Problem(500, UNEXPECTED, request_id=id_))
 
     async def _call(self, request: Request, id_: str, trace: _Trace) -> Response:
         versions = self._service.microversions
@@ -295,7 +297,7 @@ class ServiceApp(Generic[S]):
         model: BaseModel = self._dialect.read(route.body, request, data)
         return model
 
-    def _tell(self, request: Request, problem: Problem) -> Response:
+    def _error_response(self, request: Request, problem: Problem) -> Response:
         if self._service.error_page is not None:
             response = self._service.error_page(self.state, request, problem)
         else:

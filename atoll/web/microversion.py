@@ -55,7 +55,7 @@ class Microversions:
         Raises:
             HttpError: 400 if the header is not a version, 406 if the version is not supported.
         """
-        wanted = self._wanted(headers)
+        wanted = self._requested(headers)
         if not wanted:
             return self.lowest
         if wanted == "latest":
@@ -82,7 +82,7 @@ class Microversions:
             }
         return response_headers
 
-    def _wanted(self, headers: Mapping[str, str]) -> str:
+    def _requested(self, headers: Mapping[str, str]) -> str:
         for one in headers.get(HEADER, "").split(","):
             kind, _, version = one.strip().partition(" ")
             if kind == self.kind:

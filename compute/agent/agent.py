@@ -20,7 +20,7 @@ from atoll.failures import Failure
 from atoll.log import get_logger
 from compute.agent.listener import HostListener
 from compute.agent.live_migration import LiveMigrations
-from compute.agent.plan import CutPower, Forget, PressPower, Step, Suspend, Unplug, plan
+from compute.agent.plan import CutPower, DeleteGuest, PressPower, Step, Suspend, Unplug, plan
 from compute.agent.rpc import RpcHandler
 from compute.agent.steps import Steps, TakeTap
 from compute.agent.sync import DesiredGuest, DesiredState
@@ -230,7 +230,7 @@ class Agent:
         try:
             for step in steps:
                 await self._steps.do(guest_id, step)
-                if isinstance(step, CutPower | Forget | Suspend):
+                if isinstance(step, CutPower | DeleteGuest | Suspend):
                     retry.alive_since = None
             retry.problem = ""
         except (DriverError, Failure) as error:

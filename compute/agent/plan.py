@@ -38,7 +38,7 @@ class CutPower:
 
 
 @dataclass(frozen=True, slots=True)
-class Forget:
+class DeleteGuest:
     """Destroy the guest and delete its folder."""
 
 
@@ -83,7 +83,7 @@ class GrowDisk:
     disk: Disk
 
 
-_PowerStep: TypeAlias = Start | Resume | Pause | Suspend | PressPower | CutPower | Forget
+_PowerStep: TypeAlias = Start | Resume | Pause | Suspend | PressPower | CutPower | DeleteGuest
 Step: TypeAlias = _PowerStep | PlugDisk | PlugPort | Unplug | Grow | GrowDisk
 
 STOPPED = frozenset((Phase.READY, Phase.PAUSED, Phase.STALLED, Phase.ARRIVED))
@@ -99,7 +99,7 @@ def plan(desired: Guest | None, observed: Found | None, desired_for_s: float) ->
         desired_for_s: how long ago the desired state arrived.
     """
     if desired is None:
-        return [] if observed is None else [Forget()]
+        return [] if observed is None else [DeleteGuest()]
     if desired.migration is not None:
         return []  # the other host may take over at any moment
     if observed is None or observed.phase is Phase.DEAD:

@@ -51,7 +51,7 @@ class Steps:
                 await driver.press_power(guest_id)
             case plan.CutPower():
                 await driver.cut_power(guest_id)
-            case plan.Forget():
+            case plan.DeleteGuest():
                 await driver.forget(guest_id)
             case plan.PlugDisk(disk):
                 await driver.plug_disk(guest_id, disk)

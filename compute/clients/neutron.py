@@ -7,7 +7,7 @@ from dataclasses import asdict, replace
 
 from compute.clients.networks import Address, Interfaces, Owner, Port, PortRequest
 from net.facade import Net
-from net.facade.guests import Guest, GuestPort, GuestPorts, Holder, NetworkConfig
+from net.facade.guests import Guest, GuestPort, GuestPorts, NetworkConfig, PortOwner
 
 
 class Neutron:
@@ -36,7 +36,7 @@ class Neutron:
         self, port_id: str, owner: Owner, request: PortRequest, groups: Sequence[str]
     ) -> None:
         """Assign a port to a server and bind it to its host. A missing port is created."""
-        holder = Holder(
+        holder = PortOwner(
             device_id=owner.server_id,
             device_owner=f"compute:{owner.zone}",
             host=owner.host,

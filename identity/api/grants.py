@@ -85,7 +85,7 @@ def _admitted(tx: Transaction, call: Call[Any]) -> GrantKey:
 
 async def list_assignments(identity: Identity, call: Call[None]) -> ResponseBody:
     """List role assignments: as granted, or with `effective` as they apply."""
-    filters = _wanted(call)
+    filters = _parse_filter(call)
     entries = await identity.read(_entries, call, filters)
     return {"role_assignments": entries, "links": own_links(call)}
 
@@ -103,7 +103,7 @@ def _entries(tx: Transaction, call: Call[None], filters: AssignmentFilter) -> li
     return [entry(one, call.url("/v3"), names) for one in assignments]
 
 
-def _wanted(call: Call[None]) -> AssignmentFilter:
+def _parse_filter(call: Call[None]) -> AssignmentFilter:
     """Parse the filters of a query, or raise `InvalidError` if they contradict each other."""
     query = call.query
     project_id, domain_id = query.get("scope.project.id", ""), query.get("scope.domain.id", "")

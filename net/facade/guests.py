@@ -11,10 +11,10 @@ from atoll.sql.transaction import SYSTEM, Caller
 from net import model
 from net.facade import Net
 from net.service import guests
-from net.service.guests import Guest, Holder
+from net.service.guests import Guest, PortOwner
 from net.service.transaction import Transaction
 
-__all__ = ["Guest", "GuestPort", "GuestPorts", "Holder", "NetworkConfig", "SubnetConfig"]
+__all__ = ["Guest", "GuestPort", "GuestPorts", "NetworkConfig", "PortOwner", "SubnetConfig"]
 
 _COUNTED: Mapping[str, Table] = {
     "floating_ips": model.floating_ips,
@@ -117,7 +117,7 @@ class GuestPorts:
         self,
         project_id: str,
         port_id: str,
-        holder: Holder,
+        holder: PortOwner,
         network_id: str,
         address: str,
         groups: Sequence[str],

@@ -28,7 +28,7 @@ from net.service.transaction import Transaction
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Holder:
+class PortOwner:
     """The guest that a port is attached to.
 
     Attributes:
@@ -118,7 +118,7 @@ def find_group(tx: Transaction, name: str) -> str:
 def plug(
     tx: Transaction,
     port_id: str,
-    holder: Holder,
+    holder: PortOwner,
     network_id: str = "",
     address: str = "",
     groups: Sequence[str] = (),

@@ -46,7 +46,7 @@ from orchestration.model import stacks as table
 from orchestration.service import exports, stacks
 from orchestration.service.stacks import ON_FAILURE_HEADER, REVISION_HEADER
 from orchestration.service.transaction import Transaction
-from orchestration.service.trusts import Rights, delegate, release
+from orchestration.service.trusts import DelegatedAccess, delegate, release
 from orchestration.template.design import StackDefinition, StackIdentity, StackInputs
 
 STACKS_QUOTA: Final = "stacks"
@@ -102,7 +102,7 @@ async def _checked(
     definition = await compute(state, call, build, inputs, identity, imports)
     properties = await compute(state, call, check, definition)
     await compute(state, call, check_nesting, definition)
-    rights = Rights(
+    rights = DelegatedAccess(
         user_id=call.caller.user_id, project_id=project_id, is_withheld=call.caller.is_withheld
     )
     token = call.request.headers["x-auth-token"]
@@ -114,7 +114,9 @@ async def _checked(
 
 
 async def _with_rights(
-    state: Orchestration, call: Call[Any], function: Callable[[Transaction, Rights], StackRow]
+    state: Orchestration,
+    call: Call[Any],
+    function: Callable[[Transaction, DelegatedAccess], StackRow],
 ) -> StackRow:
     """Run a transaction with a new trust, which is deleted unless the stack keeps it."""
     identity = state.clients.identity
@@ -154,7 +156,7 @@ async def create_stack(state: Orchestration, call: Call[NewStack]) -> ResponseBo
     stack_id = await state.read(Transaction.new_id)
     definition, _ = await _checked(state, call, inputs, body.stack_name, stack_id)
 
-    def run(transaction: Transaction, rights: Rights) -> StackRow:
+    def run(transaction: Transaction, rights: DelegatedAccess) -> StackRow:
         _check_new(transaction, project_id, body.stack_name, limit)
         options = {"keeps_failures": True, **_columns(body)}
         return stacks.create(
@@ -277,7 +279,7 @@ async def _update(state: Orchestration, call: Call[StackChanges], *, keeps_forme
     definition, _ = await _checked(state, call, inputs, stack["name"], stack["id"])
     _check_fixed(await definition_or_none(state, stack), definition)
 
-    def run(transaction: Transaction, rights: Rights) -> StackRow:
+    def run(transaction: Transaction, rights: DelegatedAccess) -> StackRow:
         fresh = stack_of(transaction, call)
         _check_changeable(fresh)
         # The validation above, or a change set's, is valid only for that revision.
@@ -319,7 +321,7 @@ async def delete_stack(state: Orchestration, call: Call[None]) -> None:
     """Delete a stack and its resources."""
     await find_stack(state, call)
 
-    def run(transaction: Transaction, rights: Rights) -> StackRow:
+    def run(transaction: Transaction, rights: DelegatedAccess) -> StackRow:
         stack = stack_of(transaction, call)
         exports.check_delete(transaction, state.clients.region, stack["project_id"], stack["id"])
         return stacks.remove(transaction, stack, rights)

@@ -14,7 +14,7 @@ from identity.facade import Identity
 from identity.protocol import AccessKey
 from orchestration.resources.references import find_id
 from orchestration.resources.resource_type import RefusedError
-from orchestration.service.trusts import Rights, key_of, token_of
+from orchestration.service.trusts import DelegatedAccess, key_of, token_of
 
 TOKEN_LIFE_S: Final = 300.0
 """How long a token is reused. Issuing one is cheap, and picks up revoked roles."""
@@ -24,7 +24,7 @@ class ServiceClient:
     """Calls the cloud's services with one user's delegated rights."""
 
     def __init__(
-        self, identity: Identity, operations: Operations, rights: Rights, token: str = ""
+        self, identity: Identity, operations: Operations, rights: DelegatedAccess, token: str = ""
     ) -> None:
         """Use `token` until it is due for renewal; without one, issue a token on first use."""
         self.identity = identity

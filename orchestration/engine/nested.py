@@ -16,7 +16,7 @@ from orchestration.resources.nested import AwsStack
 from orchestration.resources.resource_type import Child
 from orchestration.service import resources, stacks, tree
 from orchestration.service.transaction import Transaction
-from orchestration.service.trusts import Rights
+from orchestration.service.trusts import DelegatedAccess
 from orchestration.template.design import StackInputs
 from orchestration.template.secrecy import masked
 
@@ -28,7 +28,11 @@ class NestedStacks:
     """
 
     def __init__(
-        self, orchestration: Orchestration, stack: StackRow, resource_id: str, rights: Rights
+        self,
+        orchestration: Orchestration,
+        stack: StackRow,
+        resource_id: str,
+        rights: DelegatedAccess,
     ) -> None:
         """Bind to the parent stack and the resource that represents the nested stack."""
         self._orchestration = orchestration

@@ -14,7 +14,7 @@ from orchestration.errors import ActionInProgress, EntityNotFound, StackExists
 from orchestration.model import SUMMARY, StackRow, StackSummaryRow, change_sets, stacks
 from orchestration.service import events, tree
 from orchestration.service.transaction import Transaction
-from orchestration.service.trusts import Rights, read_rights
+from orchestration.service.trusts import DelegatedAccess, read_rights
 from orchestration.template.design import EMPTY_STACK, StackInputs
 from orchestration.template.secrecy import masked
 
@@ -41,7 +41,7 @@ def stored(inputs: StackInputs) -> dict[str, Any]:
     return asdict(inputs)
 
 
-def rights_of(stack: StackRow) -> Rights:
+def rights_of(stack: StackRow) -> DelegatedAccess:
     """Return the rights with which the engine acts for a stack."""
     return read_rights(stack["rights"])
 
@@ -70,7 +70,7 @@ def get(tx: Transaction, stack_id: str) -> StackRow | None:
 def create(
     tx: Transaction,
     inputs: StackInputs,
-    rights: Rights,
+    rights: DelegatedAccess,
     *,
     stack_id: str,
     name: str,
@@ -104,7 +104,7 @@ def start_action(
     tx: Transaction,
     stack: StackRow,
     action: Action,
-    rights: Rights | None = None,
+    rights: DelegatedAccess | None = None,
     inputs: StackInputs | None = None,
     **columns: Any,
 ) -> StackRow:
@@ -178,7 +178,7 @@ def check_idle(stack: StackRow) -> None:
         raise ActionInProgress(stack["name"], stack["action"])
 
 
-def remove(tx: Transaction, stack: StackRow, rights: Rights | None = None) -> StackRow:
+def remove(tx: Transaction, stack: StackRow, rights: DelegatedAccess | None = None) -> StackRow:
     """Stop the actions in a stack and its nested stacks, and start deleting it; idempotent."""
     if stack["deleted_at"]:
         return stack

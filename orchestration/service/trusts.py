@@ -20,7 +20,7 @@ from identity.protocol import AccessKey, Delegation
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Rights:
+class DelegatedAccess:
     """A user's delegated rights in a project. The field names are the stored format.
 
     Attributes:
@@ -46,12 +46,12 @@ class Rights:
         return Delegation(self.user_id, self.project_id, self.trust_id, self.credential_id)
 
 
-def read_rights(stored: Mapping[str, Any]) -> Rights:
+def read_rights(stored: Mapping[str, Any]) -> DelegatedAccess:
     """Return rights from their stored form."""
-    return Rights(**stored)
+    return DelegatedAccess(**stored)
 
 
-def rights_of_caller(caller: Caller) -> Rights:
+def rights_of_caller(caller: Caller) -> DelegatedAccess:
     """Return the caller's rights, for use during the current request.
 
     Raises:
@@ -60,7 +60,7 @@ def rights_of_caller(caller: Caller) -> Rights:
     delegation = delegation_of(caller)
     if delegation is None:
         raise ForbiddenError("OAuth tokens cannot be used for stacks.")
-    return Rights(
+    return DelegatedAccess(
         user_id=delegation.user_id,
         project_id=caller.project_id,
         trust_id=delegation.trust_id,
@@ -69,7 +69,7 @@ def rights_of_caller(caller: Caller) -> Rights:
     )
 
 
-async def delegate(identity: Identity, caller: Caller) -> Rights:
+async def delegate(identity: Identity, caller: Caller) -> DelegatedAccess:
     """Return rights that outlast the request: a new trust, or the caller's existing delegation.
 
     Raises:
@@ -82,7 +82,7 @@ async def delegate(identity: Identity, caller: Caller) -> Rights:
     return replace(rights, trust_id=trust_id, is_own=True)
 
 
-def token_of(identity: Identity, rights: Rights) -> str:
+def token_of(identity: Identity, rights: DelegatedAccess) -> str:
     """Issue a token with the rights.
 
     Raises:
@@ -94,12 +94,12 @@ def token_of(identity: Identity, rights: Rights) -> str:
         raise ForbiddenError(f"The stack's user is no longer authorized: {error.reason}") from error
 
 
-async def key_of(identity: Identity, rights: Rights) -> AccessKey:
+async def key_of(identity: Identity, rights: DelegatedAccess) -> AccessKey:
     """Return an access key with the rights; it is created on first use."""
     return await identity.access_key(rights.delegation)
 
 
-async def release(identity: Identity, rights: Rights) -> None:
+async def release(identity: Identity, rights: DelegatedAccess) -> None:
     """Delete a stack's own trust and its access keys; idempotent."""
     if rights.is_own:
         await identity.delete_trust(rights.user_id, rights.trust_id)

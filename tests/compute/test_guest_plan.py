@@ -7,7 +7,7 @@ import pytest
 
 from compute.agent.plan import (
     CutPower,
-    Forget,
+    DeleteGuest,
     Pause,
     PlugDisk,
     PlugPort,
@@ -33,7 +33,7 @@ def after(found: Found | None, step: Step, *, hears: bool) -> Found | None:
     if isinstance(step, Start):
         devices = frozenset((*(disk.id for disk in step.guest.disks), *step.guest.ports))
         return Found(phase=Phase.READY, starts=step.guest.starts, devices=devices)
-    if isinstance(step, Forget):
+    if isinstance(step, DeleteGuest):
         return None
     assert found is not None, f"{step} needs a guest"
     match step:
@@ -132,4 +132,4 @@ def test_only_a_tombstone_ends_a_guest_for_good() -> None:
         assert settle(None, beginning) is None
         for power in Power:
             steps = plan(guest(ROOT, power=power, starts=2), beginning, 100)
-            assert not any(isinstance(step, Forget) for step in steps)
+            assert not any(isinstance(step, DeleteGuest) for step in steps)

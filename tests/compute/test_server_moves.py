@@ -226,7 +226,7 @@ async def test_a_host_that_shuts_down_keeps_its_servers_and_gets_no_more(tmp_pat
 
 
 def test_control_that_heard_nobody_for_a_while_blames_no_host() -> None:
-    contact, steady = hosts.Contact(0), []
+    contact, steady = hosts.ReportMonitor(0), []
     for now_s in (*range(0, 60, 10), *range(100, 170, 10)):
         contact.record(now_s * 1000)
         steady += [now_s] * contact.is_steady(now_s * 1000)

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from orchestration.cloudformation.context import Account
 from orchestration.engine.client import ServiceClient
-from orchestration.service.trusts import Rights
+from orchestration.service.trusts import DelegatedAccess
 from tests.orchestration.heat_cloud import Tenant
 
 
@@ -26,7 +26,7 @@ def aws(resources, **sections):
 
 def account_of(heat):
     clients, project_id = heat.state.clients, heat.tenant.project_id
-    rights = Rights(user_id="", project_id=project_id)
+    rights = DelegatedAccess(user_id="", project_id=project_id)
     client = ServiceClient(clients.identity, clients.operations, rights, heat.tenant.token)
     return Account(state=heat.state, client=client, project_id=project_id)
 

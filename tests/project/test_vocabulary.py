@@ -62,7 +62,7 @@ RETIRED_NAMES = re.compile(
 RETIRED_NAMES_MAX = 100
 REMOVED_NAMES = re.compile(
     r"_?(Order|NoWayOut|Letter|Parcel|Shelf|Errand|Intake|Tripwire|Surroundings|StrangerError)"
-    r"|lacks?|lack_of_\w+"
+    r"|Forget|Rights|Adopting|lacks?|lack_of_\w+"
 )
 ARP = "net/agent/", "net/plugins/"
 """Here `neighbours` is the kernel's own term."""

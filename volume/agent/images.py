@@ -22,7 +22,7 @@ from image.protocol import CONTAINER, SERVICE, Part
 from storage.volume.model import Origin
 from volume.agent.qemu_img import QEMU_FORMATS, from_raw, to_raw
 from volume.driver.blocks import Blocks, copy, create_file, open_file, write_sparse
-from volume.driver.interface import Adopting, Driver, DriverError, check_fit
+from volume.driver.interface import Driver, DriverError, ObjectBackedDriver, check_fit
 from volume.protocol import BYTES, Import, Pack
 
 READ_DEADLINE_S = 60.0
@@ -49,7 +49,7 @@ class ImageTransfers:
 
         Raises as `import_copy`.
         """
-        if not (task.is_raw and task.place and isinstance(self._driver, Adopting)):
+        if not (task.is_raw and task.place and isinstance(self._driver, ObjectBackedDriver)):
             return False
         origin = Origin(SERVICE, *task.place)
         await self._driver.adopt(task.disk_id, await self._measure_raw(task), origin)

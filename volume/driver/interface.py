@@ -84,7 +84,7 @@ class Driver(Protocol):
 
 
 @runtime_checkable
-class Adopting(Protocol):
+class ObjectBackedDriver(Protocol):
     """A driver whose disks can read an object in the object store in place."""
 
     async def adopt(self, disk_id: str, size_bytes: int, origin: Origin) -> None:

@@ -23,7 +23,7 @@ class HostStatus(HostRow):
     is_up: bool
 
 
-class Contact:
+class ReportMonitor:
     """Distinguishes a silent host from a control process that receives no reports at all."""
 
     def __init__(self, now_ms: int) -> None:

@@ -115,7 +115,7 @@ class LdapDirectory:
 
     def users(self, page: Page) -> list[User]:
         """Return users by name. The server evaluates filters on the name."""
-        result = self._search(self._of_users, _wanted(self._of_users.name, page.filters))
+        result = self._search(self._of_users, _search_filter(self._of_users.name, page.filters))
         return _page(self._users(result.found), user_attributes, page, is_all=result.is_all)
 
     def is_password(self, user: User, password: str) -> bool:
@@ -128,7 +128,7 @@ class LdapDirectory:
 
     def groups(self, page: Page) -> list[Group]:
         """Return groups by name. The server evaluates filters on the name."""
-        result = self._search(self._of_groups, _wanted(self._of_groups.name, page.filters))
+        result = self._search(self._of_groups, _search_filter(self._of_groups.name, page.filters))
         groups = [self._group(entry) for entry in result.found]
         return _page(groups, group_attributes, page, is_all=result.is_all)
 
@@ -293,7 +293,7 @@ def _equals(attribute: str, value: str | bytes) -> str:
     return f"({attribute}={escape(value)})"
 
 
-def _wanted(attribute: str, filters: Iterable[Filter]) -> str:
+def _search_filter(attribute: str, filters: Iterable[Filter]) -> str:
     """Return the search filter for those filters of a listing that are about one attribute."""
     conditions = []
     for one in filters:
