@@ -28,10 +28,11 @@ async def in_own_project(cloud, path):
 
 
 async def test_a_quota_is_set_shown_and_reset(cloud):
+    project_id = (await cloud.admin.make("/v3/projects", "project", name="empty"))["id"]
     for service, root, member, name, details, used, set_status, reset_status in APIS:
-        admin, path = cloud.admin_of(service), f"{await in_own_project(cloud, root)}/demo"
+        admin, path = cloud.admin_of(service), f"{await in_own_project(cloud, root)}/{project_id}"
         before = (await admin.get(path))[member]
-        assert before.get("id") == ("demo" if member == "quota_set" else None)
+        assert before.get("id") == (project_id if member == "quota_set" else None)
 
         changed = (await admin.do("PUT", path, {member: {name: 3}}, set_status)).json[member]
         assert changed == {key: before[key] for key in before if key != "id"} | {name: 3}
