@@ -35,6 +35,8 @@ class RoleInstance:
         is_missed: whether a cloud cannot serve without at least one instance of the role.
         is_fresh: whether it is always started as a new program, and never forked from a shared
             process, because it has more privileges than others.
+        may_be_late: whether the other roles go on serving if this one is slow to start. Each of its
+            attempts gets twice the time of the one before.
     """
 
     role: str
@@ -45,6 +47,7 @@ class RoleInstance:
     is_sole: bool = False
     is_missed: bool = True
     is_fresh: bool = False
+    may_be_late: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -73,7 +73,7 @@ def prepare(config: Config, data: Path, world: World) -> Bootstrap:
     write_if_changed(world, clouds_file(data), text.encode())
     credentials = shlex.quote(str(StorageFolder(data).credentials))
     return Bootstrap(
-        instances=(RoleInstance("follower", "follower"),) if is_elsewhere else (),
+        instances=(RoleInstance("follower", "follower", may_be_late=True),) if is_elsewhere else (),
         screen=(
             "Or       pip install python-openstackclient",
             f"         . {credentials}",

@@ -205,7 +205,11 @@ class SupervisorSettings:
         10.0, "After this long alive, the next death counts as the first.", low=0.01, high=3600
     )
     ready_deadline_s: float = setting(
-        60.0, "A process that is not ready by then is killed and restarted.", low=0.1, high=86400
+        60.0,
+        "A process that is not ready by then is killed and restarted. The store does not wait "
+        "longer for the control process, which gets twice the time with each attempt.",
+        low=0.1,
+        high=86400,
     )
     silence_s_max: float = setting(
         30.0, "A process that says nothing for so long is killed and restarted.", low=2, high=3600

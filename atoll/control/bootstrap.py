@@ -31,5 +31,5 @@ def plan(config: Config, services: Mapping[str, tuple[int, str]]) -> Bootstrap:
         if addresses.count(address) > 1:
             raise ConfigError("control", "admin_listen", f"{address} is for something else, too")
     before = ("tls",) if config[ServerSettings].tls_certificate else ()
-    control = RoleInstance("control", "control", after=before, listen=addresses)
-    return Bootstrap((*(RoleInstance(name, name) for name in before), control))
+    control = RoleInstance("control", "control", after=before, listen=addresses, may_be_late=True)
+    return Bootstrap((*(RoleInstance(name, name, may_be_late=True) for name in before), control))

@@ -116,7 +116,8 @@ class Child:
         now_s = self._clock.monotonic_s()
         self.life = self.life.started(now_s)
         self.reason, self.status = "", {}
-        self._signs = Liveness(now_s, now_s)
+        doublings = self.life.deaths_in_row if self.instance.may_be_late else 0
+        self._signs = Liveness(now_s, now_s, doublings=doublings)
         try:
             self._process, self._channel = await self._spawn(surroundings)
         except OSError as error:
@@ -268,8 +269,11 @@ class Child:
     async def _watch(self) -> None:
         """Kill the process if it is silent for too long or does not become ready."""
         while True:
+            due_s = self._clock.monotonic_s() + WATCH_INTERVAL_S
             await rest(WATCH_INTERVAL_S)
             now_s = self._clock.monotonic_s()
+            if now_s - due_s > WATCH_INTERVAL_S:
+                self._signs = self._signs.excused(now_s, now_s - due_s)
             if self._process is not None and self._signs.may_be_hung(now_s, self._settings):
                 self._signs = self._signs.seen(now_s, waits(self._process.pid))
             reason = self._signs.kill_reason(now_s, self._settings)

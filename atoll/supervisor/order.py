@@ -51,6 +51,13 @@ def is_up(instances: Iterable[RoleInstance], lives: Mapping[str, InstanceState])
     return all(life.tried for life in lives.values()) and running >= needed
 
 
+def serves_in_part(instances: Iterable[RoleInstance], lives: Mapping[str, InstanceState]) -> bool:
+    """Return whether the needed roles that must not be late serve, and there are such roles."""
+    prompt = [one for one in instances if one.is_missed and not one.may_be_late]
+    running = {one.role for one in prompt if lives[one.name].phase is Phase.RUNNING}
+    return bool(prompt) and running == {one.role for one in prompt}
+
+
 def lost_role(instances: Iterable[RoleInstance], lives: Mapping[str, InstanceState]) -> str | None:
     """Return a needed role whose instances have all refused to serve, or None."""
     return _role_of_which_all(instances, lives, lambda life: life.phase is Phase.REFUSED)

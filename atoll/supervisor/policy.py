@@ -21,6 +21,7 @@ class Phase(enum.Enum):
     STOPPED = "stopped"  # no process; it was asked to stop
 
 
+READY_DOUBLINGS_MAX = 5
 ALIVE = frozenset((Phase.STARTING, Phase.RUNNING))
 OVER = frozenset((Phase.REFUSED, Phase.STOPPED))
 
@@ -139,6 +140,7 @@ class Liveness:
         ready: whether it reported that it is ready.
         waits: the waits for a disk that every check since `held_s` has found unchanged.
         held_s: when these waits were first seen.
+        doublings: how often its time to become ready is doubled.
     """
 
     started_s: float
@@ -147,6 +149,7 @@ class Liveness:
     ready: bool = False
     waits: frozenset[Wait] = frozenset()
     held_s: float = 0.0
+    doublings: int = 0
 
     def let_in(self, now_s: float) -> Liveness:
         """Return the signs after the process was allowed to enter its ``main``."""
@@ -155,6 +158,11 @@ class Liveness:
     def heard(self, now_s: float) -> Liveness:
         """Return the signs after the process sent a message."""
         return replace(self, heard_s=now_s, waits=frozenset())
+
+    def excused(self, now_s: float, late_s: float) -> Liveness:
+        """Return the signs after the supervisor itself did not run for some time."""
+        let_in_s = None if self.let_in_s is None else min(self.let_in_s + late_s, now_s)
+        return replace(self, heard_s=min(self.heard_s + late_s, now_s), let_in_s=let_in_s)
 
     def may_be_hung(self, now_s: float, settings: SupervisorSettings) -> bool:
         """Return whether the process was silent for so long that its threads must be checked."""
@@ -181,10 +189,7 @@ class Liveness:
             and now_s - self.held_s >= settings.hang_s_max / 2
         ):
             return "its disk hangs"
-        if (
-            not self.ready
-            and self.let_in_s is not None
-            and now_s - self.let_in_s >= settings.ready_deadline_s
-        ):
-            return f"not ready after {settings.ready_deadline_s:g} s"
+        deadline_s = settings.ready_deadline_s * 2 ** min(self.doublings, READY_DOUBLINGS_MAX)
+        if not self.ready and self.let_in_s is not None and now_s - self.let_in_s >= deadline_s:
+            return f"not ready after {deadline_s:g} s"
         return None

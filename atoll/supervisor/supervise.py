@@ -244,11 +244,24 @@ class Supervisor:
         if self._failure is not None:
             self.stop()
             return
+        if not order.is_up(self._instances, self._lives):
+            log.warning("serving without processes that are still starting", names=self._late())
         self._is_up = True
         self._changed()
         up_s = self._world.clock.monotonic_s() - self._started_s
         log.info("up", processes=len(self._children), start_s=round(up_s, 3))
-        self._announce(self._screen)
+        self._announce(self._current_screen())
+
+    def _late(self) -> str:
+        """Return the names of the instances that are not running."""
+        lives = self._lives
+        return ", ".join(name for name in lives if lives[name].phase is not Phase.RUNNING)
+
+    def _current_screen(self) -> tuple[str, ...]:
+        """Return the start screen, with a warning while the cloud serves only in part."""
+        if order.is_up(self._instances, self._lives):
+            return self._screen
+        return (*self._screen, f"# Not ready yet: {self._late()}. See atoll status.")
 
     def _start_failure(self) -> Exception | None:
         """Return why the cloud cannot serve, or None."""
@@ -261,9 +274,10 @@ class Supervisor:
         if (role := order.hopeless_role(instances, lives)) is not None:
             deaths = order.START_DEATHS_MAX
             return StartError(f"{role} died {deaths} times in a row; the log says why")
-        late = [one.name for one in instances if lives[one.name].phase is not Phase.RUNNING]
+        if order.serves_in_part(instances, lives):
+            return None
         deadline_s = self._config[SupervisorSettings].ready_deadline_s
-        return StartError(f"not up after {deadline_s:g} s: {', '.join(late)}")
+        return StartError(f"not up after {deadline_s:g} s: {self._late()}")
 
     async def _obey_signals(
         self, nursery: trio.Nursery, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
@@ -286,7 +300,7 @@ class Supervisor:
         """Answer a question of `atoll status` or of a second `atoll up`."""
         if question == "screen":
             await self._until(lambda: self._is_up or self._stopping)
-            return {"screen": self._screen}
+            return {"screen": self._current_screen()}
         if question == "reload":
             return {"failures": await self.reload()}
         if question == "plan":

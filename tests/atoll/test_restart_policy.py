@@ -108,6 +108,19 @@ def test_signs_of_life() -> None:
     assert signs.kill_reason(55.0, SETTINGS) == "said nothing for 30 s"
 
 
+def test_later_attempts_get_more_time() -> None:
+    settings = SupervisorSettings(ready_deadline_s=5.0, silence_s_max=3600)
+    third = Liveness(started_s=0.0, heard_s=0.0, doublings=2).let_in(0.0)
+    assert third.kill_reason(19.9, settings) is None
+    assert third.kill_reason(20.0, settings) == "not ready after 20 s"
+
+
+def test_a_pause_of_the_supervisor_is_not_held_against_a_process() -> None:
+    signs = Liveness(started_s=0.0, heard_s=0.0).let_in(0.0).excused(100.0, 99.0)
+    assert signs.kill_reason(100.0, SETTINGS) is None
+    assert signs.kill_reason(129.0, SETTINGS) == "said nothing for 30 s"
+
+
 def test_ready_deadline_counts_from_being_let_in() -> None:
     settings = SupervisorSettings(ready_deadline_s=5.0, silence_s_max=3600)
     waiting = Liveness(started_s=0.0, heard_s=0.0)

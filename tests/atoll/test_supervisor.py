@@ -170,6 +170,13 @@ def test_role_that_is_never_ready_is_replaced(cloud: Cloud) -> None:
     assert "not up after 0.8 s: late-0" in done.stderr
 
 
+def test_slow_service_does_not_stop_the_workers(cloud: Cloud) -> None:
+    done = cloud.up("--set", "toy.slow_service=true", "--set", "supervisor.ready_deadline_s=4")
+    assert done.returncode == 0, done.stderr
+    assert "Not ready yet: service" in done.stdout
+    assert cloud.say("hello").startswith("worker-0")
+
+
 def test_silent_role_is_killed(cloud: Cloud) -> None:
     cloud.up("--set", "supervisor.silence_s_max=2")
     with cloud.connect() as connection:

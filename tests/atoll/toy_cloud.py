@@ -27,6 +27,7 @@ class ToySettings:
     """What the toy cloud consists of."""
 
     roles: tuple[str, ...] = setting(("disk", "keeper"), "One instance of each, in this order.")
+    slow_service: bool = setting(False, "Whether a service that never gets ready is added.")
     broken: bool = setting(False, "Whether preparing fails.")
 
 
@@ -58,6 +59,8 @@ def prepare(config: Config, data: Path, world: World) -> Bootstrap:
         RoleInstance("worker", f"worker-{n}", n, after=tuple(names), listen=(server.listen,))
         for n in range(server.workers)
     ]
+    if config[ToySettings].slow_service:
+        instances.append(RoleInstance("late", "service", may_be_late=True))
     return Bootstrap(tuple(instances), (f"endpoint {server.listen}", "example: swift list"))
 
 
