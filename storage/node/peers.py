@@ -204,7 +204,7 @@ class Peers:
         clock = self._world.clock
         asked_ns = clock.wall_ns()
         try:
-            reply = await known.peer.call(STANDING, (self._own_devices(),), LOOK_DEADLINE_S)
+            reply = await known.peer.probe(STANDING, (self._own_devices(),), LOOK_DEADLINE_S)
             held, epoch, wall_ns, latest_ms, past = reply.value
             devices = self._trusted(known, held)
             if self._past is not None and past:

@@ -8,7 +8,6 @@ from typing import Any, NamedTuple
 import trio
 from typing_extensions import Buffer
 
-from atoll.ticking import rest
 from storage.rpc.errors import (
     BrokenError,
     NotSentError,
@@ -227,13 +226,11 @@ class Connection:
         No heartbeat is sent if both sides have exchanged messages recently.
         """
         settings = self._settings
-        seen = trio.current_time()
         while self.is_open or not self.is_idle:
-            await rest(settings.tick_s)
+            if late_s := await self._wire.rest(settings.tick_s):
+                for call in self._calls.values():
+                    call.deadline += late_s  # its answer may be waiting in the socket
             now = trio.current_time()
-            if now - seen > settings.silence_s_max:
-                self._wire.excuse()
-            seen = now
             for call in [call for call in self._calls.values() if call.deadline <= now]:
                 self.give_up(call)
                 call.end(TimedOutError(f"{self._address} did not answer in time"))

@@ -97,6 +97,12 @@ class Peer:
             deadline_s = deadline - trio.current_time()
         return await connection.call(method, arguments, deadline_s, data)
 
+    async def probe(self, method: str, arguments: tuple[Any, ...], deadline_s: float) -> Reply:
+        """Like `call`, but never wait for other calls; for a method that is answered at once."""
+        deadline = trio.current_time() + deadline_s
+        connection = await self._small.connected(deadline)
+        return await connection.start(method, arguments, deadline).wait()
+
     async def bulk(self, deadline_s: float) -> Connection:
         """Return the least used connection for large bodies.
 

@@ -10,7 +10,6 @@ from typing import Any, NamedTuple
 import trio
 
 from atoll.log import get_logger
-from atoll.ticking import rest
 from atoll.world import Listener, Stream, World
 from atoll.world.tls import TlsContext, secure
 from storage.rpc.connection import Reply
@@ -30,6 +29,8 @@ from storage.rpc.settings import RpcSettings
 from storage.rpc.wire import CLOSED, Wire, until_end
 
 CONNECTIONS_MAX = 1024
+CALLER_PATIENCE = 3
+"""A caller may be silent this many times longer than a server: no request waits for it here."""
 ACCEPT_BACK_OFF_S = 0.1
 _LISTENER_SHUT = (errno.EINVAL, errno.EBADF)
 _NO_ARGUMENTS: tuple[Any, ...] = ()
@@ -226,14 +227,9 @@ class _Served:
     async def _watch(self) -> None:
         """Notice when the other side is gone; otherwise it sends a heartbeat regularly."""
         settings = self._settings
-        seen = trio.current_time()
         while True:
-            await rest(settings.heartbeat_s)
-            now = trio.current_time()
-            if now - seen > settings.silence_s_max:
-                self._wire.excuse()
-            seen = now
-            self._wire.check(settings.silence_s_max)
+            await self._wire.rest(settings.heartbeat_s)
+            self._wire.check(CALLER_PATIENCE * settings.silence_s_max)
 
     async def _receive(self) -> None:
         wire, queued_bytes_max = self._wire, self._settings.bytes_in_flight_max

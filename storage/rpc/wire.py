@@ -9,6 +9,7 @@ from typing import Any, Final
 import trio
 from typing_extensions import Buffer
 
+from atoll.ticking import rest
 from atoll.world import Stream
 from storage.rpc.errors import ProtocolError
 from storage.rpc.message import Message, MessageDecoder, encode
@@ -54,12 +55,12 @@ class Wire:
         Raises:
             CallRefusedError: the message is too large.
         """
-        first, rest = encode(kind, call, head, data, self._decoder.size_bytes_max)
+        first, body = encode(kind, call, head, data, self._decoder.size_bytes_max)
         size = len(first)
         self._pieces.append(first)
-        if rest:
-            self._pieces.append(rest)
-            size += memoryview(rest).nbytes
+        if body:
+            self._pieces.append(body)
+            size += memoryview(body).nbytes
         self.queued_bytes += size
         if not self._is_held:
             self._has_pieces.set()
@@ -158,11 +159,26 @@ class Wire:
         if now - self.sending_since > silence_s_max:
             raise ConnectionAbortedError(f"nothing was taken for {silence_s_max:g} s")
 
-    def excuse(self) -> None:
-        """Begin to measure silence anew, because it was this process that was suspended."""
-        self.heard_at = trio.current_time()
+    def excuse(self, time_s: float = math.inf) -> None:
+        """Do not count some time as silence, by default all: this process was not listening."""
+        now = trio.current_time()
+        self.heard_at = min(self.heard_at + time_s, now)
         if self.sending_since != math.inf:
-            self.sending_since = self.heard_at
+            self.sending_since = min(self.sending_since + time_s, now)
+
+    async def rest(self, interval_s: float) -> float:
+        """Sleep between two checks; return by how much this process overslept, and excuse that.
+
+        A process that is short of CPU time has neither read nor sent in that time, so the silence
+        says nothing about the other side. A delay within the interval is ordinary, and ignored.
+        """
+        due = trio.current_time() + interval_s
+        await rest(interval_s)
+        late_s = trio.current_time() - due
+        if late_s <= interval_s:
+            return 0.0
+        self.excuse(late_s)
+        return late_s
 
     async def aclose(self) -> None:
         """Close at once, whatever is queued."""

@@ -200,7 +200,8 @@ class ManifestDeletions:
         async def expire_some() -> None:
             for place in waiting:
                 try:
-                    await self._engine.amend_object(container, place.name, expire)
+                    async with self._objects.writes.pacer:
+                        await self._engine.amend_object(container, place.name, expire)
                 except ObjectMissingError:
                     continue
 

@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from contextlib import aclosing
 from typing import Final
 
+from atoll.pacing import Pacer
 from atoll.world import Clock, wall_s
 from storage.model.container import ContainerRecord
 from storage.model.link import is_static
@@ -38,6 +39,9 @@ class Writes:
     Args:
         clock: physical time; retention periods begin with it.
         encryption: encrypts objects if their bucket wants it; without it nothing is encrypted.
+
+    Attributes:
+        pacer: shared by the writes of all bulk operations.
     """
 
     def __init__(
@@ -46,6 +50,7 @@ class Writes:
         self._engine = engine
         self._clock = clock
         self._encryption = encryption
+        self.pacer = Pacer()
 
     async def put(
         self,

@@ -37,11 +37,11 @@ async def test_a_device_is_met_that_its_node_had_before_the_rings_came() -> None
     node = NodeIdentity("00" * 16, 0, OWN)
     peers = Peers(world, IDENTITY, node, replicas, RpcSettings(), Epochs())
 
-    async def call(*_: object) -> SimpleNamespace:
+    async def probe(*_: object) -> SimpleNamespace:
         return SimpleNamespace(value=(devices, 1, world.clock.wall_ns(), 0, {}))
 
     devices = {1: ("aa", 5), 2: ("bb", 5), 3: ("cc", 5)}
-    known = Known(cast(Peer, SimpleNamespace(call=call)))
+    known = Known(cast(Peer, SimpleNamespace(probe=probe)))
     peers.follow(rings_of(1))
     await peers._look(OTHER, known)
     assert isinstance(replicas[1], RemoteReplica)
@@ -67,11 +67,11 @@ async def test_a_device_that_was_set_back_is_not_believed() -> None:
     )
     theirs, told = ("bb", 100), {}
 
-    async def call(method: str, arguments: tuple[list[int]], deadline_s: float) -> SimpleNamespace:
+    async def probe(method: str, arguments: tuple[list[int]], deadline_s: float) -> SimpleNamespace:
         assert (method, arguments) == (STANDING, ([0],))
         return SimpleNamespace(value=({1: theirs}, 1, world.clock.wall_ns(), 0, told))
 
-    known = Known(cast(Peer, SimpleNamespace(call=call)))
+    known = Known(cast(Peer, SimpleNamespace(probe=probe)))
     peers.follow(rings_of(1))
     await peers._look(OTHER, known)
     assert isinstance(replicas[1], RemoteReplica)

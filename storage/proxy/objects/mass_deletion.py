@@ -13,6 +13,7 @@ from typing import NamedTuple, cast
 
 import trio
 
+from atoll.pacing import Pacer
 from storage.model import errors
 from storage.model.container import ContainerRecord
 from storage.model.event import has_listeners
@@ -55,6 +56,7 @@ class MassDeletion:
         self._writes = records.writes
         self._voters = records.context.voters
         self._deletions = deletions
+        self._pacer = Pacer()
         self._deadline_s = records.context.settings.write_deadline_s
 
     async def delete(
@@ -132,9 +134,10 @@ class MassDeletion:
         async def work() -> None:
             for number in left:
                 try:
-                    results[number] = await change_at_home(
-                        self._deletions.delete, container, names[number]
-                    )
+                    async with self._pacer:
+                        results[number] = await change_at_home(
+                            self._deletions.delete, container, names[number]
+                        )
                 except errors.StoreError as error:
                     results[number] = error
 

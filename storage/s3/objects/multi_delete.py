@@ -8,6 +8,7 @@ from typing import NamedTuple
 import trio
 
 from atoll.aws.xml import Content, Element
+from atoll.pacing import Pacer
 from storage.model.errors import LockedError, ObjectMissingError, StoreError
 from storage.proxy.engine import Condition, Deletion, Versioning
 from storage.s3.access.authorization import Resource
@@ -68,6 +69,7 @@ class MultiDelete:
     def __init__(self, services: Services) -> None:
         self._engine = services.engine
         self._deletes = Deletes(services)
+        self._pacer = Pacer()
         self._authorizer = services.authorizer
         self._document_bytes_max = services.settings.document_bytes_max
 
@@ -127,7 +129,9 @@ class MultiDelete:
     async def _remove(self, request: Request, one: _Wanted) -> Deleted:
         version = None if one.version is None else parse_version_id(one.version)
         bypass = await self._permit(request, one, version)
-        return await self._deletes.remove(request, one.key, version, one.condition(), bypass=bypass)
+        condition = one.condition()
+        async with self._pacer:
+            return await self._deletes.remove(request, one.key, version, condition, bypass=bypass)
 
     async def _permit(self, request: Request, one: _Wanted, version: bytes | None) -> bool:
         """Check permissions; return whether to ignore a retention in mode GOVERNANCE.

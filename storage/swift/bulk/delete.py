@@ -216,7 +216,9 @@ class Sweep:
         await self._rates.admit("DELETE", target, record)
         if len(name.encode()) > self._settings.object_name_bytes_max:
             raise SwiftError(404)
-        if (await self._writes.delete(record, name)).removed is None:
+        async with self._writes.pacer:
+            deletion = await self._writes.delete(record, name)
+        if deletion.removed is None:
             raise SwiftError(404)
 
     async def _container(self, container: str, name: str) -> ContainerRecord:

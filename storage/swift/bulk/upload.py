@@ -403,7 +403,12 @@ class _Extraction:
             self._objects.check_new_name(name)
             await self._containers.admit(container, name)
             attributes = new_attributes(headers, name, self._rules, self._objects.now_s())
-            await self._objects.writes.put(container, name, attributes, body, size_bytes=size_bytes)
+            writes = self._objects.writes
+            if size_bytes > SMALL_SIZE_BYTES_MAX:  # one at a time, and at the client's pace
+                await writes.put(container, name, attributes, body, size_bytes=size_bytes)
+            else:
+                async with writes.pacer:
+                    await writes.put(container, name, attributes, body, size_bytes=size_bytes)
         except BodyIncompleteError:
             raise
         except (SwiftError, StoreError) as error:

@@ -24,6 +24,7 @@ from storage.rpc.errors import (
 )
 from storage.rpc.message import CALL, PING, RESULT
 from storage.rpc.peer import Peer
+from storage.rpc.server import CALLER_PATIENCE
 from storage.rpc.session import Session
 from tests.storage.rpc.rpc_pair import ADDRESS, SETTINGS, handlers, identity, pair, short
 
@@ -370,7 +371,7 @@ async def test_garbage_after_the_handshake_ends_that_connection_alone(
         await made.peer.call("echo", (), 5.0)
         stream, _ = await made.stranger()
         await stream.send(sent)
-        with trio.fail_after(2 * SETTINGS.silence_s_max):
+        with trio.fail_after((CALLER_PATIENCE + 1) * SETTINGS.silence_s_max):
             while await stream.receive():
                 pass
         await trio.testing.wait_all_tasks_blocked()
