@@ -22,6 +22,7 @@ MODULES = (
     "atoll.aws.sigv4",
     "atoll.branch",
     "atoll.cohort",
+    "atoll.http.admission",
     "atoll.http.burst",
     "atoll.http.chunked",
     "atoll.http.connection",

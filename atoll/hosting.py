@@ -13,6 +13,7 @@ from functools import partial
 from atoll.config import ServerSettings
 from atoll.control.tls import certificates_of, terminate
 from atoll.http import App, Limits, OnResponse, Receive, Scope, Send, serve
+from atoll.http.admission import Admission
 from atoll.http.loan import LEND, lend
 from atoll.log import get_logger
 from atoll.roles import RoleContext
@@ -28,6 +29,7 @@ async def host(
     on_response: OnResponse,
     body_bytes_max: int | None = None,
     lends: bool = True,
+    admission: Admission | None = None,
 ) -> None:
     """Serve until the role is told to stop, then finish the requests under way.
 
@@ -40,6 +42,7 @@ async def host(
             more.
         lends: whether the application may lend connections; see `atoll.http.loan`. TLS then ends
             in a process of its own.
+        admission: see `atoll.http.serve`.
 
     Raises:
         RefusedError: the certificate cannot be used.
@@ -63,6 +66,7 @@ async def host(
         limits=limits,
         tls=None if lends else tls,
         terminate=partial(terminate, context.data) if lends and tls else None,
+        admission=admission,
     )
 
 

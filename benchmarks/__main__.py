@@ -29,6 +29,7 @@ SUITES = (
     "s3",
     "swift",
     "cluster",
+    "overload",
     "guests",
     "identity",
     "image",

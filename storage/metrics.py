@@ -7,6 +7,9 @@ from atoll.metrics.table import LATENCY_BOUNDS_S, Metric
 REQUESTS = Metric(
     "atoll_requests_total", "counter", "Requests answered by the front doors.", ("method", "status")
 )
+REQUESTS_SHED = Metric(
+    "atoll_requests_shed_total", "counter", "Requests refused with 503 because of overload."
+)
 REQUEST_SECONDS = Metric(
     "atoll_request_seconds",
     "histogram",
@@ -171,6 +174,7 @@ METRICS = (
     OUTBOX_ENTRIES,
     QUARANTINED,
     REQUESTS,
+    REQUESTS_SHED,
     REQUEST_SECONDS,
     RECEIVED_BYTES,
     SENT_BYTES,

@@ -79,6 +79,8 @@ class Connection:
         self._wire.stop_if_idle()
 
     async def _serve(self) -> Ending:
+        admission = self._service.admission
+        ticket = None if admission is None else admission.open(self._wire)
         while not self._service.stopping:
             try:
                 request = await self._wire.next_request()
@@ -87,7 +89,14 @@ class Connection:
             if request is None:
                 break
             exchange = self._exchange = self._begin_exchange(request)
-            ending = await exchange.run()
+            body_bytes = request.content_length
+            try:
+                if ticket is not None and not ticket.admission.try_enter(ticket, body_bytes):
+                    await ticket.admission.wait(ticket, exchange.scope)
+                ending = await exchange.run()
+            finally:
+                if ticket is not None:
+                    ticket.admission.leave(ticket)
             if ending is not Ending.KEEP:
                 return ending
             self._end_exchange()

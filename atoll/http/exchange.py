@@ -44,7 +44,7 @@ class Exchange:
         self._service = service
         self._wire = wire
         self._request = request
-        self._scope = scope
+        self.scope = scope
         self._framer = ResponseFramer(
             request.method,
             request.http_version,
@@ -64,13 +64,13 @@ class Exchange:
             ClientDisconnectedError: the client is gone.
         """
         try:
-            await self._service.app(self._scope, self.receive, self.send)
+            await self._service.app(self.scope, self.receive, self.send)
             if not self._framer.complete and not self._gone and not self._is_upgraded:
                 raise ApplicationError("the application left its response incomplete")
         except Exception as error:
             ours = _without_disconnects(error)
             if ours is not None:
-                self._service.on_error(ours, self._scope)
+                self._service.on_error(ours, self.scope)
         framer = self._framer
         if framer.complete and not self._gone:
             return await self._after_response()
@@ -87,18 +87,18 @@ class Exchange:
         if self._framer.head_sent:
             whole = self._framer.complete and not self._wire.broken
             return Ending.CLOSE if whole else Ending.ABORT
-        explain = self._scope.get("explain")
+        explain = self.scope.get("explain")
         answer = of_fault(fault) if explain is None else explain(fault.status, fault.reason)
         await self._wire.send(self._framer.refuse(*answer))
         return Ending.LINGER
 
     def report(self) -> None:
         """Call `on_response` with the outcome; this ends the exchange."""
-        self._scope.pop("explain", None)  # it refers back to the scope, so nothing would be freed
+        self.scope.pop("explain", None)  # it refers back to the scope, so nothing would be freed
         if self._service.on_response is not None:
             framer = self._framer
             self._service.on_response(
-                self._scope,
+                self.scope,
                 framer.status if framer.head_sent else 0,
                 framer.body_bytes,
                 self._wire.parser.body_bytes,

@@ -13,6 +13,7 @@ from typing import Any, TypeAlias
 import trio
 
 from atoll.certificates import load_chain
+from atoll.http.admission import Admission
 from atoll.http.asgi import App
 from atoll.http.connection import Connection
 from atoll.http.lifespan import lifespan
@@ -24,6 +25,8 @@ from atoll.world import World
 from atoll.world.tls import TlsContext, current
 
 _ACCEPT_BACK_OFF_S = 0.2
+_ACCEPTS_PER_TURN = 64
+"""With one per turn of a busy event loop, a health check would wait behind all new clients."""
 _LISTENER_SHUT = frozenset((errno.EINVAL, errno.EBADF))
 
 Terminate: TypeAlias = Callable[[socket.socket], Awaitable[tuple[socket.socket, int]]]
@@ -42,6 +45,7 @@ async def serve(
     tls: TlsContext | None = None,
     terminate: Terminate | None = None,
     with_lifespan: bool = False,
+    admission: Admission | None = None,
 ) -> None:
     """Serve an ASGI application until `stopping` is set and the requests under way are done.
 
@@ -60,6 +64,7 @@ async def serve(
         tls: the TLS context, see `tls_context`, or a function that returns it for each connection.
         terminate: has another process speak TLS, in place of `tls`.
         with_lifespan: whether the application has an ASGI start-up and shutdown.
+        admission: limits the requests in progress; the application must then honour `SHED`.
 
     Raises:
         ValueError: `tls` allows less than TLS 1.2.
@@ -69,7 +74,7 @@ async def serve(
     try:
         if tls is not None and current(tls).minimum_version < ssl.TLSVersion.TLSv1_2:
             raise ValueError("the TLS context must refuse what is older than TLS 1.2")
-        service = Service(app, limits or Limits(), world.clock, on_error, on_response)
+        service = Service(app, limits or Limits(), world.clock, on_error, on_response, admission)
         server = _Server(service, tls, terminate)
         async with lifespan(app) if with_lifespan else nullcontext() as service.state:
             await server.run(sockets, stopping)
@@ -108,6 +113,8 @@ class _Server:
             sweeping.start_soon(self._service.sweeper.run)
             sweeping.start_soon(self._service.burst.run)
             sweeping.start_soon(self._poller.run)
+            if self._service.admission is not None:
+                sweeping.start_soon(self._service.admission.run)
             async with trio.open_nursery() as connections:
                 async with trio.open_nursery() as accepting:
                     for listener in sockets:
@@ -125,14 +132,17 @@ class _Server:
     async def _accept(self, listener: socket.socket, connections: trio.Nursery) -> None:
         while True:
             await trio.lowlevel.wait_readable(listener)
-            await self._take_room()
-            try:
-                sock, address = listener.accept()
-            except OSError as error:
-                self._room.release()
-                await self._pass_over(error)
-            else:
+            for _ in range(_ACCEPTS_PER_TURN):
+                await self._take_room()
+                try:
+                    sock, address = listener.accept()
+                except OSError as error:
+                    self._room.release()
+                    await self._pass_over(error)
+                    break
                 connections.start_soon(self._serve, sock, address)
+                if not self._room.value:
+                    break  # only a client that is known to wait may end the others' keep-alive
 
     async def _take_room(self) -> None:
         """Wait until another connection is allowed.

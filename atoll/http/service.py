@@ -6,6 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, Protocol, TypeAlias
 
+from atoll.http.admission import Admission
 from atoll.http.asgi import App, Scope
 from atoll.http.burst import Burst
 from atoll.http.deadlines import Sweeper
@@ -42,6 +43,7 @@ class Service:
         clock: dates responses and times requests.
         on_error: see `OnError`.
         on_response: see `OnResponse`.
+        admission: limits the requests in progress, if given.
         state: the state that the application's start-up created for its requests, if any.
         stopping: whether connections close after their current request.
         waiting: how many listeners have clients waiting because the connection limit is reached.
@@ -56,6 +58,7 @@ class Service:
     clock: Clock
     on_error: OnError
     on_response: OnResponse | None = None
+    admission: Admission | None = None
     state: dict[str, Any] | None = None
     stopping: bool = False
     waiting: int = 0

@@ -5,6 +5,7 @@ No other file uses a connected socket directly.
 
 from __future__ import annotations
 
+import select
 import socket
 import ssl
 import struct
@@ -57,6 +58,9 @@ class Transport(Protocol):
 
     async def lend(self) -> int:
         """Send what waits, and return the socket's descriptor for somebody else to use."""
+
+    def is_ready(self, *, to_send: bool) -> bool:
+        """Tell whether bytes could be sent, or received, without waiting for the client."""
 
     def stop_receiving(self) -> None:
         """Receive nothing more, and wake a task that waits for data.
@@ -225,6 +229,12 @@ class SocketTransport:
         await self._drain()
         self._leave_poller()
         return self._handle
+
+    def is_ready(self, *, to_send: bool) -> bool:
+        """Tell whether the socket is writable, or readable."""
+        poll = select.poll()
+        poll.register(self._handle, select.POLLOUT if to_send else select.POLLIN)
+        return bool(poll.poll(0))
 
     def stop_receiving(self) -> None:
         """Shut down the receiving side of a silent client.

@@ -33,6 +33,7 @@ class Wire:
 
     __slots__ = (
         "_idle_timeout_s",
+        "_is_sending",
         "_limits",
         "_moved_bytes_seen",
         "_patience",
@@ -57,6 +58,7 @@ class Wire:
         self._idle_timeout_s = limits.head_timeout_s  # a new client should send a request soon
         self._request_left_s = inf
         self._transfers = 0
+        self._is_sending = False
         self._moved_bytes_seen = 0
         self._patience = Patience(limits.stall_timeout_s, limits.transfer_bytes_per_s_min)
 
@@ -71,6 +73,14 @@ class Wire:
             self.expired = True
             self.scope.cancel()
         self._moved_bytes_seen = moved_bytes
+
+    def moved_bytes(self) -> int:
+        """Return how many bytes were moved in both directions together."""
+        return self._transport.moved_bytes
+
+    def is_stalled(self) -> bool:
+        """Tell whether a transfer waits for the client, and not for the server."""
+        return self._transfers > 0 and not self._transport.is_ready(to_send=self._is_sending)
 
     async def next_request(self) -> Request | None:
         """Wait for the next request; return None if the client sends no more.
@@ -167,6 +177,7 @@ class Wire:
             ClientDisconnectedError: the client is gone.
         """
         self._transfers += 1
+        self._is_sending = True
         sent = False
         try:
             await (self._transport.send_last if last else self._transport.send)(parts)
@@ -175,6 +186,7 @@ class Wire:
             raise ClientDisconnectedError("the client is gone") from error
         finally:
             self._transfers -= 1
+            self._is_sending = False
             if not sent:
                 self.broken = True
 

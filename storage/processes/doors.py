@@ -138,6 +138,7 @@ def _open(
         principals,
         keyring=keyring,
         tokens=others,
+        rate_limits=rate_limits,
         read_only=ReadOnly(swift_settings) if ReadOnly.is_set(swift_settings) else None,
     )
     bucket_of_host = s3.addressing.bucket_of_host

@@ -17,11 +17,17 @@ from atoll.metrics.access import ScrapeAccess
 from storage.model.timestamp import HybridClock
 
 METRICS_PATH: Final = b"/-/metrics"
+HEALTH_PATH: Final = b"/healthcheck"
 _SWIFT_PREFIXES: Final = (b"/v1/", b"/v1.0/", b"/auth/v1.0/")
-_SWIFT_PATHS: Final = frozenset((b"/v1", b"/v1.0", b"/auth/v1.0", b"/info", b"/healthcheck"))
+_SWIFT_PATHS: Final = frozenset((b"/v1", b"/v1.0", b"/auth/v1.0", b"/info", HEALTH_PATH))
 _S3_SCHEMES: Final = (b"AWS ", b"AWS4-")
 _FORM: Final = b"application/x-www-form-urlencoded"
 _S3_PARAMETERS: Final = (b"X-Amz-Signature=", b"AWSAccessKeyId=")
+
+
+def is_monitoring(scope: Scope) -> bool:
+    """Tell whether a request is a health check or a scrape, which are answered under any load."""
+    return scope["raw_path"] in (HEALTH_PATH, METRICS_PATH) and scope["method"] in ("GET", "HEAD")
 
 
 class Front:

@@ -15,6 +15,7 @@ from atoll.control.location import has_home
 from atoll.data_folder import DataFolder
 from atoll.hosting import host
 from atoll.http import Message, Receive, Scope, Send
+from atoll.http.admission import Admission
 from atoll.jobs.job import Site
 from atoll.jobs.serving import serve_jobs
 from atoll.log import Sink, get_logger, logs_json
@@ -34,12 +35,14 @@ from storage.metrics import (
     RECEIVED_BYTES,
     REQUEST_SECONDS,
     REQUESTS,
+    REQUESTS_SHED,
     SENT_BYTES,
 )
 from storage.node.node import Node, node_handlers, open_node
 from storage.node.report import ask_supervisor
 from storage.placement.epochs import Epochs
 from storage.processes.doors import Doors
+from storage.processes.front import is_monitoring
 from storage.proxy.engine import Engine
 from storage.proxy.registers.reachable import for_reader
 from storage.rpc.server import RpcServer
@@ -82,7 +85,14 @@ async def main(context: RoleContext) -> None:
             await node.peers.meet_all()
             await nursery.start(serve_jobs, _site(context, node), context.name)
             context.ready()
-            await host(context, front, front_sockets, on_response=observer.on_response, lends=False)
+            await host(
+                context,
+                front,
+                front_sockets,
+                on_response=observer.on_response,
+                lends=False,
+                admission=observer.admission,
+            )
             nursery.cancel_scope.cancel()
 
 
@@ -158,6 +168,7 @@ class _Observer:
         self._served = served
         self._clock = node.clock
         self._requests = context.metrics.counter(REQUESTS)
+        self._shed = context.metrics.counter(REQUESTS_SHED)
         self._seconds = context.metrics.histogram(REQUEST_SECONDS)
         self._received = context.metrics.counter(RECEIVED_BYTES)
         self._sent = context.metrics.counter(SENT_BYTES)
@@ -166,6 +177,7 @@ class _Observer:
         self._answered: dict[tuple[str, int], int] = {}
         self._received_bytes = 0
         self._sent_bytes = 0
+        self.admission = Admission(is_monitoring)
         self.access_log = AccessLog(Sink(), context.world.clock, context.name, as_json=logs_json())
 
     def status(self) -> Mapping[str, object]:
@@ -173,6 +185,7 @@ class _Observer:
         if self._is_counting:
             for (method, status), count in self._answered.items():
                 self._requests[method, str(status)] = count
+            self._shed[()] = self.admission.shed_count
             self._received[()] = self._received_bytes
             self._sent[()] = self._sent_bytes
         return {

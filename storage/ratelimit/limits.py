@@ -7,6 +7,7 @@ from enum import Enum, auto
 
 import trio
 
+from atoll.http.admission import release_slot
 from storage.model.container import ContainerRecord
 from storage.proxy.engine import Engine
 from storage.ratelimit.limiter import RateLimiter
@@ -74,14 +75,14 @@ class RateLimits:
         if account in self._unlimited or word == UNLIMITED:
             return
         if account in self._refused or word == REFUSED:
-            await trio.sleep(REFUSAL_DELAY_S)
+            await _delay(REFUSAL_DELAY_S)
             raise AccountRefusedError(account)
         objects = 0
         if container is not None and self._rates(kind).points:
             objects = (await self._engine.counters(container)).objects
         names = (account, "" if container is None else container.name)
         for name, per_s in self._budgets(kind, names, objects, word):
-            await trio.sleep(self._limiter.take(name, per_s))
+            await _delay(self._limiter.take(name, per_s))
 
     def _rates(self, kind: Kind) -> Rates:
         return {Kind.OBJECT: self._writes, Kind.LISTING: self._listings}.get(kind, _UNLIMITED)
@@ -98,6 +99,13 @@ class RateLimits:
             yield f"{kind.name} in {account}/{container}", per_s
         if kind not in _READS and word:
             yield f"writes to {account}", float(word)
+
+
+async def _delay(wait_s: float) -> None:
+    """Sleep without a slot of the server, so that a throttled account keeps nobody else out."""
+    if wait_s:
+        release_slot()
+    await trio.sleep(wait_s)
 
 
 def is_global_write(value: str) -> bool:

@@ -53,5 +53,5 @@ class RateLimitSettings:
         (), "Accounts that no limit holds for (account_whitelist)."
     )
     refused_accounts: tuple[str, ...] = setting(
-        (), "Accounts whose requests are refused, with 497 by Swift (account_blacklist)."
+        (), "Accounts whose requests get 497 from Swift and 403 from S3 (account_blacklist)."
     )

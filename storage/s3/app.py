@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from atoll.cohort import keep_step
+from atoll.http.admission import RETRY_AFTER, SHED
 from atoll.http.asgi import Receive, Scope, Send
 from atoll.log import get_logger, request_id
 from atoll.world import World
@@ -15,9 +16,10 @@ from storage.model.errors import StoreError
 from storage.model.event import Occasion, occasion
 from storage.proxy.engine import Engine
 from storage.proxy.multipart.multipart import Multipart
+from storage.ratelimit.limits import RateLimits
 from storage.s3 import bucket_status, buckets, listing
 from storage.s3.access.authentication import Authentication
-from storage.s3.access.authorization import Resource
+from storage.s3.access.authorization import Authorizer, Resource
 from storage.s3.access.gate import Gate, ReadOnlyAccounts
 from storage.s3.access.owner import check_owner
 from storage.s3.addressing import Addressing, read_address
@@ -31,6 +33,7 @@ from storage.s3.names import BucketNames, missing_bucket
 from storage.s3.objects import handlers as objects
 from storage.s3.operations import Level
 from storage.s3.parameters import Parameters
+from storage.s3.rate_limits import RateLimitedAuthorizer
 from storage.s3.request import Request
 from storage.s3.response import XML, Response, of_store_error
 from storage.s3.routes import Handler, Routes
@@ -74,6 +77,7 @@ class S3App:
         keyring: master keys of encrypted objects.
         read_only: tells which accounts are read-only.
         tokens: know the tokens that are accepted in the place of a signature.
+        rate_limits: the limits of the node, if there are any.
 
     Attributes:
         routes: all routes.
@@ -92,13 +96,18 @@ class S3App:
         keyring: Keyring,
         read_only: ReadOnlyAccounts | None = None,
         tokens: Sequence[TokenKeys] = (),
+        rate_limits: RateLimits | None = None,
     ) -> None:
         self._ids = RequestIds(world)
         sessions = sessions or NoSessions()
         self._authentication = Authentication(keys, sessions, settings, world.clock, tokens)
         self._names = BucketNames(engine)
         self._configurations = Configurations(engine)
-        self._authorizer = Gate(engine, self._configurations, settings, world, read_only)
+        self._authorizer: Authorizer = Gate(
+            engine, self._configurations, settings, world, read_only
+        )
+        if rate_limits is not None:
+            self._authorizer = RateLimitedAuthorizer(self._authorizer, rate_limits)
         self._region = settings.region.encode("ascii")
         self.addressing = Addressing(settings.domains + settings.website_domains)
         services = Services(
@@ -150,6 +159,8 @@ class S3App:
             await request.respond(response)
 
     async def _answer(self, request: Request) -> Response | None:
+        if SHED in request.scope:
+            return self._refusal(S3Error("SlowDown", headers=(RETRY_AFTER,)), request)
         headers = request.headers
         host = headers.get(b"host", b"")
         host_bucket = self.addressing.bucket_of_host(host)
@@ -202,7 +213,7 @@ class S3App:
         told = error
         if isinstance(told, StoreError):
             told = of_store_error(told, request.bucket, request.key)
-        if told.status >= 500 and told.status != 501:
+        if told.status >= 500 and told.status != 501 and told.code != "SlowDown":
             log.error("request failed", error, method=request.method, status=told.status)
         return self._refusal(told, request)
 

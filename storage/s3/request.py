@@ -50,6 +50,7 @@ class Request:
         more_headers: additional headers for the response, even if it is an error.
         tags: the tags in the body's document; None if there is no document, or it was not read.
         document_keys: the condition keys that the document determines, with their values.
+        has_taken_turn: whether the rate limits have counted it.
         is_started: whether a part of the response was already sent.
     """
 
@@ -62,6 +63,7 @@ class Request:
         "claim",
         "container",
         "document_keys",
+        "has_taken_turn",
         "headers",
         "id",
         "identity",
@@ -100,6 +102,7 @@ class Request:
         self.more_headers: list[Header] = []
         self.tags: Mapping[str, str] | None = None
         self.document_keys: Mapping[str, Sequence[str]] = _NONE
+        self.has_taken_turn = False
         self.is_started = False
         self.body_terms = UNSIGNED
         self._body: RequestBody | None = None

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final, TypeAlias
 
+from atoll.http.admission import RETRY_AFTER, SHED
 from atoll.http.asgi import Receive, Scope, Send
 from atoll.log import get_logger, request_id
 from atoll.world import World
@@ -224,6 +225,8 @@ class SwiftApp:
             await request.respond(response)
 
     async def _answer(self, request: Request) -> Response | None:
+        if SHED in request.scope:
+            return page(503, RETRY_AFTER)
         if self._domains is not None:
             host = request.scope.get(STORAGE_HOST) or request.headers.get(b"host", b"")
             request.path = self._domains.full_path(host, request.path)

@@ -101,6 +101,7 @@ ROOMS = {
         "attributes",
         "policy",
         "access",
+        "rate_limits",
         "cors",
         "encryption",
         "services",

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from hashlib import sha256
 from typing import Final
 
+from atoll.http.admission import SHED
 from atoll.http.asgi import Receive, Scope, Send
 from atoll.log import get_logger, request_id
 from atoll.world import World, wall_s
@@ -95,6 +96,10 @@ class IamApp:
         request_id.set(drawn)
         scope["atoll"] = {"request_id": drawn}
         version = IAM_VERSION
+        if SHED in scope:
+            overload = IamError("ServiceUnavailable", "Please reduce your request rate.")
+            await self._respond(send, 503, error_document(overload, version, drawn), drawn)
+            return
         try:
             parameters, body = await _read(scope, receive)
             if parameters.get("Version") in NAMESPACES:

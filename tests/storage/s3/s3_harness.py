@@ -31,6 +31,9 @@ from storage.auth.keys import AccessKey
 from storage.auth.static_users import identity_of
 from storage.auth.users_file import User
 from storage.proxy.multipart.multipart import Multipart, MultipartSettings
+from storage.ratelimit.limiter import OwnRegion, RateLimiter
+from storage.ratelimit.limits import RateLimits
+from storage.ratelimit.settings import RateLimitSettings
 from storage.s3.access.gate import ReadOnlyAccounts
 from storage.s3.app import S3App
 from storage.s3.encryption.keyring import Keyring, MasterKey
@@ -321,7 +324,10 @@ def _check(method: str, answer: Answer, *, is_site: bool) -> None:
 
 @asynccontextmanager
 async def s3_api(
-    settings: S3Settings | None = None, read_only: ReadOnlyAccounts | None = None, **store: Any
+    settings: S3Settings | None = None,
+    read_only: ReadOnlyAccounts | None = None,
+    rate_limits: RateLimitSettings | None = None,
+    **store: Any,
 ) -> AsyncIterator[S3]:
     """Open the API over a store in memory."""
     async with memory_store(**store) as memory:
@@ -336,6 +342,7 @@ async def s3_api(
         iam = IamApp(principals, directories, users, settings, memory.world)
         keyring = Keyring([bytes(range(32))], KMS_KEYS)
         memory.store.keys = keyring
+        limiter = RateLimiter(OwnRegion(), memory.world.clock, bytes(32))
         app = S3App(
             memory.store,
             multipart,
@@ -345,6 +352,7 @@ async def s3_api(
             principals,
             keyring=keyring,
             read_only=read_only,
+            rate_limits=rate_limits and RateLimits(memory.store, limiter, rate_limits),
         )
         api = S3(app, memory, keys, settings.region, iam)
         for user in USERS:

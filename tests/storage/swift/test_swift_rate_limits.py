@@ -5,6 +5,7 @@ from collections.abc import Mapping
 import pytest
 import trio
 
+from atoll.http.admission import SHED
 from storage.ratelimit.settings import RateLimitSettings
 from tests.storage.swift.swift_harness import Swift, swift_api
 
@@ -108,3 +109,14 @@ async def test_info_tells_the_limits() -> None:
             "container_ratelimits": [[1, 2.0]],
             "container_listing_ratelimits": [],
         }
+
+
+async def test_a_shed_request_gets_503_with_retry_after() -> None:
+    async with swift_api() as swift:
+        tester = swift.clients["test:tester"]
+        app = tester.app
+        tester.app = lambda scope, *rest: app({**scope, SHED: True}, *rest)
+        answer = await tester("PUT", "c")
+        assert (answer.status, answer["retry-after"]) == (503, "1")
+        tester.app = app
+        assert (await tester("HEAD", "c")).status == 404

@@ -1,0 +1,199 @@
+"""Admission control: limits the requests that a server works on, and sheds what it cannot serve.
+
+A request needs a slot before the application sees it, and waits in a queue if none is free. As in
+CoDel (Nichols and Jacobson, "Controlling Queue Delay"), the sign of overload is not the length of
+the queue but a delay that persists. Without a queue, no clock is read and no timer runs.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from contextvars import ContextVar
+from typing import Final, Protocol
+
+import trio
+
+from atoll.http.asgi import Scope
+
+SHED: Final = "atoll.shed"
+"""A key in the scope: the application must refuse the request without reading its body."""
+RETRY_AFTER: Final = (b"Retry-After", b"1")
+
+SLOTS: Final = 128
+"""Enough to fill the batches of disks and connections; more would only make each request slower."""
+LARGE_BODY_BYTES: Final = 256 * 1024
+LARGE_BODY_SLOTS: Final = 4
+DELAY_S_MAX: Final = 0.5
+"""Shorter than the second after which clients send a body without `100 Continue`."""
+BURST_S_MAX: Final = 2.0
+"""How long a longer delay is tolerated before requests are shed."""
+TICK_S: Final = 0.05
+REFUSALS_PER_TICK: Final = 50
+"""A refusal costs a good part of a small request, so unpaced ones would displace all real work."""
+LEASE_TICKS: Final = 100
+LEASE_BYTES: Final = 4 * 1024 * 1024
+
+
+class Client(Protocol):
+    """The connection of a request."""
+
+    def moved_bytes(self) -> int:
+        """Return how many bytes were moved in both directions together."""
+
+    def is_stalled(self) -> bool:
+        """Tell whether a transfer waits for the client, and not for the server."""
+
+
+class Ticket:
+    """A connection's claim to slots; its requests use it one after the other.
+
+    Attributes:
+        slots: how many its current request needs.
+        ticks: for how many ticks it has held them while others waited.
+        moved_bytes: what its client had moved at the first of these ticks.
+        queued_at: when it joined the queue, by trio's clock.
+        turn: set when it is admitted or shed.
+    """
+
+    def __init__(self, admission: Admission, client: Client) -> None:
+        self.admission = admission
+        self.client = client
+        self.slots = 1
+        self.ticks = 0
+        self.moved_bytes = 0
+        self.queued_at = 0.0
+        self.turn: trio.Event | None = None
+
+
+_ticket: Final[ContextVar[Ticket | None]] = ContextVar("ticket", default=None)
+
+
+def release_slot() -> None:
+    """Give up the current request's slot, if it has one; call this before a deliberate wait."""
+    ticket = _ticket.get()
+    if ticket is not None:
+        ticket.admission.leave(ticket)
+
+
+class Admission:
+    """The slots of one server, and the queue for them.
+
+    Args:
+        is_exempt: tells whether a request never waits and is never shed.
+
+    Attributes:
+        shed_count: how many requests were shed.
+    """
+
+    def __init__(self, is_exempt: Callable[[Scope], bool], slots: int = SLOTS) -> None:
+        self.shed_count = 0
+        self._is_exempt = is_exempt
+        self._free = slots
+        self._holders: set[Ticket] = set()
+        self._queue: deque[Ticket] = deque()
+        self._refused: deque[Ticket] = deque()
+        self._has_queue = trio.Event()
+        self._prompt_at = 0.0
+        self._shedding_until = 0.0
+
+    def open(self, client: Client) -> Ticket:
+        """Return the ticket for a connection; call this in the connection's task."""
+        ticket = Ticket(self, client)
+        _ticket.set(ticket)
+        return ticket
+
+    def try_enter(self, ticket: Ticket, body_bytes: int | None) -> bool:
+        """Take the slots for a request if that needs no wait; `leave` returns them.
+
+        Args:
+            body_bytes: the length of its body; None if that is not declared.
+        """
+        is_large = body_bytes is None or body_bytes > LARGE_BODY_BYTES
+        ticket.slots = LARGE_BODY_SLOTS if is_large else 1
+        if self._free <= 0:
+            return False
+        self._grant(ticket)
+        return True
+
+    async def wait(self, ticket: Ticket, scope: Scope) -> None:
+        """Wait until a request has its slots, or set `SHED` in its scope.
+
+        On cancel: it leaves the queue, but may have its slots; call `leave` in any case.
+        """
+        if self._is_exempt(scope):
+            return
+        turn = ticket.turn = trio.Event()
+        ticket.queued_at = trio.current_time()
+        self._queue.append(ticket)
+        self._has_queue.set()
+        try:
+            await turn.wait()
+        finally:
+            if not turn.is_set():
+                (self._queue if ticket in self._queue else self._refused).remove(ticket)
+        if ticket not in self._holders:
+            self.shed_count += 1
+            scope[SHED] = True
+
+    def leave(self, ticket: Ticket) -> None:
+        """Pass the slots of a request on to those that wait; idempotent."""
+        if ticket not in self._holders:
+            return
+        self._holders.remove(ticket)
+        self._free += ticket.slots
+        while self._queue and self._free > 0:
+            waiter = self._queue.popleft()
+            self._grant(waiter)
+            _wake(waiter)
+
+    def _grant(self, ticket: Ticket) -> None:
+        self._free -= ticket.slots
+        ticket.ticks = 0
+        self._holders.add(ticket)
+
+    async def run(self) -> None:
+        """Tend the queue whenever there is one, for ever. On cancel: nothing is shed any more."""
+        while True:
+            await self._has_queue.wait()
+            self._prompt_at = trio.current_time()
+            while self._queue or self._refused:
+                await trio.sleep(TICK_S)
+                self._reclaim()
+                self._shed(trio.current_time())
+            self._has_queue = trio.Event()
+
+    def _reclaim(self) -> None:
+        """Take the slots of slow clients, long transfers and long operations, which go on without.
+
+        Leases are counted in ticks, which stretch when the process is short of CPU time. So an
+        overloaded process does not take its own slowness for a reason to admit more.
+        """
+        for ticket in list(self._holders):
+            client = ticket.client
+            ticket.ticks += 1
+            if ticket.ticks == 1:
+                ticket.moved_bytes = client.moved_bytes()
+            elif (
+                ticket.ticks > LEASE_TICKS
+                or client.moved_bytes() - ticket.moved_bytes > LEASE_BYTES
+                or client.is_stalled()
+            ):
+                self.leave(ticket)
+
+    def _shed(self, now: float) -> None:
+        """Refuse the requests that have waited for too long, unless this is only a burst."""
+        queue, overdue_at = self._queue, now - DELAY_S_MAX
+        if not queue or queue[0].queued_at > overdue_at:
+            self._prompt_at = now
+        elif now - self._prompt_at >= BURST_S_MAX or now < self._shedding_until:
+            self._shedding_until = now + BURST_S_MAX
+            while queue and queue[0].queued_at <= overdue_at:
+                self._refused.append(queue.popleft())
+        for _ in range(min(len(self._refused), REFUSALS_PER_TICK)):
+            _wake(self._refused.popleft())
+
+
+def _wake(ticket: Ticket) -> None:
+    if ticket.turn is not None:
+        ticket.turn.set()

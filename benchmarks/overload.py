@@ -1,0 +1,93 @@
+"""Four nodes with 3 copies, offered ten times their peak rate of Swift uploads.
+
+The peak is the better of 16 and 128 concurrent uploads to each node. The overload follows a
+schedule, with up to 3,000 connections to each node; when all wait for answers, fewer requests are
+sent than scheduled. Large uploads use `Expect: 100-continue`.
+"""
+
+from __future__ import annotations
+
+import itertools
+import json
+import math
+import statistics
+from typing import NamedTuple
+
+from benchmarks.cloud import Cloud
+from benchmarks.load import HOST, KIB, MIB
+from benchmarks.open_loop import SHED, OpenLoop, Outcome
+from benchmarks.report import Row, row
+from benchmarks.store import scratch_folder
+
+FACTOR = 10
+RATIO_MIN = 0.7
+CONNECTIONS_MAX = 3000
+SIZES = {"4 KiB": 4 * KIB, "1 MiB": MIB}
+_numbers = itertools.count()
+
+
+class Overload(NamedTuple):
+    """The peak rate, and what happened at `FACTOR` times that rate."""
+
+    peak_per_s: float
+    outcome: Outcome
+
+    @property
+    def errors(self) -> int:
+        """How many requests were neither served nor shed."""
+        statuses = self.outcome.statuses
+        return statuses.total() - statuses[201] - statuses[SHED]
+
+
+def run(quick: bool) -> list[Row]:
+    """Measure everything; `quick` halves the time."""
+    rows: list[Row] = []
+    for name, size_bytes in SIZES.items():
+        with scratch_folder() as folder:
+            cloud = Cloud(folder / "data", ("--nodes", "4"))
+            try:
+                cloud.start()
+                rows += _rows(name, overload(cloud, size_bytes, 5 if quick else 10))
+            finally:
+                cloud.stop()
+    return rows
+
+
+def overload(cloud: Cloud, size_bytes: int, duration_s: float) -> Overload:
+    """Find the peak rate of a running cloud of several nodes, and then overload it."""
+    nodes = json.loads((cloud.data / "nodes.json").read_text())["nodes"]
+    ports = [int(node["listen"].rpartition(":")[2]) for node in nodes]
+    prefix = cloud.create("overload")
+    headers = {"Host": HOST, "Content-Length": str(size_bytes), **cloud.worker.headers}
+    if size_bytes >= MIB:
+        headers["Expect"] = "100-continue"
+    lines = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
+
+    def head() -> bytes:
+        return f"PUT {prefix}{next(_numbers)} HTTP/1.1\r\n{lines}\r\n".encode()
+
+    def load(connections: int) -> OpenLoop:
+        return OpenLoop(ports, head, bytes(size_bytes), connections)
+
+    peak_per_s = max(
+        load(count).run(math.inf, 2, duration_s / 2).served_per_s for count in (16, 128)
+    )
+    return Overload(peak_per_s, load(CONNECTIONS_MAX).run(FACTOR * peak_per_s, 5, duration_s))
+
+
+def _rows(name: str, result: Overload) -> list[Row]:
+    peak_per_s, outcome = result
+    served_per_s = outcome.served_per_s
+    return [
+        row(
+            f"PUT {name}, requests/s served under overload against the peak",
+            served_per_s,
+            peak_per_s,
+            target=f"ratio >= {RATIO_MIN:g}",
+            ok=served_per_s >= RATIO_MIN * peak_per_s,
+        ),
+        row("requests/s sent against the peak", outcome.sent / outcome.duration_s, peak_per_s),
+        row("requests/s shed", outcome.statuses[SHED] / outcome.duration_s),
+        row("median latency of served requests, s", statistics.median(outcome.latencies_s or [0])),
+        row("other errors", result.errors, target="0", ok=not result.errors),
+    ]

@@ -1,0 +1,158 @@
+"""Admission control: who is served under overload, who is shed, and who cannot starve others."""
+
+from contextlib import asynccontextmanager
+from functools import partial
+
+import pytest
+import trio
+
+from atoll.http import admission as module
+from atoll.http.admission import SHED, Admission, release_slot
+from storage.processes.front import is_monitoring
+from tests.storage.http.http_harness import GET, echo, ignore_body
+from tests.storage.http.test_http_server import PUT, receive_all, responses, serving
+
+
+class FastClient:
+    def __init__(self, bytes_per_s=0):
+        self._bytes_per_s = bytes_per_s
+
+    def moved_bytes(self):
+        return int(trio.current_time() * self._bytes_per_s)
+
+    def is_stalled(self):
+        return False
+
+
+class Model:
+    """A server that records when each request was served or shed."""
+
+    def __init__(self, nursery):
+        self.admission = Admission(is_monitoring, slots=4)
+        self.served, self.shed = [], []
+        self._nursery = nursery
+
+    def send(self, handler, client=None):
+        self._nursery.start_soon(self._request, handler, client or FastClient())
+
+    async def _request(self, handler, client):
+        ticket, scope = self.admission.open(client), {"raw_path": b"/a", "method": "GET"}
+        arrived = trio.current_time()
+        try:
+            if not self.admission.try_enter(ticket, 0):
+                await self.admission.wait(ticket, scope)
+            (self.shed if SHED in scope else self.served).append(trio.current_time() - arrived)
+            if SHED not in scope:
+                await handler()
+        finally:
+            self.admission.leave(ticket)
+
+
+@asynccontextmanager
+async def model():
+    async with trio.open_nursery() as nursery:
+        server = Model(nursery)
+        nursery.start_soon(server.admission.run)
+        yield server
+        nursery.cancel_scope.cancel()
+    assert server.admission._free == 4
+    assert not server.admission._queue
+
+
+QUICK = partial(trio.sleep, 0.2)  # with four slots, 20 requests a second
+
+
+async def test_tenfold_load_is_served_at_full_rate_and_the_rest_is_shed(autojump_clock):
+    async with model() as server:
+        for _ in range(2000):
+            server.send(QUICK)
+            await trio.sleep(1 / 200)
+        assert len(server.served) == pytest.approx(200, abs=4)
+        assert max(server.served[-100:] + server.shed[-1000:]) < 0.6
+        await trio.sleep(5)
+        assert len(server.served) + server.admission.shed_count == 2000
+        server.send(QUICK)
+        await trio.sleep(0.01)
+        assert server.served[-1] == 0
+
+
+async def test_a_burst_is_not_shed(autojump_clock):
+    async with model() as server:
+        for _ in range(44):
+            server.send(QUICK)
+        await trio.sleep(5)
+        assert (len(server.served), server.shed) == (44, [])
+
+
+async def throttled():
+    release_slot()
+    await trio.sleep_forever()
+
+
+@pytest.mark.parametrize(
+    ("handler", "bytes_per_s"), [(throttled, 0), (trio.sleep_forever, 100_000_000)]
+)
+async def test_throttled_requests_and_long_transfers_starve_nobody(
+    autojump_clock, handler, bytes_per_s
+):
+    async with model() as server:
+        for _ in range(12):
+            server.send(handler, FastClient(bytes_per_s))
+        await trio.sleep(0.01)
+        server.send(QUICK)
+        await trio.sleep(1)
+        assert len(server.served) == 13
+
+
+async def test_requests_that_hang_lose_their_slots(autojump_clock):
+    async with model() as server:
+        for _ in range(4):
+            server.send(trio.sleep_forever)
+        for _ in range(100):
+            await trio.sleep(0.1)
+            server.send(QUICK)
+        assert server.shed
+        assert server.served[-1] == 0
+
+
+@pytest.mark.slow
+async def test_slow_clients_starve_nobody():
+    admission = Admission(is_monitoring, slots=1)
+    async with serving(echo, admission=admission) as server:
+        async with server.client() as slow, server.client() as other:
+            await slow.send_all(PUT + b"Content-Length: 1\r\nExpect: 100-continue\r\n\r\n")
+            assert b" 100 " in await slow.receive_some()
+            await other.send_all(GET)
+            assert (await responses(other))[0].status == 200
+            await slow.send_all(b"x")
+            assert (await responses(slow))[0].body == b"PUT /b x"
+    assert admission.shed_count == 0
+
+
+@pytest.mark.slow
+async def test_a_shed_upload_is_never_requested_and_health_checks_pass(monkeypatch):
+    monkeypatch.setattr(module, "BURST_S_MAX", 0.0)
+    monkeypatch.setattr(module, "DELAY_S_MAX", 0.01)
+    is_busy, is_done = trio.Event(), trio.Event()
+
+    async def app(scope, receive, send):
+        if SHED in scope:
+            await send({"type": "http.response.start", "status": 503, "headers": []})
+            await send({"type": "http.response.body"})
+            return
+        if scope["path"] == "/a":
+            is_busy.set()
+            await is_done.wait()
+        await ignore_body(scope, receive, send)
+
+    async with serving(app, admission=Admission(is_monitoring, slots=1)) as server:
+        async with server.client() as first, server.client() as upload, server.client() as check:
+            await first.send_all(GET)
+            await is_busy.wait()
+            await upload.send_all(PUT + b"Content-Length: 9\r\nExpect: 100-continue\r\n\r\n")
+            assert (await receive_all(upload)).startswith(b"HTTP/1.1 503 ")
+            for path in (b"/healthcheck", b"/-/metrics"):
+                await check.send_all(GET.replace(b"/a", path))
+                assert (await responses(check))[0].status == 200
+            is_done.set()
+            assert (await responses(first))[0].status == 200
