@@ -1,6 +1,6 @@
 """Four nodes with 3 copies, offered ten times their peak rate of Swift uploads.
 
-The peak is the better of 16 and 128 concurrent uploads to each node. The overload follows a
+The peak is the better of two closed loops that shed nothing. The overload follows a
 schedule, with up to 3,000 connections to each node; when all wait for answers, fewer requests are
 sent than scheduled. Large uploads use `Expect: 100-continue`.
 """
@@ -69,9 +69,8 @@ def overload(cloud: Cloud, size_bytes: int, duration_s: float) -> Overload:
     def load(connections: int) -> OpenLoop:
         return OpenLoop(ports, head, bytes(size_bytes), connections)
 
-    peak_per_s = max(
-        load(count).run(math.inf, 2, duration_s / 2).served_per_s for count in (16, 128)
-    )
+    counts = (8, 32) if size_bytes >= MIB else (32, 128)
+    peak_per_s = max(load(count).run(math.inf, 2, duration_s / 2).served_per_s for count in counts)
     return Overload(peak_per_s, load(CONNECTIONS_MAX).run(FACTOR * peak_per_s, 5, duration_s))
 
 

@@ -31,6 +31,8 @@ BURST_S_MAX: Final = 2.0
 TICK_S: Final = 0.05
 REFUSALS_PER_TICK: Final = 50
 """A refusal costs a good part of a small request, so unpaced ones would displace all real work."""
+STALLS_MAX: Final = 3
+"""A fast client is found stalled now and then, for example just after `100 Continue`."""
 LEASE_TICKS: Final = 100
 LEASE_BYTES: Final = 4 * 1024 * 1024
 
@@ -51,6 +53,7 @@ class Ticket:
     Attributes:
         slots: how many its current request needs.
         ticks: for how many ticks it has held them while others waited.
+        stalls: at how many of these it waited for its client.
         moved_bytes: what its client had moved at the first of these ticks.
         queued_at: when it joined the queue, by trio's clock.
         turn: set when it is admitted or shed.
@@ -61,6 +64,7 @@ class Ticket:
         self.client = client
         self.slots = 1
         self.ticks = 0
+        self.stalls = 0
         self.moved_bytes = 0
         self.queued_at = 0.0
         self.turn: trio.Event | None = None
@@ -149,7 +153,7 @@ class Admission:
 
     def _grant(self, ticket: Ticket) -> None:
         self._free -= ticket.slots
-        ticket.ticks = 0
+        ticket.ticks = ticket.stalls = 0
         self._holders.add(ticket)
 
     async def run(self) -> None:
@@ -172,12 +176,14 @@ class Admission:
         for ticket in list(self._holders):
             client = ticket.client
             ticket.ticks += 1
+            if client.is_stalled():
+                ticket.stalls += 1
             if ticket.ticks == 1:
                 ticket.moved_bytes = client.moved_bytes()
             elif (
                 ticket.ticks > LEASE_TICKS
                 or client.moved_bytes() - ticket.moved_bytes > LEASE_BYTES
-                or client.is_stalled()
+                or ticket.stalls > STALLS_MAX
             ):
                 self.leave(ticket)
 
