@@ -59,6 +59,7 @@ MODULES = (
     "storage.model.due",
     "storage.model.event",
     "storage.model.header_text",
+    "storage.model.imports",
     "storage.model.index",
     "storage.model.lineage",
     "storage.model.link",

@@ -24,6 +24,8 @@ TIMES: Final = "x-atoll-times"
 """In metadata: the times of creation and last change, in hex, if timestamps were ahead then."""
 MOVE: Final = "x-atoll-move"
 """In a container's metadata: the state of its move to another storage policy."""
+IMPORT: Final = "x-s3-import"
+"""In a container's metadata: the import that it belongs to; see `storage.importer.links`."""
 UNSURE: Final = "x-atoll-unsure"
 """In the metadata of a record that no majority confirmed. No write may rely on such a record."""
 
@@ -110,6 +112,18 @@ class ContainerRecord(NamedTuple):
         """Whether its names may live in either of two storage policies."""
         held = self.metadata.get(MOVE)
         return held is not None and held[0].startswith(_UNDER_WAY)
+
+    @property
+    def is_importing(self) -> bool:
+        """Whether it belongs to an import that has not been finished."""
+        held = self.metadata.get(IMPORT)
+        return held is not None and held[0] != ""
+
+    @property
+    def local(self) -> ContainerRecord:
+        """The record with which the engine sees only what is stored here, and not the source."""
+        metadata = {name: held for name, held in self.metadata.items() if name != IMPORT}
+        return self._replace(metadata=metadata)
 
     @property
     def moved(self) -> ContainerRecord:

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from atoll.log import request_id
 from storage.model.container import ContainerRecord
+from storage.model.imports import source_version
 from storage.model.object import ObjectRecord, State
 
 LISTENERS = ("x-s3-config-notification", "x-s3-config-replication", "x-container-sync-to")
@@ -114,7 +115,7 @@ def event_of(
     kind = _kind_of(record, known.operation, is_change=is_change)
     if kind is None:
         return None
-    version = "null" if record.is_null else record.write_id.hex()
+    version = "null" if record.is_null else source_version(record) or record.write_id.hex()
     return Event(
         record.changed,
         kind,

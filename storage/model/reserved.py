@@ -37,6 +37,15 @@ MOVES: Final = "moves"
 IAM_KEYS: Final = "iam-keys"
 """Its container of IAM access keys: one object for each, which names the directory it is in."""
 
+IMPORTS: Final = "imports"
+"""Its container of imports from other stores: one object for each."""
+
+IMPORT_FAILURES: Final = "import-failures"
+"""Its container of the versions that an import could not copy: one object for each."""
+
+IMPORT_DELETIONS: Final = "import-deletions"
+"""Its container of the versions that were deleted here during an import: one object for each."""
+
 VOLUMES: Final = "volumes"
 """Its container of the registers and families of volumes."""
 

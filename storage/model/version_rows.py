@@ -17,6 +17,7 @@ from typing import NamedTuple
 
 from blake3 import blake3
 
+from storage.model.imports import SOURCE_VERSION, source_version
 from storage.model.listing import LIMIT_MAX, Source, rolled_up, successor
 from storage.model.object import NULL_VERSION, ObjectRecord, State
 from storage.model.path import COLLECTION_ID_SIZE_BYTES
@@ -62,6 +63,14 @@ class VersionEntry(NamedTuple):
     is_latest: bool
     is_delete_marker: bool
     row: Row | None
+
+    @property
+    def version_id(self) -> str:
+        """The version's id in the form for clients."""
+        extra = None if self.row is None else self.row.extra
+        if extra is not None and SOURCE_VERSION in extra:
+            return extra[SOURCE_VERSION]
+        return "null" if self.version == NULL_VERSION else self.version.hex()
 
 
 @lru_cache(maxsize=IDS_KNOWN_MAX)
@@ -129,6 +138,8 @@ def _row(
 ) -> Row:
     if not record.is_null:
         extra[VERSION] = record.write_id.hex()
+        if source_version(record):
+            extra[SOURCE_VERSION] = source_version(record)
     if counted != record.size_bytes:
         extra[COUNTED] = str(counted)
     for name in SHOWN:

@@ -53,7 +53,7 @@ class Composites:
     def __init__(self, find_container: FindContainer, find_object: FindObject) -> None:
         self._find_container = find_container
         self._find_object = find_object
-        self._known: OrderedDict[bytes, Manifest] = OrderedDict()  # by write id: they never change
+        self._known: OrderedDict[bytes, Manifest] = OrderedDict()  # by payload id
         self._known_segments = 0
 
     def open(
@@ -76,9 +76,9 @@ class Composites:
             ObjectMissingError: the object was replaced meanwhile.
             UnavailableError: too few replicas answer.
         """
-        known = self._known.get(record.write_id)
+        known = self._known.get(record.payload_id)
         if known is not None:
-            self._known.move_to_end(record.write_id)
+            self._known.move_to_end(record.payload_id)
             return known
         async with stored as payload:
             data = payload.whole
@@ -91,13 +91,13 @@ class Composites:
             manifest = Manifest.unpack(data)
         except ManifestDamagedError as error:
             raise PayloadLostError(f"{record.write_id.hex()}: {error}") from error
-        self._remember(record.write_id, manifest)
+        self._remember(record.payload_id, manifest)
         return manifest
 
-    def _remember(self, write_id: bytes, manifest: Manifest) -> None:
-        if write_id in self._known:
+    def _remember(self, payload_id: bytes, manifest: Manifest) -> None:
+        if payload_id in self._known:
             return
-        self._known[write_id] = manifest
+        self._known[payload_id] = manifest
         self._known_segments += _weight(manifest)
         while self._known_segments > SEGMENTS_KNOWN_MAX:
             _, oldest = self._known.popitem(last=False)

@@ -5,18 +5,19 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Final
 
 from atoll.invariant import invariant
 from atoll.world import World
 from storage.model.account import AccountRecord
 from storage.model.container import ContainerRecord
-from storage.model.errors import StoreError
+from storage.model.errors import ContainerNotEmptyError, StoreError, UnavailableError
 from storage.model.listing import Entry, Query
-from storage.model.object import PAYLOAD, STORED_SIZE, ObjectRecord
+from storage.model.object import NULL_VERSION, PAYLOAD, STORED_SIZE, ObjectRecord
 from storage.model.path import PathHasher
 from storage.model.policies import Policies
 from storage.model.row import Counters
-from storage.model.timestamp import HybridClock, Timestamp
+from storage.model.timestamp import ZERO, HybridClock, Timestamp
 from storage.model.version_rows import VersionEntry, VersionQuery
 from storage.placement.voters import Placement
 from storage.proxy.agreement.context import EngineContext
@@ -32,11 +33,13 @@ from storage.proxy.engine import (
     Unseal,
     Versioning,
 )
+from storage.proxy.imports import Imports
 from storage.proxy.listings.accounts import Accounts
 from storage.proxy.listings.containers import Containers
 from storage.proxy.manifest import Manifest
 from storage.proxy.objects.amendments import Amendments
 from storage.proxy.objects.deletions import Deletions
+from storage.proxy.objects.grafts import Grafts
 from storage.proxy.objects.mass_deletion import MassDeletion
 from storage.proxy.objects.objects import Objects
 from storage.proxy.objects.policy_migration import NameMigration
@@ -52,6 +55,8 @@ from storage.proxy.registers.records import assemble
 from storage.proxy.segments import Composites
 from storage.proxy.settings import EngineSettings
 
+_FIRST: Final = VersionQuery(limit=1)
+
 
 class Store:
     """The engine of one process: makes its parts, and hands each request to the right one.
@@ -60,6 +65,7 @@ class Store:
 
     Attributes:
         keys: for sealed objects. Roles that read those set them, also at each reload.
+        imports: serves the containers that are being imported. Roles that use those set it.
     """
 
     def __init__(
@@ -72,6 +78,7 @@ class Store:
         settings: EngineSettings,
     ) -> None:
         self.keys: SealKeys = NoKeys()
+        self.imports: Imports | None = None
         self.world = world
         self.clock = clock
         self.hasher = hasher
@@ -82,12 +89,13 @@ class Store:
         self.containers = Containers(records)
         self.accounts = Accounts(context, records.containers, self.containers)
         self.objects = Objects(records, self.payloads)
-        self.composites = Composites(self.containers.find, self.objects.find_with_payload)
+        self.composites = Composites(self.containers.find, self._find_segment)
         usages = Usages(context, self.containers, self.accounts)
         self.quotas = Quotas(context, Ledgers(self), usages)  # ledgers are objects of the store
         self.migration = NameMigration(records, self.payloads)
         self.deletions = Deletions(records)
-        self._puts = Puts(records, self.payloads, self.quotas, self.migration)
+        self.puts = Puts(records, self.payloads, self.quotas, self.migration)
+        self.grafts = Grafts(records)
         self._amendments = Amendments(records)
         self._mass_deletion = MassDeletion(records, self.deletions)
         self._listing_repair = ListingRepair(records)
@@ -96,6 +104,11 @@ class Store:
     def policies(self) -> Policies:
         """The storage policies of the cluster."""
         return self._placement.known
+
+    def _imports_of(self, container: ContainerRecord) -> Imports:
+        if self.imports is None:
+            raise UnavailableError(f"{container.name} is being imported; use the S3 or Swift API")
+        return self.imports
 
     # accounts
 
@@ -143,15 +156,23 @@ class Store:
         await self.containers.update(account, container, values)
 
     async def delete_container(self, account: str, container: str) -> None:
+        record = await self.containers.find(account, container)
+        is_importing = record is not None and record.is_importing
+        if record is not None and is_importing and await self.list_versions(record, _FIRST):
+            raise ContainerNotEmptyError(container)
         await self.containers.delete(account, container)
 
     async def list_objects(self, container: ContainerRecord, query: Query) -> list[Entry]:
+        if container.is_importing:
+            return await self._imports_of(container).list_objects(container, query)
         return await self.containers.entries(container, query)
 
     async def list_versions(
         self, container: ContainerRecord, query: VersionQuery
     ) -> list[VersionEntry]:
         """List versions. The marked version shows where to begin, even if it is deleted by now."""
+        if container.is_importing:
+            return await self._imports_of(container).list_versions(container, query)
         marked: bytes | None = None
         if query.version_marker:
             held = await self.trace_object(container, query.key_marker, query.version_marker)
@@ -163,6 +184,10 @@ class Store:
     async def object(
         self, container: ContainerRecord, name: str, version: bytes | None = None
     ) -> ObjectRecord | None:
+        if container.is_importing:
+            record = await self._imports_of(container).find(container, name, version)
+            is_shown = version is not None or self.records.recorder.lives(record, container)
+            return record if is_shown else None
         return await self.objects.find(container, name, version)
 
     async def trace_object(
@@ -171,12 +196,17 @@ class Store:
         return await self.objects.trace(container, name, version)
 
     async def current_version(self, container: ContainerRecord, name: str) -> ObjectRecord | None:
+        if container.is_importing:
+            return await self._imports_of(container).find(container, name, None)
         return await self.objects.find_current(container, name)
 
     async def get_object(
         self, container: ContainerRecord, name: str, version: bytes | None = None
     ) -> tuple[ObjectRecord, OpenedPayload] | None:
         """Return an object's record, and a context manager that opens its payload."""
+        if container.is_importing:
+            merged = await self.object(container, name, version)
+            return None if merged is None else (merged, self.open(container, merged))
         found = await self.objects.find_with_payload(container, name, version)
         if found is None:
             return None
@@ -204,7 +234,17 @@ class Store:
             return None
         return await self.composites.manifest(record, self._open_stored(container, record))
 
+    async def _find_segment(
+        self, container: ContainerRecord, name: str
+    ) -> tuple[ObjectRecord, OpenedPayload] | None:
+        if not container.is_importing:
+            return await self.objects.find_with_payload(container, name)
+        record = await self.object(container, name)
+        return None if record is None else (record, self._open_stored(container, record))
+
     def _open_stored(self, container: ContainerRecord, record: ObjectRecord) -> OpenedPayload:
+        if record.changed == ZERO:
+            return self._imports_of(container).open(container, record)
         name_hash = self.hasher(record.account, record.container, record.name)
         stored = self.payloads.open(record, container.policy, name_hash)
         if not container.is_moving:
@@ -226,8 +266,10 @@ class Store:
         condition: Condition | None = None,
         versioned: Versioning = Versioning.OFF,
     ) -> ObjectRecord:
+        if condition is not None and container.is_importing:
+            await self._imports_of(container).fetch(container, name, None, condition)
         new = NewObject(container, name, attributes, body, size_bytes, etag, condition, versioned)
-        return await self._puts.put(new)
+        return await self.puts.put(new)
 
     async def put_composite(
         self,
@@ -242,11 +284,13 @@ class Store:
         versioned: Versioning = Versioning.OFF,
     ) -> ObjectRecord:
         invariant(bool(manifest), "a manifest has bytes", container=container.name, name=name)
+        if condition is not None and container.is_importing:
+            await self._imports_of(container).fetch(container, name, None, condition)
         body, shown = BytesBody(manifest), Shown(size_bytes, etag)
         new = NewObject(
             container, name, attributes, body, len(manifest), None, condition, versioned, shown
         )
-        return await self._puts.put(new)
+        return await self.puts.put(new)
 
     async def amend_object(
         self,
@@ -257,6 +301,8 @@ class Store:
         *,
         bypass_governance: bool = False,
     ) -> ObjectRecord:
+        if container.is_importing:
+            await self._imports_of(container).fetch(container, name, version)
         return await change_at_home(
             self._amendments.amend,
             container,
@@ -275,6 +321,9 @@ class Store:
         versioned: Versioning = Versioning.OFF,
         marked: Mapping[str, str] | None = None,
     ) -> Deletion:
+        if container.is_importing:
+            imports = self._imports_of(container)
+            return await imports.delete_object(container, name, condition, versioned, marked)
         return await change_at_home(
             self.deletions.delete, container, name, condition, versioned=versioned, marked=marked
         )
@@ -282,7 +331,15 @@ class Store:
     async def delete_objects(
         self, container: ContainerRecord, names: Sequence[str]
     ) -> list[Deletion | StoreError]:
-        return await self._mass_deletion.delete(container, names)
+        if not container.is_importing:
+            return await self._mass_deletion.delete(container, names)
+        results: list[Deletion | StoreError] = []
+        for name in names:
+            try:
+                results.append(await self.delete_object(container, name))
+            except StoreError as error:
+                results.append(error)
+        return results
 
     async def delete_version(
         self,
@@ -293,6 +350,10 @@ class Store:
         *,
         bypass_governance: bool = False,
     ) -> ObjectRecord:
+        if container.is_importing:
+            return await self._imports_of(container).delete_version(
+                container, name, version, condition, bypass_governance
+            )
         return await change_at_home(
             self.deletions.delete_version,
             container,
@@ -306,6 +367,8 @@ class Store:
         self, container: ContainerRecord, name: str, version: bytes, write_id: bytes
     ) -> bool:
         """Delete an expired object; see `Deletions.expire`."""
+        if container.is_importing and version == NULL_VERSION:
+            await self._imports_of(container).record_deletion(container, name, version)
         return await change_at_home(self.deletions.expire, container, name, version, write_id)
 
     async def relist(

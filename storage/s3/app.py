@@ -188,7 +188,7 @@ class S3App:
         if operation.action:
             action, version = operation.action, None
             if operation.version_action != action and "versionId" in request.parameters:
-                action, version = operation.version_action, asked_version(request.parameters)
+                action, version = operation.version_action, asked_version(request)
             resource = Resource(request.container, address.bucket, address.key, version)
             await self._authorizer.authorize(request, action, resource)
         return await handler(request)

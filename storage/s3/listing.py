@@ -6,7 +6,6 @@ Source: ListObjects, ListObjectsV2 and ListObjectVersions in the Amazon S3 API R
 
 from __future__ import annotations
 
-import re
 from base64 import urlsafe_b64decode, urlsafe_b64encode
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
@@ -22,12 +21,11 @@ from atoll.aws.xml import (
 )
 from storage.model.dates import iso
 from storage.model.listing import Entry, Query
-from storage.model.object import NULL_VERSION
 from storage.model.row import STORAGE_CLASS, Row
 from storage.model.version_rows import VersionEntry, VersionQuery
 from storage.s3.access.owner import owner_content
 from storage.s3.attributes.new import STANDARD
-from storage.s3.attributes.versions import show_version
+from storage.s3.attributes.versions import parse_version_id
 from storage.s3.errors import S3Error
 from storage.s3.parameters import KEYS_MAX, Parameters
 from storage.s3.request import Request
@@ -36,7 +34,6 @@ from storage.s3.routes import Handler
 from storage.s3.services import Services
 
 _TOKEN_FORM = b"1"
-_VERSION = re.compile(r"[0-9a-f]{24}")
 
 
 def handlers(services: Services) -> Mapping[str, Handler]:
@@ -175,7 +172,7 @@ class Listings:
         """
         parameters = request.parameters
         page = read_page(parameters)
-        key_marker, version_marker = parameters.text("key-marker"), _read_marker(parameters)
+        key_marker, version_marker = parameters.text("key-marker"), _read_marker(request)
         entries: list[VersionEntry] = []
         if page.keys_max:
             query = VersionQuery(
@@ -189,7 +186,7 @@ class Listings:
             ("KeyMarker", page.show(key_marker)),
             ("VersionIdMarker", parameters.text("version-id-marker")),
             ("NextKeyMarker", None if last is None else page.show(last.name)),
-            ("NextVersionIdMarker", show_version(last.version) if last and last.version else None),
+            ("NextVersionIdMarker", last.version_id if last and last.version else None),
         )
         head = page.head(request.bucket, begin, more=more)
         owner = owner_content(request.existing.account)
@@ -229,7 +226,7 @@ def _write(entries: Sequence[Entry], page: Page, owner: Fragment | None) -> str:
 def _write_version(entry: VersionEntry, row: Row, page: Page, owner: Fragment) -> str:
     shared: tuple[tuple[str, Content], ...] = (
         ("Key", page.show(entry.name)),
-        ("VersionId", show_version(entry.version)),
+        ("VersionId", entry.version_id),
         ("IsLatest", entry.is_latest),
         ("LastModified", iso(row.created)),
     )
@@ -251,23 +248,23 @@ def _class_of(row: Row) -> str:
     return STANDARD if row.extra is None else row.extra.get(STORAGE_CLASS, STANDARD)
 
 
-def _read_marker(parameters: Parameters) -> bytes:
+def _read_marker(request: Request) -> bytes:
     """Return the version after which a listing of versions begins; empty if not given.
 
     Raises:
         S3Error: InvalidArgument, it is not a version, or the key is missing.
     """
+    parameters = request.parameters
     marker = parameters.text("version-id-marker")
     if not marker:
         return b""
     if not parameters.text("key-marker"):
         message = "A version-id marker cannot be specified without a key marker."
         raise _refuse(message, "version-id-marker", marker)
-    if marker == "null":
-        return NULL_VERSION
-    if not _VERSION.fullmatch(marker):
-        raise _refuse("Invalid version id specified", "version-id-marker", marker)
-    return bytes.fromhex(marker)
+    try:
+        return parse_version_id(marker, request.container)
+    except S3Error:
+        raise _refuse("Invalid version id specified", "version-id-marker", marker) from None
 
 
 def _write_token(name: str) -> str:

@@ -22,6 +22,7 @@ from storage.model.object import (
 )
 from storage.model.timestamp import ZERO, Timestamp
 from storage.proxy.engine import Attributes, Body, Condition, Shown, Versioning, trailer_of
+from storage.proxy.objects.grafts import Graft, Grafts
 from storage.proxy.objects.policy_migration import NameMigration
 from storage.proxy.objects.stored import StoredPayloads
 from storage.proxy.payloads.copies import Spread
@@ -38,7 +39,8 @@ _OF_ANOTHER_WRITE: Final = (FRAGMENTS, LINEAGE, PAYLOAD)
 class NewObject(NamedTuple):
     """What is to be stored; `storage.proxy.engine.Engine.put_object` describes the fields.
 
-    If the body is a manifest, `composite` has the size and ETag that readers see.
+    If the body is a manifest, `composite` has the size and ETag that readers see. An imported
+    version has a `graft` instead of a condition.
     """
 
     container: ContainerRecord
@@ -50,6 +52,7 @@ class NewObject(NamedTuple):
     condition: Condition | None
     versioned: Versioning
     composite: Shown | None = None
+    graft: Graft | None = None
 
 
 class Puts:
@@ -64,6 +67,7 @@ class Puts:
         self._payloads = payloads
         self._quotas = quotas
         self._migration = migration
+        self._grafts = Grafts(records)
 
     async def put(self, new: NewObject) -> ObjectRecord:
         """Store an object, and answer with its record once it is durable and listed."""
@@ -85,12 +89,16 @@ class Puts:
                 body = charge.meter(new.body) if is_plain else new.body
                 intake = await self._payloads.intakes.take(body, files, new.size_bytes)
                 record = _describe(new, write_id, intake)
+                if new.graft is not None:
+                    record = new.graft.apply(record)
 
                 # Decide: the devices take record and row together, if the condition still holds.
                 if intake.inline is None:
                     return await self._decide_on_files(new, target, record, judge, charge, files)
                 await keep_step()
                 await charge.confirm(record.counted_size_bytes)
+                if new.graft is not None:
+                    return await self._grafts.store(target, record, new.graft, None, intake.inline)
                 return await self._recorder.store(
                     target, record, judge, new.versioned, payload=intake.inline
                 )
@@ -124,6 +132,8 @@ class Puts:
         record.system.update(published.system)
         record = record._replace(payload_digest=published.payload_digest)
         try:
+            if new.graft is not None:
+                return await self._grafts.store(target, record, new.graft, published.locations)
             return await self._recorder.store(
                 target, record, judge, new.versioned, locations=published.locations
             )

@@ -190,7 +190,8 @@ class Recorder:
             None if cared is None else null_id(cared),
             ballot=b"" if ballot is None else ballot.timestamp,
         )
-        asks, rows = _placed(ask, target.name.voters, write.locations), _rows(target, sent, cared)
+        asks = placed(ask, target.name.voters, write.locations)
+        rows = rows_of_current(target, sent, cared)
         try:
             await self._writes.send(target, asks, rows, sent, is_fresh=has_looked)
         except HasVersionsError:
@@ -221,7 +222,7 @@ def _stamped(
     return dated(record._replace(created=timestamp, changed=timestamp), told, told)
 
 
-def _placed(
+def placed(
     ask: PutObject, voters: Sequence[int], locations: Mapping[int, Location]
 ) -> dict[int, Mutation]:
     """Return the mutation for each device, with the location of the payload there."""
@@ -239,7 +240,7 @@ def null_id(sight: Sight) -> bytes:
     return null.write_id if null is not None and null.is_visible else b""
 
 
-def _rows(target: Target, record: ObjectRecord, sight: Sight | None) -> list[PutRow]:
+def rows_of_current(target: Target, record: ObjectRecord, sight: Sight | None) -> list[PutRow]:
     """Return the rows that change with a new current version.
 
     A null version gets a row of its own if it is hidden now, and loses its row if it is replaced.

@@ -5,11 +5,11 @@ from __future__ import annotations
 import re
 
 from storage.model.container import ContainerRecord
+from storage.model.imports import foreign_write_id, source_version
 from storage.model.object import NULL_VERSION, ObjectRecord, State
 from storage.proxy.engine import Versioning
 from storage.s3.errors import Header, S3Error
 from storage.s3.marks import VERSIONING
-from storage.s3.parameters import Parameters
 from storage.s3.request import Request
 
 NULL = "null"
@@ -31,7 +31,7 @@ def is_versioned(container: ContainerRecord) -> bool:
 
 def version_id(record: ObjectRecord) -> str:
     """Return a version's id in the form for clients."""
-    return NULL if record.is_null else record.write_id.hex()
+    return NULL if record.is_null else source_version(record) or record.write_id.hex()
 
 
 def show_version(version: bytes) -> str:
@@ -54,18 +54,21 @@ def written_version(request: Request, record: ObjectRecord) -> list[Header]:
     return [] if record.is_null else version_headers(request, record)
 
 
-def asked_version(parameters: Parameters) -> bytes | None:
+def asked_version(request: Request) -> bytes | None:
     """Return the requested version, or None.
 
     Raises:
         S3Error: InvalidArgument.
     """
-    text = parameters.get("versionId")
-    return None if text is None else parse_version_id(text)
+    text = request.parameters.get("versionId")
+    return None if text is None else parse_version_id(text, request.container)
 
 
-def parse_version_id(text: str) -> bytes:
+def parse_version_id(text: str, bucket: ContainerRecord | None) -> bytes:
     """Parse a version id; return the version's write id or `NULL_VERSION`.
+
+    Args:
+        bucket: if it was imported, it also has ids in the form of its source.
 
     Raises:
         S3Error: InvalidArgument.
@@ -74,6 +77,9 @@ def parse_version_id(text: str) -> bytes:
         return NULL_VERSION
     if _VERSION_ID.fullmatch(text):
         return bytes.fromhex(text)
+    foreign = foreign_write_id(bucket, text)
+    if foreign is not None:
+        return foreign
     message = "Invalid version id specified" if text else "Version id cannot be the empty string"
     raise S3Error("InvalidArgument", message, ArgumentName="versionId", ArgumentValue=text)
 

@@ -11,7 +11,6 @@ from enum import Enum
 from typing import NamedTuple, TypeAlias
 
 from storage.model.lock import HOLD, MODE, UNTIL
-from storage.model.object import NULL_VERSION
 from storage.model.timestamp import milliseconds
 from storage.model.version_rows import VersionEntry
 from storage.s3.encryption.seal import Mode, seal_of
@@ -109,7 +108,7 @@ def row_of(
     """
     values: list[Value] = [bucket, entry.name]
     if inventory.all_versions:
-        version = "null" if entry.version == NULL_VERSION else entry.version.hex()
+        version = entry.version_id
         values += [version, entry.is_latest, entry.is_delete_marker]
     return values + [_field(field, entry, system) for field in inventory.fields]
 

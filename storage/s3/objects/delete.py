@@ -61,7 +61,7 @@ class Deletes:
 
     async def delete(self, request: Request) -> Response:
         """DeleteObject."""
-        version = asked_version(request.parameters)
+        version = asked_version(request)
         condition = delete_condition(request.headers, request.key)
         bypass = await may_bypass(self._authorizer, request, request.key)
         replica: Mapping[str, str] = {}

@@ -36,7 +36,7 @@ class Finder:
         Raises:
             S3Error: the errors of `absent` and `check_data`.
         """
-        version = asked_version(request.parameters)
+        version = asked_version(request)
         record = await self._engine.object(request.existing, request.key, version)
         if record is None:
             raise await self.absent(request, version)

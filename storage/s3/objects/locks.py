@@ -111,7 +111,7 @@ class Locks:
         Raises:
             S3Error: AccessDenied.
         """
-        version = asked_version(request.parameters)
+        version = asked_version(request)
         resource = Resource(request.container, request.bucket, request.key, version)
         await self._authorizer.authorize(request, action, resource)
 
@@ -129,7 +129,7 @@ class Locks:
             kept = {name: value for name, value in record.system.items() if name not in removed}
             return Attributes(record.content_type, record.metadata, kept | added)
 
-        version = asked_version(request.parameters)
+        version = asked_version(request)
         try:
             record = await self._engine.amend_object(
                 request.existing, request.key, change, version, bypass_governance=bypass

@@ -127,7 +127,7 @@ class MultiDelete:
                 results[number] = _told(one, request.bucket, error)
 
     async def _remove(self, request: Request, one: _Wanted) -> Deleted:
-        version = None if one.version is None else parse_version_id(one.version)
+        version = None if one.version is None else parse_version_id(one.version, request.container)
         bypass = await self._permit(request, one, version)
         condition = one.condition()
         async with self._pacer:

@@ -60,7 +60,7 @@ class Reads:
     async def read(self, request: Request) -> Response | None:
         """GetObject and HeadObject. The payload is sent from here."""
         container, key, parameters = request.existing, request.key, request.parameters
-        version = asked_version(parameters) if parameters else None
+        version = asked_version(request) if parameters else None
         for _ in range(LOOKS_MAX):
             if request.method == "HEAD":
                 alone = await self._engine.object(container, key, version)

@@ -93,7 +93,7 @@ class Sources:
             raise missing_bucket(named.bucket)
         check_owner(container, request.headers.get(_EXPECTED_OWNER))
         action = "s3:GetObject" if named.version is None else "s3:GetObjectVersion"
-        version = None if named.version is None else parse_version_id(named.version)
+        version = None if named.version is None else parse_version_id(named.version, container)
         resource = Resource(container, named.bucket, named.key, version)
         await self._authorizer.authorize(request, action, resource)
         found = await self._engine.get_object(container, named.key, version)

@@ -50,7 +50,7 @@ class Tagging:
         """PutObjectTagging. The tags are read first, because a policy may depend on them."""
         root = await read_document(request, "Tagging", self._document_bytes_max)
         request.tags = tags = parse_xml(root)
-        version = asked_version(request.parameters)
+        version = asked_version(request)
         action = "s3:PutObjectTagging" if version is None else "s3:PutObjectVersionTagging"
         resource = Resource(request.container, request.bucket, request.key, version)
         await self._authorizer.authorize(request, action, resource)
@@ -69,7 +69,7 @@ class Tagging:
                 system[TAGS] = format_stored(tags)
             return Attributes(record.content_type, record.metadata, system)
 
-        version = asked_version(request.parameters)
+        version = asked_version(request)
         try:
             return await self._engine.amend_object(request.existing, request.key, change, version)
         except ObjectMissingError:

@@ -80,7 +80,7 @@ class Acls:
             system = {name: value for name, value in record.system.items() if name != ACL}
             return Attributes(record.content_type, record.metadata, system | kept)
 
-        version = asked_version(request.parameters)
+        version = asked_version(request)
         try:
             record = await self._engine.amend_object(container, request.key, change, version)
         except ObjectMissingError:

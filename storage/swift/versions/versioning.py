@@ -7,6 +7,7 @@ from collections.abc import Mapping
 
 from storage.model.container import ContainerRecord
 from storage.model.header_text import is_true
+from storage.model.imports import foreign_write_id
 from storage.model.object import NULL_VERSION, ObjectRecord
 from storage.s3.attributes.versions import is_versioned
 from storage.s3.marks import OBJECT_LOCK, ON, VERSIONING
@@ -91,14 +92,14 @@ def asked_version(request: Request, container: ContainerRecord, *, owner: bool) 
         return None
     if text != NULL_VERSION and not is_versioned(container):
         raise SwiftError(400, "version-aware operations require that the container is versioned")
-    version = parse_version(text, "Invalid version parameter")
+    version = parse_version(container, text, "Invalid version parameter")
     if version != NULL_VERSION and not owner:
         raise SwiftError(401 if request.identity is None else 403)
     return version
 
 
-def parse_version(text: bytes, complaint: str) -> bytes:
-    """Parse the id of a version; an id that only other stores can create means a missing version.
+def parse_version(container: ContainerRecord, text: bytes, complaint: str) -> bytes:
+    """Parse the id of a version; an id in Swift's own form exists only in an imported container.
 
     Raises:
         SwiftError: 400, it is not an id.
@@ -108,7 +109,7 @@ def parse_version(text: bytes, complaint: str) -> bytes:
     if _VERSION_ID.fullmatch(text):
         return bytes.fromhex(text.decode("ascii"))
     if _OTHER_ID.fullmatch(text):
-        return _NO_VERSION
+        return foreign_write_id(container, text.decode("ascii")) or _NO_VERSION
     raise SwiftError(400, complaint)
 
 

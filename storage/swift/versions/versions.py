@@ -69,7 +69,7 @@ class Versions:
         now = b"null" if current is None else shown_id(current).encode("ascii")
         named = (
             b"X-Object-Version-Id",
-            b"null" if version == NULL_VERSION else version.hex().encode(),
+            request.parameters.raw(b"version-id"),
         )
         return page(204, named, (b"X-Object-Current-Version-Id", now))
 
@@ -90,7 +90,7 @@ class Versions:
         found = found._replace(system=endless)
         current = await self._engine.object(container, name)
         record = current
-        if current is None or shown_id(current) != version.hex():
+        if current is None or (restored(current.system) or current.version_id) != version:
             stands_in = await may_stand_in(self._engine, container, name)
             restores = version.hex() if stands_in else ""
             try:
@@ -119,7 +119,7 @@ class Versions:
         marker = parameters.raw(b"version_marker")
         if marker and not asked.marker:
             raise SwiftError(400, "version_marker param requires marker")
-        after = parse_version(marker, "invalid version_marker param") if marker else b""
+        after = parse_version(container, marker, "invalid version_marker param") if marker else b""
         if after == NULL_VERSION and not await self._engine.object(container, asked.marker, after):
             after = _NEWEST
         query = VersionQuery(asked.limit, asked.marker, after, asked.prefix, asked.delimiter)
@@ -213,7 +213,7 @@ def _shown(entry: VersionEntry, account: str) -> dict[str, object]:
     is_misdated = is_null and not entry.is_latest and MODIFIED not in (row.extra or {})
     shown = {
         "name": entry.name,
-        "version_id": "null" if is_null else entry.version.hex(),
+        "version_id": "null" if is_null else entry.version_id,
         "is_latest": entry.is_latest,
         "last_modified": iso(row.created if is_misdated else row.modified),
     }

@@ -1,0 +1,1 @@
+"""Imports buckets from other stores while clients use them; see docs/design/import.md."""
