@@ -10,6 +10,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from jinja2 import Environment, FileSystemBytecodeCache
 from playwright.sync_api import Browser
 
 from tests.dashboard.dashboard_cloud import (
@@ -20,6 +21,20 @@ from tests.dashboard.dashboard_cloud import (
 )
 from tests.dashboard.walking import Walk, chromium
 from tests.tiers import needs
+
+
+@pytest.fixture(scope="session")
+def compiled_templates(tmp_path_factory: pytest.TempPathFactory) -> FileSystemBytecodeCache:
+    return FileSystemBytecodeCache(str(tmp_path_factory.mktemp("templates")))
+
+
+@pytest.fixture(autouse=True)
+def _templates_compile_once(
+    compiled_templates: FileSystemBytecodeCache, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Each test opens a new dashboard, which would compile the same templates again."""
+    cached = partial(Environment, bytecode_cache=compiled_templates)
+    monkeypatch.setattr("dashboard.rendering.Environment", cached)
 
 
 @pytest.fixture

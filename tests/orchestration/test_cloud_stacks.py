@@ -151,6 +151,7 @@ def test_a_bucket_and_a_user_are_updated_in_place(cloud: RunningCloud) -> None:
     wait(stacks, "stack_delete_complete")
 
 
+@pytest.mark.long
 def test_a_container_by_the_command_line(cloud: RunningCloud, tmp_path: Path) -> None:
     clouds = str(IdentityFolder(cloud.folder.root).clouds)
     environment = {**os.environ, "OS_CLOUD": "atoll-demo", "OS_CLIENT_CONFIG_FILE": clouds}

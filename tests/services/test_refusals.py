@@ -99,6 +99,7 @@ class Cloud:
 async def cloud(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Cloud]:
     # No store would take the guest image.
     monkeypatch.setattr("compute.defaults.first_start.first_image", lambda: tmp_path / "no.qcow2")
+    monkeypatch.setattr("volume.service.tables.START_S", 0)  # no host will report
     real = real_world()
     clock = TurnableClock(real.clock)
     world = replace(real, clock=clock)
