@@ -21,13 +21,14 @@ class Order(NamedTuple):
     devices: Sequence[Mapping[str, Any]]
     seed: int
     now_hours: float
+    overload: float = 0.0
 
 
 def build(order: Order) -> bytes:
     """Return the file of a new ring; raises as `Builder`."""
     from ring.builder import Builder
 
-    builder = Builder(order.power, order.replicas, lineage=order.lineage)
+    builder = Builder(order.power, order.replicas, overload=order.overload, lineage=order.lineage)
     for device in order.devices:
         builder.add_device(**device)
     builder.rebalance(order.seed, order.now_hours)

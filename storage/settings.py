@@ -74,6 +74,12 @@ class StorageSettings:
         low=0,
         high=30 * 86400,
     )
+    reweight_interval_s: float = setting(
+        600.0,
+        "How often the weight of a nearly full device is lowered by a quarter; 0 for never.",
+        low=0,
+        high=30 * 86400,
+    )
     device_patience_s: float = setting(
         2.0,
         "How long a write that could be acknowledged waits for slower devices to take the payload.",

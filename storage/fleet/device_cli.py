@@ -67,9 +67,7 @@ def list_devices(data: Path, as_json: bool) -> None:
 @click.option(
     "--weight",
     type=float,
-    default=100.0,
-    show_default=True,
-    help="Share of the data, relative to other devices.",
+    help="Fixed share of the data, relative to other devices; by default it follows the size.",
 )
 @click.option(
     "--region", type=int, help="Failure region; by default that of the node's other devices."
@@ -86,7 +84,7 @@ def list_devices(data: Path, as_json: bool) -> None:
 @json_option
 def add(
     data: Path,
-    weight: float,
+    weight: float | None,
     region: int | None,
     zone: int | None,
     device_class: str | None,
@@ -99,11 +97,17 @@ def add(
     First mount its disk at the folder below DIR/devices that --preview names.
     """
     from storage.data_folder import StorageFolder
-    from storage.fleet.devices import Place, add_device, prepare_device
+    from storage.fleet.devices import Place, add_device, ask_spaces, prepare_device
 
     async def work(running: Running) -> None:
-        location = Place(weight=weight, region=region, zone=zone, device_class=device_class)
-        number, change = add_device(running, location)
+        location = Place(
+            weight=1.0 if weight is None else weight,
+            region=region,
+            zone=zone,
+            device_class=device_class,
+        )
+        spaces = await ask_spaces(running) if weight is None else None
+        number, change = add_device(running, location, spaces)
         path = StorageFolder(running.data).device(number)
 
         def prepare() -> None:
@@ -178,23 +182,24 @@ def replace(
 @device_group.command()
 @data_option
 @_device_argument
-@click.argument("weight", type=float)
+@click.argument("weight", type=float, required=False)
 @preview_option
 @timeout_option
 @json_option
 def weight(
-    data: Path, device: int, weight: float, preview: bool, timeout_s: float, as_json: bool
+    data: Path, device: int, weight: float | None, preview: bool, timeout_s: float, as_json: bool
 ) -> None:
-    """Change the share of the data that DEVICE holds, relative to other devices."""
-    from storage.fleet.devices import Change
-    from storage.node.planning import known_device
+    """Change the share of the data that DEVICE holds, relative to other devices.
+
+    Without WEIGHT, it follows the size of the device.
+    """
+    from storage.fleet.devices import change_weight
 
     async def work(running: Running) -> None:
-        known_device(running.node.follower.rings, device)
-        change = Change(running, lambda builder: builder.set_weight(device, weight))
+        value, change = await change_weight(running, device, weight)
         await carry_out(change, {"device": device}, preview, as_json)
         if not preview:
-            _say(as_json, f"device {device} has weight {weight:g}")
+            _say(as_json, f"device {device} has weight {value:g}")
 
     _run(data, work, timeout_s)
 

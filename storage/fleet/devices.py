@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 
 import trio
@@ -16,6 +16,7 @@ from ring.builder import Builder
 from storage.data_folder import StorageFolder
 from storage.device.folder import DeviceFolder
 from storage.device.sizes import RANGES_MAX, payload_bytes
+from storage.device.space import DeviceSpace, measure_new_folder
 from storage.model.policies import Policies
 from storage.model.sums import RANGE_BITS
 from storage.node.change import next_step
@@ -32,13 +33,14 @@ from storage.node.planning import (
     plan_replacement,
 )
 from storage.node.policy_changes import check_upgraded, with_policies
-from storage.node.report import Ask, Report, ask_nodes, ask_supervisor, facts_of_all
+from storage.node.report import Ask, Report, ask_nodes, ask_supervisor, facts_of_all, spaces_of
 from storage.node.running import Running
 from storage.placement.device_classes import detect_class, meta_with
 from storage.placement.node_file import rpc_address
-from storage.placement.rings import Rings
+from storage.placement.rings import ACCOUNTS, Rings
 from storage.placement.rings_file import Stage
 from storage.placement.voters import Placement
+from storage.placement.weights import Weight, set_weights, size_weights
 from storage.proxy.agreement.quorum import majority
 from storage.rpc.errors import RpcError
 from storage.settings import StorageSettings
@@ -229,8 +231,13 @@ class Place:
     device_class: str | None = None
 
 
-def add_device(running: Running, place: Place) -> tuple[int, Change]:
+def add_device(
+    running: Running, place: Place, spaces: Mapping[int, DeviceSpace] | None = None
+) -> tuple[int, Change]:
     """Plan a new device of this node; return its number and the change. Creates no folder yet.
+
+    Args:
+        spaces: those of all devices, if the weight is to follow the size instead of `place`.
 
     Raises:
         RingInputError: the device cannot be added.
@@ -245,11 +252,43 @@ def add_device(running: Running, place: Place) -> tuple[int, Change]:
     if place.device_class is None:
         detected = detect_class(StorageFolder(running.data).device(number))
         place = replace(place, device_class=detected)
+    weights: dict[int, Weight] = {}
+    if spaces is not None:
+        space = measure_new_folder(running.world, StorageFolder(running.data).device(number))
+        devices = node.follower.rings.by_name[ACCOUNTS].devices
+        weights = size_weights(devices, {**spaces, number: space}, [number])
 
     def edit(builder: Builder) -> None:
         add_like(builder, sibling, number, place)
+        set_weights(builder, weights)
 
     return number, Change(running, edit)
+
+
+async def ask_spaces(running: Running) -> dict[int, DeviceSpace]:
+    """Return the space of each device that reports it."""
+    node, ask = running.node, ask_supervisor(running.world, DataFolder(running.data))
+    return spaces_of(
+        (await ask_nodes(node.identity, node.follower.rings, node.peers, ask)).values()
+    )
+
+
+async def change_weight(running: Running, number: int, value: float | None) -> tuple[float, Change]:
+    """Plan a fixed weight for a device, or with None one that follows its size; return it, too.
+
+    Raises:
+        RingInputError: there is no such device, or the weight is out of range.
+        OperatorError: the size of the device is not known.
+    """
+    rings = running.node.follower.rings
+    known_device(rings, number)
+    if value is not None:
+        weights = {number: Weight(value)}
+    elif number in (spaces := await ask_spaces(running)):
+        weights = size_weights(rings.by_name[ACCOUNTS].devices, spaces, [number])
+    else:
+        raise OperatorError(f"device {number} does not report its size; give a weight")
+    return weights[number].value, Change(running, lambda builder: set_weights(builder, weights))
 
 
 def add_like(builder: Builder, sibling: Device, number: int, place: Place) -> None:

@@ -76,6 +76,8 @@ def check_fleet(fleet: Mapping[str, Any], clock_drift_s_max: float) -> Iterator[
             yield _warning("paused", f"{name} has paused duties: {', '.join(paused)}")
     for device in fleet["devices"]:
         yield from _check_device(device)
+    if obstacle := fleet.get("weights_obstacle"):
+        yield _warning("weights", obstacle)
 
 
 def _check_device(device: Mapping[str, Any]) -> Iterator[Reason]:

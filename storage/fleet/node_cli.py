@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
+from dataclasses import replace
 from pathlib import Path
 
 import click
@@ -157,7 +158,7 @@ def node_group() -> None:
 @_classes_option
 @_zone_option
 @click.option(
-    "--weight", type=float, default=100.0, show_default=True, help="Weight of each device."
+    "--weight", type=float, help="Fixed weight of each device; by default it follows the size."
 )
 def join(
     seed: str,
@@ -168,7 +169,7 @@ def join(
     devices: int,
     classes: tuple[str, ...],
     zone: int,
-    weight: float,
+    weight: float | None,
 ) -> None:
     """Create a node in DIR that joins the cluster of the node at HOST:PORT."""
     import trio
@@ -176,6 +177,7 @@ def join(
     from atoll.node_tls import NodesSettings
     from atoll.world import real_world
     from storage.data_folder import StorageFolder
+    from storage.device.space import measure_new_folder
     from storage.node.founding import NewNode, read_token, refuse_used_folder, settle_in
     from storage.node.joining import ask_to_join
     from storage.node.running import keep_quiet, read_config
@@ -188,11 +190,11 @@ def join(
     cluster = read_token(token)
     config = read_config(folder.root)
     classes = choose_classes(classes or config[DeviceSettings].classes, [folder.devices] * devices)
-    node = NewNode(
-        address=address, listen=listen, devices=devices, zone=zone, weight=weight, classes=classes
-    )
+    node = NewNode(address=address, listen=listen, devices=devices, zone=zone, classes=classes)
+    space = measure_new_folder(world, folder.root) if weight is None else None
+    node = node if weight is None else replace(node, weight=weight)
     tls = config[NodesSettings].client(world.clock)
-    identity, welcome = trio.run(ask_to_join, world, cluster, seed, node, click.echo, tls)
+    identity, welcome = trio.run(ask_to_join, world, cluster, seed, node, click.echo, tls, space)
     rings, users, numbers = welcome.rings, welcome.users, welcome.devices
     settle_in(world, folder, config, cluster, identity, rings, users, numbers)
     click.echo(f"node {identity.number} has joined; its devices are filled once it runs")

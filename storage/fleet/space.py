@@ -1,29 +1,14 @@
-"""The space of all devices, from the reports of their nodes. Pure."""
+"""Checks that the devices which receive data in a change of the rings have space for it. Pure."""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 
 from storage.device.space import DeviceSpace
-from storage.node.report import Report
+from storage.node.report import spaces_of
 
-
-def spaces_of(reports: Iterable[Report | None]) -> dict[int, DeviceSpace]:
-    """Return the space of each running device that reports it."""
-    roles = (one for report in reports if report is not None for one in report["roles"])
-    disks = (one["status"] for one in roles if one["role"] == "disk" and one["phase"] == "running")
-    return {int(one["device"]): space_in(one) for one in disks if one.get("total_bytes")}
-
-
-def space_in(status: Report) -> DeviceSpace:
-    """Return the space in the status of a disk process, which may be of an older version."""
-    return DeviceSpace(
-        status.get("file_system") or f"device {status.get('device')}",
-        status.get("total_bytes", 0),
-        status.get("free_bytes", 0),
-        status.get("floor_bytes", 0),
-    )
+__all__ = ["find_overfull", "spaces_of"]
 
 
 def find_overfull(incoming: Mapping[int, int], spaces: Mapping[int, DeviceSpace]) -> str:

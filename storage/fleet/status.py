@@ -7,9 +7,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from atoll.status import progress_text
-from storage.fleet.space import space_in
 from storage.model.policies import Policies
-from storage.node.report import Report
+from storage.node.report import Report, space_in
 from storage.placement.device_classes import class_of
 from storage.placement.node_file import rpc_address
 from storage.placement.rings import Rings
@@ -41,6 +40,9 @@ def fleet_status(
         "rings": _rings(rings, reports),
         "nodes": [_node(at, one, clocks.get(at)) for at, one in sorted(reports.items())],
         "devices": devices,
+        "weights_obstacle": max(
+            _keeper(one).get("weights_obstacle", "") for one in reports.values()
+        ),
         "under_replicated": worst.get("short"),
         "durability": worst,
         "outbox": sum(one["outbox"] for one in devices),
@@ -178,6 +180,7 @@ def fleet_lines(fleet: Mapping[str, Any]) -> list[str]:
             ],
         ),
         *device_lines(fleet),
+        *filter(None, [fleet.get("weights_obstacle")]),
         *(
             f"{one['address'] or 'keeper'}: {duty} {progress_text(facts)}"
             for one in fleet["nodes"]

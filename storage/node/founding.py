@@ -14,7 +14,7 @@ from storage.data_folder import StorageFolder
 from storage.device.folder import DeviceFolder
 from storage.model.policies import first_policies, write_policies
 from storage.placement.device_classes import admits, shortage
-from storage.placement.first_rings import RingPlace, make_ring
+from storage.placement.first_rings import RingPlace, make_ring, weigh
 from storage.placement.node_file import NodeIdentity, write_node
 from storage.placement.rings import ACCOUNTS, CONTAINERS, read_rings, write_rings
 from storage.placement.rings_file import RingsFile
@@ -28,6 +28,7 @@ class NewNode:
         address: "host:port" at which the other nodes reach it; never changes.
         listen: "host:port" of its front doors.
         devices: how many devices it has.
+        weight: of each device, unless the node reports its space when it joins.
         region: the region it is in.
         zone: its zone in the region; 0 gives it a zone of its own.
         classes: the class of each device; empty if none is known.
@@ -91,6 +92,7 @@ def found_cluster(
     format_devices(world, folder, config, cluster, list(numbers))
     zone = node.zone or 1
     places = [RingPlace(one, zone, node.front, node.address, node.class_of(one)) for one in numbers]
+    places = weigh(world, places, [folder.device(one) for one in numbers])
     write_policies(world.disk, folder.rings, wanted)
     by_ring = {one.ring_name: one for one in wanted.all}
     for name, width in widths.items():

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import asdict, replace
 from typing import Any, NamedTuple
 
+import msgpack
 import trio
 
 from atoll.cluster import Cluster
@@ -14,13 +15,15 @@ from atoll.errors import OperatorError
 from atoll.world import World
 from atoll.world.tls import TlsContext
 from ring import RingInputError
+from storage.device.space import DeviceSpace
 from storage.node.decisions import Decisions
 from storage.node.founding import NewNode
 from storage.placement.device_classes import meta_with
 from storage.placement.epochs import Epochs
 from storage.placement.node_file import NODES_MAX, NodeIdentity, rpc_address
-from storage.placement.rings import Rings
+from storage.placement.rings import ACCOUNTS, Rings
 from storage.placement.rings_file import RingsFile
+from storage.placement.weights import set_weights, size_weights
 from storage.proxy.engine import Engine
 from storage.rpc.errors import CallRefusedError, PeerRefusedError, RpcError
 from storage.rpc.handshake import Identity
@@ -29,7 +32,11 @@ from storage.rpc.peer import Peer
 from storage.rpc.settings import RpcSettings
 
 JOIN = "join"
-"""The method that adds a node to the cluster."""
+"""The method that adds a node to the cluster.
+
+If the weights of its devices are to follow their size, the data of the call is the msgpack of their
+`DeviceSpace`. Older nodes ignore that, and use the weight in the arguments.
+"""
 JOIN_DEADLINE_S = 60.0
 PATIENCE_S = 900.0
 RETRY_S = 2.0
@@ -56,9 +63,20 @@ class Welcome(NamedTuple):
 
 
 async def take_in(
-    world: World, engine: Engine, epochs: Epochs, rings: Rings, cluster_id: str, node: NewNode
+    world: World,
+    engine: Engine,
+    epochs: Epochs,
+    rings: Rings,
+    cluster_id: str,
+    node: NewNode,
+    space: DeviceSpace | None,
+    spaces: Mapping[int, DeviceSpace],
 ) -> tuple[int, list[int], RingsFile]:
     """Add a node's devices to the rings; a node that is in them already gets the same answer again.
+
+    Args:
+        space: that of its devices, if their weights are to follow their size.
+        spaces: those of the devices in the rings.
 
     Raises:
         RingInputError: the rings cannot take them now.
@@ -75,10 +93,15 @@ async def take_in(
     first = await world.threads.run(next_number, rings)
     devices = list(range(first, first + node.devices))
     place = replace(node, zone=node.zone or number + 1)
+    spaces = {**spaces, **dict.fromkeys(devices, space)} if space else {}
+    weights = (
+        size_weights(rings.by_name[ACCOUNTS].devices, spaces, devices) if space and devices else {}
+    )
 
     def edit(builder: Any) -> None:
         for index, device in enumerate(devices):
             _add(builder, device, place, node.class_of(index))
+        set_weights(builder, weights)
 
     now_hours = world.clock.wall_ns() / NS_PER_HOUR
     plan = await world.threads.run(plan_change, rings, cluster_id, edit, now_hours)
@@ -125,6 +148,21 @@ def parse_node(value: Any) -> NewNode:
     return node
 
 
+def parse_space(data: bytes) -> DeviceSpace | None:
+    """Return the space that a joining node reports, if any.
+
+    Raises:
+        CallRefusedError: it is malformed.
+    """
+    if not data:
+        return None
+    try:
+        file_system, total_bytes, free_bytes, *_ = msgpack.unpackb(data)
+        return DeviceSpace(str(file_system), max(0, int(total_bytes)), int(free_bytes))
+    except (TypeError, ValueError, OverflowError) as error:
+        raise CallRefusedError(f"the space of the node is malformed: {error}") from error
+
+
 async def ask_to_join(
     world: World,
     cluster: Cluster,
@@ -132,6 +170,7 @@ async def ask_to_join(
     node: NewNode,
     tell: Callable[[str], None],
     tls: TlsContext | None = None,
+    space: DeviceSpace | None = None,
 ) -> tuple[NodeIdentity, Welcome]:
     """Ask a node to accept this one into its cluster, and wait while its rings are changing.
 
@@ -144,13 +183,14 @@ async def ask_to_join(
     identity = Identity(lambda: hello, handshake_key(bytes.fromhex(cluster.token_secret)))
     peer = Peer(world, identity, seed, RpcSettings(), tls=tls)
     found: list[Welcome] = []
+    data = msgpack.packb(space) if space else b""
     failure, told, request = "", "", asdict(node)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(peer.run)
         with trio.move_on_after(PATIENCE_S):
             while not found and not failure:
                 try:
-                    reply = await peer.call(JOIN, (request,), JOIN_DEADLINE_S)
+                    reply = await peer.call(JOIN, (request,), JOIN_DEADLINE_S, data)
                     number, devices, users = reply.value
                     rings = RingsFile.load(bytes(reply.data))
                     found.append(Welcome(number, devices, rings, users))

@@ -30,10 +30,10 @@ from storage.model.path import PathHasher
 from storage.model.timestamp import ZERO, HybridClock, process_id
 from storage.node.clock_watch import ClockWatch
 from storage.node.following import RingFollower
-from storage.node.joining import JOIN, parse_node, take_in
+from storage.node.joining import JOIN, parse_node, parse_space, take_in
 from storage.node.local_devices import LocalDevice, LocalDevices
 from storage.node.peers import LOOK_INTERVAL_S, REPORT, RINGS, SIZES, STANDING, VOLUME_PORT, Peers
-from storage.node.report import Ask
+from storage.node.report import Ask, ask_nodes, spaces_of
 from storage.placement.epochs import Epochs
 from storage.placement.node_file import NodeIdentity, read_node
 from storage.placement.rings import read_rings
@@ -287,14 +287,22 @@ def node_handlers(node: Node, world: World, ask: Ask) -> dict[str, Handler]:
         with devices[number].index.snapshot() as snapshot:
             return Reply([payload_bytes(snapshot, policy, one) for one in ranges])
 
-    async def join(_: Session, arguments: tuple[Any, ...], __: bytes | memoryview) -> Reply:
+    async def join(_: Session, arguments: tuple[Any, ...], data: bytes | memoryview) -> Reply:
         newcomer, rings = parse_node(arguments[0]), node.follower.rings
-        cluster_id = node.cluster.cluster_id
+        cluster_id, space = node.cluster.cluster_id, parse_space(bytes(data))
         try:
+            reports = await ask_nodes(node.identity, rings, node.peers, ask) if space else {}
             number, devices, file = await take_in(
-                world, node.store, node.epochs, rings, cluster_id, newcomer
+                world,
+                node.store,
+                node.epochs,
+                rings,
+                cluster_id,
+                newcomer,
+                space,
+                spaces_of(reports.values()),
             )
-        except (RingInputError, StoreError) as error:
+        except (RingInputError, StoreError, ConnectionError, trio.TooSlowError) as error:
             raise CallRefusedError(str(error)) from error
         users = read_file(world.disk, node.folder.users, USERS_SIZE_BYTES_MAX)
         return Reply((number, devices, users), file.dump())

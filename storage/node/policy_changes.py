@@ -32,7 +32,9 @@ def with_policies(rings: Rings, policies: Policies, lineage: str, now_hours: flo
 
 def _first_ring(rings: Rings, policy: Policy, lineage: str, now_hours: float) -> bytes:
     model = rings.by_name[ACCOUNTS]
-    builder = Builder(model.power, policy.width, lineage=lineage)
+    builder = Builder(
+        model.power, policy.width, overload=Builder.load(model.data).overload, lineage=lineage
+    )
     devices = [one for one in model.devices if one is not None and not one.leaving]
     for one in devices:
         builder.add_device(

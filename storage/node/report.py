@@ -11,6 +11,7 @@ from atoll.data_folder import DataFolder
 from atoll.log import get_logger
 from atoll.supervisor.answer import ask
 from atoll.world import World
+from storage.device.space import DeviceSpace
 from storage.node.change import NodeFacts
 from storage.node.peers import REPORT, Peers
 from storage.placement.node_file import NodeIdentity, rpc_address
@@ -104,6 +105,23 @@ def facts_of(report: Report) -> NodeFacts:
             if "device" in one
         },
         swept=int(_first(keepers, "swept", 0)),
+    )
+
+
+def spaces_of(reports: Iterable[Report | None]) -> dict[int, DeviceSpace]:
+    """Return the space of each running device that reports it."""
+    roles = (one for report in reports if report is not None for one in report["roles"])
+    disks = (one["status"] for one in roles if one["role"] == "disk" and one["phase"] == "running")
+    return {int(one["device"]): space_in(one) for one in disks if one.get("total_bytes")}
+
+
+def space_in(status: Report) -> DeviceSpace:
+    """Return the space in the status of a disk process, which may be of an older version."""
+    return DeviceSpace(
+        status.get("file_system") or f"device {status.get('device')}",
+        status.get("total_bytes", 0),
+        status.get("free_bytes", 0),
+        status.get("floor_bytes", 0),
     )
 
 

@@ -12,10 +12,12 @@ from atoll.errors import RefusedError
 from atoll.world import Disk, World
 from ring.orders import Order, build, build_apart
 from storage.data_folder import StorageFolder
+from storage.device.space import measure_new_folder
 from storage.model.policies import Policies, Policy, first_policies, write_policies
 from storage.placement.device_classes import admits, meta_with, shortage
 from storage.placement.rings import ACCOUNTS, CONTAINERS, ring_path
 from storage.placement.rings_file import FILE_NAME
+from storage.placement.weights import FIRST_WEIGHT, OVERLOAD, Weight, size_weights
 
 RING_POWER = 12
 RING_SEED = 1
@@ -39,6 +41,15 @@ class RingPlace(NamedTuple):
     listen: str = "127.0.0.1:6200"
     rpc: str = ""
     device_class: str = ""
+    weight: Weight = Weight(FIRST_WEIGHT)
+
+
+def weigh(world: World, places: Sequence[RingPlace], folders: Sequence[Path]) -> list[RingPlace]:
+    """Return new devices with weights that follow their sizes, given the folder of each."""
+    pairs = zip(places, folders, strict=True)
+    spaces = {place.number: measure_new_folder(world, folder) for place, folder in pairs}
+    weights = size_weights((), spaces, spaces.keys())
+    return [one._replace(weight=weights[one.number]) for one in places]
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,20 +159,21 @@ def _order(
 ) -> Order:
     lineage, now_hours = world.random.randbytes(16).hex(), world.clock.wall_ns() / 3.6e12
     devices = [_device(place, policy) for place in places]
-    return Order(RING_POWER, replicas, lineage, devices, RING_SEED, now_hours)
+    return Order(RING_POWER, replicas, lineage, devices, RING_SEED, now_hours, OVERLOAD)
 
 
 def _device(place: RingPlace, policy: Policy | None) -> dict[str, object]:
     host, _, port = place.listen.rpartition(":")
     rpc_host, _, rpc_port = place.rpc.rpartition(":")
+    is_admitted = policy is None or admits(policy, place.device_class)
     return {
         "region": 1,
         "zone": place.zone,
         "node": host,
         "port": int(port),
         "device": f"d{place.number}",
-        "weight": 100.0 if policy is None or admits(policy, place.device_class) else 0.0,
-        "meta": meta_with(place.device_class),
+        "weight": place.weight.value if is_admitted else 0.0,
+        "meta": place.weight.meta(meta_with(place.device_class)),
         "replication_node": rpc_host or None,
         "replication_port": int(rpc_port) if rpc_port else None,
     }

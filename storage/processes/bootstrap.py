@@ -27,6 +27,7 @@ from storage.placement.first_rings import (
     is_complete,
     make_rings,
     plan,
+    weigh,
 )
 from storage.placement.node_file import NodeIdentity, read_node
 from storage.placement.rings import Rings, read_rings
@@ -98,7 +99,8 @@ def _make_store(config: Config, folder: StorageFolder, world: World) -> None:
         if device.read() is None:
             device.format(world, cluster.cluster_id, number, settings.map_size_bytes)
     places = [RingPlace(number, device_class=one) for number, one in enumerate(classes)]
-    make_rings(folder, world, places, new)
+    folders = [folder.device(one.number) for one in places]
+    make_rings(folder, world, weigh(world, places, folders), new)
 
 
 def check_request(config: Config, data: Path, rings: Rings, *, nodes: int = 1) -> None:

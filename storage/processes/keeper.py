@@ -19,6 +19,7 @@ from storage.duties.duty import Duties
 from storage.fleet.container_mover import ContainerMover
 from storage.fleet.fence import Fence
 from storage.fleet.mover import Mover
+from storage.fleet.reweighting import Reweighting
 from storage.ledger.ledger import Ledger
 from storage.metrics import KEEPER_ACTIONS
 from storage.model.errors import StoreError
@@ -106,6 +107,7 @@ async def _work(context: RoleContext, changed: trio.Event) -> None:
             for name, work in keeper.works():
                 nursery.start_soon(keeper.duties[name].run, work)
             nursery.start_soon(keeper.move_rings)
+            nursery.start_soon(keeper.duties["mover"].run, keeper.reweighting.run)
             nursery.start_soon(keeper.remember)
             for end in (context.stopping, node.local.changed, changed):
                 nursery.start_soon(_cancel_after, end, nursery.cancel_scope)
@@ -152,6 +154,9 @@ class Keeper:
         self._reconstruction: ReconstructionDuty | None = None
         self._ask = ask_supervisor(context.world, DataFolder(context.data))
         self._mover = Mover(context.world, node, StorageFolder(context.data).rings, self._ask)
+        self.reweighting = Reweighting(
+            context.world, node, self._ask, self._settings.reweight_interval_s
+        )
         self._delivery: Delivery | None = None
         self._replicator = Replicator(context.world, node.store, self._s3_settings, self._count)
         realms = Realms.load(context.config[SwiftSettings].sync_realms_file)
@@ -169,6 +174,8 @@ class Keeper:
             rings["swept"] = self._reconstruction.swept
         if self._mover.waiting:
             rings["rings_wait"] = self._mover.waiting
+        if self.reweighting.obstacle:
+            rings["weights_obstacle"] = self.reweighting.obstacle
         waiting = {} if self._delivery is None else self._delivery.status()
         return {
             **actions,

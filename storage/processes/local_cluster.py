@@ -39,6 +39,7 @@ from storage.placement.first_rings import (
     is_complete,
     make_rings,
     plan,
+    weigh,
 )
 from storage.placement.node_file import NodeIdentity, read_node, rpc_address, write_node
 from storage.placement.rings import Rings, check_successor, read_rings, write_rings
@@ -137,7 +138,9 @@ def _make_rings(
         for index, node in enumerate(nodes)
         for number in range(index * count, (index + 1) * count)
     ]
-    make_rings(folder, world, places, new)
+    roots = [StorageFolder(DataFolder(folder.root).node(one).root) for one in range(len(nodes))]
+    folders = [roots[one.number // count].device(one.number) for one in places]
+    make_rings(folder, world, weigh(world, places, folders), new)
 
 
 def _prepare_node(config: Config, data: Path, world: World, index: int) -> None:

@@ -12,8 +12,9 @@ from atoll.world.memory_disk import MemoryDisk
 from atoll.world.simulated import simulated_world
 from storage.device.payload import PayloadFolder
 from storage.device.space import DeviceSpace, floor_bytes
-from storage.fleet.space import find_overfull, spaces_of
+from storage.fleet.space import find_overfull
 from storage.model.reserved import RINGS, SYSTEM_ACCOUNT, VOLUME_SEGMENTS
+from storage.node.report import spaces_of
 from storage.replica.local_files import LocalUpload
 
 KIB, GIB = 2**10, 2**30
