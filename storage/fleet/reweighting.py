@@ -44,6 +44,8 @@ if TYPE_CHECKING:  # they need numpy, which a keeper loads only when it plans a 
     from storage.node.planning import Plan
 
 INTERVAL_S = 10.0
+CHANGE_INTERVAL_S = 1.0
+"""While rings change: a new device should have the right weight before it is filled."""
 RETRY_S = 60.0
 """After a change was found to be impossible."""
 RELIEF_FACTORS = (0.75, 0.5, 0.25)
@@ -127,7 +129,8 @@ class Reweighting:
     async def run(self) -> None:
         """Reconcile until cancelled."""
         while True:
-            await rest(INTERVAL_S)
+            is_changing = self._node.follower.rings.file.stage is not Stage.REST
+            await rest(CHANGE_INTERVAL_S if is_changing else INTERVAL_S)
             try:
                 await self.run_once()
             except _TRANSIENT as error:

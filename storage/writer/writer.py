@@ -19,7 +19,7 @@ import storage.object.stretch
 from atoll.world import Clock, DiskError, DiskFullError, wall_ms
 from storage.device.events import append_event, remove_events, withdraw_event
 from storage.device.payload import PayloadFolder
-from storage.device.space import RESERVE_FILE, may_use_reserve
+from storage.device.space import HEADROOM_RATIO_MAX, RESERVE_FILE, may_use_reserve
 from storage.device.transaction import Decision, Transaction
 from storage.model.due import DueKind
 from storage.model.index import Index, IndexCorruptedError, IndexFailedError, IndexFullError
@@ -300,8 +300,10 @@ class Writer:
         """Create the reserve file again once there is room for it. Blocks."""
         room = self._room_bytes()
         missing = RESERVE_FILE not in self._payloads.disk.entries(self._reserve.parent)
-        if missing and room > 2 * self._reserve_bytes:
+        total_bytes = self._payloads.disk.total_bytes(self._payloads.root)
+        size_bytes = min(self._reserve_bytes, int(total_bytes * HEADROOM_RATIO_MAX))
+        if missing and room > max(self._reserve_bytes, self._floor_bytes) + size_bytes:
             try:
-                self._payloads.disk.replace(self._reserve, bytes(self._reserve_bytes))
+                self._payloads.disk.replace(self._reserve, bytes(size_bytes))
             except DiskError:
                 self._payloads.disk.unlink(self._reserve)

@@ -3,15 +3,16 @@
 import os
 import random
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
-from tests.cloud.running_cloud import RunningCloud
+from tests.cloud.running_cloud import RunningCloud, wait_for
 from tests.cloud.stopped_device import stopped_device
 from tests.cloud.swift_client import SwiftClient
+from tests.cloud.volume_commands import qemu_io, run, volume
 
 pytestmark = pytest.mark.slow
 
@@ -178,3 +179,34 @@ def test_a_full_index_takes_deletions(cloud: RunningCloud) -> None:
         check(client, stored)
     assert cloud.stop() == 0
     check_at_rest(cloud)
+
+
+@pytest.mark.long
+@pytest.mark.sandbox
+def test_a_trim_gives_space_back_to_objects(cloud: RunningCloud) -> None:
+    cloud.folder.root.mkdir()
+    subprocess.run(
+        ["mount", "-t", "tmpfs", "-o", "size=640m", "tmpfs", cloud.folder.root], check=True
+    )
+    cloud.start("--workers", "1", "--services", "storage")
+    for name in ("trimmed", "deleted"):
+        volume(cloud, "create", name, "--size", "100M")
+        uri = volume(cloud, "attach", name)["uri"]
+        qemu_io(uri, "write -P 7 0 100M")
+        volume(cloud, "detach", name)
+    wait_for(lambda: not volume(cloud, "quota")["open_bytes"], 60)
+    uri = volume(cloud, "attach", "trimmed")["uri"]
+    with SwiftClient(cloud) as client:
+        client.put("/c")
+
+        def fill_then_free(stem: str, free: Callable[[], object]) -> None:
+            put_until_full(client, stem, 4 * MIB)
+            assert volume(cloud, "quota")["free_bytes"] == 0
+            assert cloud.fleet()["devices"][0]["is_nearly_full"]
+            free()
+            wait_for(lambda: client.put(f"/c/{stem}", bytes(64 * MIB)).status == STORED, 30)
+
+        trim = ("qemu-io", "-f", "raw", "-d", "unmap", "-c", "discard 1M 99M", uri)
+        fill_then_free("first", lambda: run(*trim))
+        fill_then_free("second", lambda: volume(cloud, "delete", "deleted"))
+    qemu_io(uri, "read -P 7 0 1M", "read -P 0 1M 99M")
