@@ -17,6 +17,7 @@ from storage.volume.errors import UnreachableError, error_named
 from storage.volume.model import (
     DEFAULT_POOL,
     AttachmentInfo,
+    Finding,
     Limits,
     Mode,
     Origin,
@@ -183,6 +184,12 @@ class VolumeClient:
     async def room(self) -> Room:
         """Return how much is used and free."""
         return Room(**await self._ask("room"))
+
+    async def salvage(self, device: int) -> list[Finding]:
+        """Salvage the volumes of all pools whose damaged logs have a copy on a device."""
+        return [
+            Finding(**one) for one in await self._ask("salvage", WALK_DEADLINE_S, device=device)
+        ]
 
     async def set_quota(self, size_bytes: int) -> None:
         """Limit the sum of the sizes of the pool's volumes; 0 for no limit."""

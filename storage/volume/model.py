@@ -121,6 +121,20 @@ class Usage:
 
 
 @dataclass(frozen=True, slots=True)
+class Finding:
+    """One result of salvaging a volume.
+
+    Attributes:
+        kind: "repaired", "lost", or "failed" if the volume could not be checked or salvaged.
+        volume: "POOL/NAME".
+    """
+
+    kind: str
+    volume: str
+    message: str
+
+
+@dataclass(frozen=True, slots=True)
 class Room:
     """The room of a pool.
 

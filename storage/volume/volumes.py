@@ -41,7 +41,7 @@ from storage.volume.errors import (
 from storage.volume.front.owner import Owner
 from storage.volume.front.routing import Route
 from storage.volume.front.service import OwnerService
-from storage.volume.model import NAME, Limits, Mode, Origin, Room, Usage
+from storage.volume.model import NAME, Finding, Limits, Mode, Origin, Room, Usage
 from storage.volume.segments.base import ROOT, segments_of
 from storage.volume.segments.cleaning import Cleaner
 from storage.volume.segments.copies import Copies
@@ -57,6 +57,7 @@ MAKING_S: Final = 3.0
 """How long another who makes a volume of the same name is waited for."""
 NOTICE_S: Final = 5.0
 """For calls that only hasten what would happen anyway."""
+SALVAGE_S: Final = 300.0
 RELATIVE_S: Final = 15.0
 """So long the usage of a volume waits for the newest writes of another."""
 
@@ -272,6 +273,24 @@ class Volumes:
         route = self.route((await self.catalog.named(key)).ref)
         await route.call("checkpoint", True)
         return await self.catalog.get(route.ref)
+
+    async def salvage(self, device: int) -> list[Finding]:
+        """Salvage the volumes of all pools whose logs have a copy on a device, and are damaged."""
+        findings: list[Finding] = []
+        for key in await self.catalog.registers.names():
+            try:
+                register = await self.catalog.registers.get(key)
+                if register is None or register.phase != Phase.READY:
+                    continue
+                if any(
+                    copy.site.device == device for one in register.unsealed for copy in one.copies
+                ):
+                    reply = await self.route(register.ref).call("salvage", patience_s=SALVAGE_S)
+                    for kind, messages in zip(("repaired", "lost"), reply.value, strict=True):
+                        findings += [Finding(kind, key, one) for one in messages]
+            except ERRORS as error:
+                findings.append(Finding("failed", key, str(error)))
+        return findings
 
     async def delete(self, key: str) -> None:
         """Remove a volume without snapshots. Clones do not need it."""

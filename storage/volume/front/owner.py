@@ -13,9 +13,10 @@ import trio
 from atoll.log import get_logger
 from storage.volume.catalog.register import Ref, Register
 from storage.volume.cluster import NO_DEVICE
-from storage.volume.errors import ERRORS, FailedError, UnreachableError
+from storage.volume.errors import ERRORS, DamagedError, FailedError, UnreachableError
 from storage.volume.front.lease import LEASE_S, Lease
 from storage.volume.front.recovery import Recovered, Recovery
+from storage.volume.front.salvage import Salvage
 from storage.volume.front.volume import TICK_S, Volume
 from storage.volume.front.watermark import Watermark, volume_of
 from storage.volume.segments.cleaning import LIVE_SHARE_MAX_IF_FULL, Cleaner
@@ -51,9 +52,13 @@ class Owner:
         self._locks = Locks()
         self._making_room = trio.Lock()
         self._is_closed = False
+        self._salvaged: dict[str, Salvage] = {}  # by id, until the operator has the report
 
-    async def volume(self, ref: Ref) -> Volume:
+    async def volume(self, ref: Ref, *, salvages: bool = False) -> Volume:
         """Return a volume; open it, unless another node has it.
+
+        Args:
+            salvages: whether a damaged log is salvaged instead of refused.
 
         Raises:
             FailedError: one has.
@@ -67,14 +72,42 @@ class Owner:
             if volume:
                 self._forget(volume)
             lease = await self._claim(ref)
-            reader = self._readers.of(lease.register.family)
-            found = await Recovery(lease.register, self._readers.copies, reader).run()
             before = lease.register.attachments
+            found = await self._recover(lease, salvages=salvages)
             watermark = await self._take_over(lease, found)
             if ended := [one.name for one in before if one not in lease.register.attachments]:
                 log.warning("attachments have ended", volume=ref.key, attachments=ended)
             started: Volume = await self._nursery.start(self._live, lease, found, watermark)
             return started
+
+    async def _recover(self, lease: Lease, *, salvages: bool) -> Recovered:
+        register, copies = lease.register, self._readers.copies
+        reader = self._readers.of(register.family)
+        try:
+            return await Recovery(register, copies, reader).run()
+        except DamagedError as error:
+            if not salvages:
+                sites = (copy.site for one in register.unsealed for copy in one.voters)
+                raise DamagedError(
+                    f"{error}; recover what is intact with: atoll device salvage "
+                    f"{next((one.device for one in sites), 0)}"
+                ) from error
+        salvage = Salvage(register, copies, reader)
+        found = await salvage.run()
+        self._salvaged[register.id] = salvage
+        if salvage.lost:
+            log.error("a volume is salvaged", volume=register.key, lost=salvage.lost)
+            await lease.change(partial(replace, attachments=()))
+        return found
+
+    async def salvage(self, ref: Ref) -> tuple[list[str], list[str]]:
+        """Open a volume even if its log is damaged; return what was repaired, and what is lost."""
+        volume = await self.volume(ref, salvages=True)
+        if (salvage := self._salvaged.get(ref.id)) is None:
+            return [], []
+        await volume.checkpoint(seals=True)
+        self._salvaged.pop(ref.id, None)
+        return salvage.repaired, salvage.lost
 
     async def _claim(self, ref: Ref) -> Lease:
         """Begin a generation. Afterwards no other node serves the volume."""

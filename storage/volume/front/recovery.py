@@ -77,7 +77,7 @@ class Recovery:
             self._reader.expect(listing)
         try:
             tables = await gather(self._read, register.unsealed)
-            synced = max([register.synced, flushed, *(table.synced() for table in tables)])
+            synced = self._synced(tables, max(register.synced, flushed))
             end, log = await self._follow(tables, synced)
             _check(end, synced)
         except DamagedError as error:
@@ -89,6 +89,13 @@ class Recovery:
             end >= promised.written if promised else self._has_homes and not register.watermark
         )
         return Recovered(self._map, end, log, self._frozen, is_complete)
+
+    def _synced(self, tables: Sequence[Table], known: int) -> int:
+        """Return how far the log was synced, which is at least a known position."""
+        return max([known, *(table.synced() for table in tables)])
+
+    async def _fill(self, address: int, count: int, *, clears: bool) -> None:
+        await self._reader.fill(self._map, address, count, clears=clears)
 
     async def _ask(
         self, copies: Iterable[Copy], question: Callable[[Copy], Awaitable[T]]
@@ -211,7 +218,7 @@ class Recovery:
                     entry = table.entries[first]
                     address, count = int(entry["address"]), int(entry["count"])
                     clears = entry["kind"] == Kind.ZEROES
-                    await self._reader.fill(self._map, address, count, clears=clears)
+                    await self._fill(address, count, clears=clears)
             self._freeze(start + stop)
 
 

@@ -55,7 +55,11 @@ class OwnerService:
         }
         for name, method in on_open.items():
             cluster.methods[f"volume.{name}"] = partial(self._on_open, method)
-        cluster.methods |= {"volume.end": self._end, "volume.refresh": self._refresh}
+        cluster.methods |= {
+            "volume.end": self._end,
+            "volume.refresh": self._refresh,
+            "volume.salvage": self._salvage,
+        }
 
     async def _on_open(
         self, method: Callable[..., Awaitable[Reply]], data: Buffer, ref: Ref, *arguments: Any
@@ -75,6 +79,9 @@ class OwnerService:
         await self._owner.end(Ref(*ref), tokens)
         await self._owner.hand_over(Ref(*ref))
         return _DONE
+
+    async def _salvage(self, _: Buffer, ref: Ref) -> Reply:
+        return Reply(await self._owner.salvage(Ref(*ref)))
 
     async def _refresh(self, _: Buffer, ref: Ref) -> Reply:
         """Take note that somebody else has changed the register."""

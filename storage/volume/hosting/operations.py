@@ -102,6 +102,9 @@ class Operations:
     async def _do_seal(self, name: str) -> None:
         await self._volumes.seal(self._key(name))
 
+    async def _do_salvage(self, device: int) -> list[Json]:
+        return [asdict(one) for one in await self._volumes.salvage(device)]
+
     async def _do_delete(self, name: str, snapshot: str | None) -> None:
         key = self._key(name)
         if snapshot is None:
