@@ -10,6 +10,7 @@ import copy
 import hashlib
 import math
 from collections import Counter
+from collections.abc import Collection
 from dataclasses import replace
 
 import numpy as np
@@ -29,6 +30,7 @@ from ring.file import LINEAGE_SIZE_BYTES, RingFile, decode, encode
 from ring.limits import (
     DEVICE_IDS_MAX,
     NO_DEVICE,
+    OVERLOAD_MAX,
     check_min_part_hours,
     check_now_hours,
     check_overload,
@@ -252,6 +254,22 @@ class Builder:
         self.version += 1
         return new.id
 
+    def put_device(self, device: Device) -> None:
+        """Store a device under its id, whether it is new or not. Its partitions stay.
+
+        Raises:
+            RingInputError: another device has its address.
+        """
+        if any(
+            one and one.id != device.id and one.address == device.address for one in self.devices
+        ):
+            raise RingInputError(f"the ring has a device {device.address}")
+        devices = [*self._devices, *[None] * (device.id + 1 - len(self._devices))]
+        devices[device.id] = device
+        self._set_devices(tuple(devices))
+        self._next_device_id = max(self._next_device_id, device.id + 1)
+        self.version += 1
+
     def set_weight(self, device_id: int, weight: float) -> None:
         """Change a device's share; 0 drains it.
 
@@ -313,7 +331,12 @@ class Builder:
         self.version += 1
 
     def rebalance(
-        self, seed: int, now_hours: float, *, ignore_min_part_hours: bool = False
+        self,
+        seed: int,
+        now_hours: float,
+        *,
+        ignore_min_part_hours: bool = False,
+        only: Flags | None = None,
     ) -> RebalanceReport:
         """Bring the table closer to the plan. At most one replica of each partition changes.
 
@@ -322,6 +345,7 @@ class Builder:
                 result.
             now_hours: since 1970.
             ignore_min_part_hours: also change partitions that changed recently.
+            only: marks the partitions that may change; by default all.
 
         Raises:
             RingInputError: there are fewer devices than replicas, or the time is invalid; nothing
@@ -330,6 +354,8 @@ class Builder:
         check_now_hours(now_hours)
         before = self._table
         is_open = self._may_change(now_hours) | ignore_min_part_hours
+        if only is not None:
+            is_open &= only
         slots = self._next_slot_count(is_open)
         root = make_plan(self._devices, slots / self.partitions, self.overload)
         shuffler = Shuffler(seed)
@@ -353,6 +379,28 @@ class Builder:
             replicas_wanted=slot_count(self.power, self.replicas) / self.partitions,
             required_overload=required_overload(root),
         )
+
+    def evacuate(self, device_ids: Collection[int], seed: int, now_hours: float) -> None:
+        """Move all replicas off those of the given devices that have no weight.
+
+        Other partitions stay as they are. Unlike in a rebalance, several replicas of a partition
+        may move, and keeping replicas apart comes before the weights.
+
+        Raises:
+            RingInputError: there are fewer devices than replicas.
+        """
+        idle = [one.id for one in self._devices if one and one.id in device_ids and not one.weight]
+        kept = self.overload, self.replicas
+        self.overload, self.replicas = OVERLOAD_MAX, self.placed_replicas
+        try:
+            for _ in range(len(self._table)):
+                affected: Flags = np.logical_or.reduce(np.isin(self._table, idle), axis=0)
+                if not affected.any():
+                    break
+                self.rebalance(seed, now_hours, ignore_min_part_hours=True, only=affected)
+        finally:
+            self.overload, self.replicas = kept
+        self._forget_emptied()
 
     def preview(
         self,

@@ -75,6 +75,24 @@ CLOCK_OFF = Metric(
     "gauge",
     "1 while this node refuses clients because its clock differs from the others'.",
 )
+NODES_IN_MAINTENANCE = Metric("atoll_nodes_in_maintenance", "gauge", "Nodes in maintenance.")
+DEVICES_OUT = Metric(
+    "atoll_devices_out", "gauge", "Devices of the cluster that automatic repair has marked out."
+)
+REPAIR_PENDING = Metric(
+    "atoll_repair_pending_devices",
+    "gauge",
+    "Devices that are down and not marked out yet; only the leading node counts them.",
+)
+REPAIR_RUNNING = Metric(
+    "atoll_repair_running", "gauge", "1 while the copies of a device that is out are rebuilt."
+)
+REPAIR_HELD = Metric(
+    "atoll_repair_held",
+    "gauge",
+    "1 on the leading node while this guard holds automatic repair back.",
+    ("guard",),
+)
 
 DEVICE_DOWN = Metric(
     "atoll_device_down",
@@ -153,6 +171,11 @@ METRICS = (
     RINGS_CHANGING,
     NODES,
     CLOCK_OFF,
+    NODES_IN_MAINTENANCE,
+    DEVICES_OUT,
+    REPAIR_PENDING,
+    REPAIR_RUNNING,
+    REPAIR_HELD,
     DEVICE_DOWN,
     DEVICE_FILLING,
     DEVICE_SIZE,

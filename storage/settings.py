@@ -70,7 +70,8 @@ class StorageSettings:
     )
     handoff_delay_s: float = setting(
         600.0,
-        "How long a device must be silent before others take the fragments that it should have.",
+        "How long a device must be down before it is marked out and others take its copies and "
+        "fragments; also how long it must work again before it is taken back.",
         low=0,
         high=30 * 86400,
     )

@@ -24,6 +24,7 @@ from storage.duties.progress import Progress
 DUTIES: Mapping[str, str] = {
     "auditor": "reads and verifies everything once in an interval",
     "expirer": "deletes what has expired, forgets old marks of deletions",
+    "healer": "marks dead devices out, and takes returning ones back",
     "inventory": "writes lists of objects that buckets want",
     "lifecycle": "applies the lifecycle rules of buckets",
     "messenger": "tells targets of events, and sends objects on to other clusters",

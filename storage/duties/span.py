@@ -37,6 +37,7 @@ class Span(NamedTuple):
         until: for a device that has its vote, records that changed later than this are left alone:
             they may still be taken back.
         report: collects the result.
+        is_arriving: whether a change of the rings is adding the device to these ranges.
     """
 
     peer: Replica
@@ -47,3 +48,4 @@ class Span(NamedTuple):
     is_settled: Callable[[bytes], bool]
     until: bytes
     report: ObjectReport
+    is_arriving: bool = False

@@ -19,6 +19,7 @@ if TYPE_CHECKING:  # imported when a command runs, so that `atoll --help` is fas
     from storage.node.running import Running
 
 EXIT_SALVAGED = 3
+CANCEL_DEADLINE_S = 60.0
 preview_option = click.option("--preview", is_flag=True, help="Show what would move; do nothing.")
 json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 timeout_option = click.option(
@@ -96,15 +97,19 @@ def add(
 
     First mount its disk at the folder below DIR/devices that --preview names.
     """
+    from atoll.data_folder import DataFolder
     from storage.data_folder import StorageFolder
     from storage.fleet.devices import Place, add_device, ask_spaces, prepare_device
+    from storage.node.report import ask_supervisor
 
     async def work(running: Running) -> None:
+        status = await ask_supervisor(running.world, DataFolder(running.data))("status")
         location = Place(
             weight=1.0 if weight is None else weight,
             region=region,
             zone=zone,
             device_class=device_class,
+            listen=status["listen"],
         )
         spaces = await ask_spaces(running) if weight is None else None
         number, change = add_device(running, location, spaces)
@@ -128,14 +133,19 @@ def add(
 @timeout_option
 @json_option
 def drain(data: Path, device: int, preview: bool, timeout_s: float, as_json: bool) -> None:
-    """Move all data off DEVICE, and report when it is safe to remove."""
-    from storage.fleet.devices import Change
+    """Move all data off DEVICE, and report when it is safe to remove.
+
+    DEVICE may be dead, or belong to another node. This supersedes a running change of the rings.
+    """
     from storage.fleet.proof import prove_whole
+    from storage.fleet.removal import plan_removal
     from storage.node.planning import known_device
 
     async def work(running: Running) -> None:
         known_device(running.node.follower.rings, device)
-        change = Change(running, lambda builder: builder.remove_device(device))
+        change = await plan_removal(
+            running, [device], lambda line: _say(as_json, line), is_preview=preview
+        )
         await carry_out(change, {"device": device}, preview, as_json)
         if not preview:
             await prove_whole(running, lambda line: _say(as_json, line))
@@ -162,8 +172,10 @@ def replace(
 
     Mount the new disk at the folder of DEVICE, then run this on the node that DEVICE belongs to.
     """
-    from storage.fleet.devices import Replacement
+    from storage.fleet.devices import Change, Replacement
     from storage.fleet.proof import prove_whole
+    from storage.node.planning import edit_devices
+    from storage.placement.out_marks import take_back
 
     async def work(running: Running) -> None:
         replacement = Replacement(running, device)
@@ -173,6 +185,10 @@ def replace(
         if accept_loss:
             await replacement.accept_loss()
         await replacement.carry_out(lambda line: _say(as_json, line))
+        if device in running.node.follower.rings.out:
+            change = Change(running, edit_devices({device: take_back}))
+            await change.begin()
+            await change.follow(lambda line: _say(as_json, line))
         await prove_whole(running, lambda line: _say(as_json, line))
         click.echo(json.dumps({"device": device, "short": 0}) if as_json else "0 partitions short")
 
@@ -202,6 +218,16 @@ def weight(
             _say(as_json, f"device {device} has weight {value:g}")
 
     _run(data, work, timeout_s)
+
+
+@device_group.command()
+@data_option
+def cancel(data: Path) -> None:
+    """Cancel the running change of the rings; all data stays where it was before."""
+    from storage.fleet.removal import cancel_change
+
+    _run(data, cancel_change, CANCEL_DEADLINE_S)
+    click.echo("the change is cancelled; what it had copied is removed in the background")
 
 
 @device_group.command("class")

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 
 import trio
 
-from atoll.config import DeviceSettings
+from atoll.config import DeviceSettings, ServerSettings
 from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError
 from ring import Device, RingInputError
@@ -27,6 +27,7 @@ from storage.node.planning import (
     NS_PER_HOUR,
     Plan,
     bytes_by_device,
+    edit_devices,
     known_device,
     next_number,
     plan_change,
@@ -37,6 +38,7 @@ from storage.node.report import Ask, Report, ask_nodes, ask_supervisor, facts_of
 from storage.node.running import Running
 from storage.placement.device_classes import detect_class, meta_with
 from storage.placement.node_file import rpc_address
+from storage.placement.out_marks import unmark
 from storage.placement.rings import ACCOUNTS, Rings
 from storage.placement.rings_file import Stage
 from storage.placement.voters import Placement
@@ -112,11 +114,15 @@ async def _sizes_on(
 ) -> list[int]:
     """Return the sizes of ranges, as reported by the first of their devices that answers."""
     for device in devices:
-        if device in node.local.by_number:
-            with node.local.by_number[device].index.snapshot() as snapshot:
+        local = node.local.by_number.get(device)
+        if local is not None and local.replica.failed is None:
+            await trio.lowlevel.checkpoint()  # a keeper has other duties
+            with local.index.snapshot() as snapshot:
                 return [payload_bytes(snapshot, policy, one) for one in ranges]
     failure = ""
-    for device in devices * SIZES_TRIES:
+    for device in (
+        sorted(devices, key=lambda one: not node.replicas[one].is_reachable) * SIZES_TRIES
+    ):
         address = rpc_address(node.follower.rings.devices[device])
         try:
             peer = node.peers.known[address].peer
@@ -136,19 +142,28 @@ class Change:
         running: a node of it.
         edit: is applied to each ring.
         rings: the rings to start from; by default the node's.
+        dead, supersedes: see `plan_change`.
 
     Raises:
         RingInputError: the edit is impossible.
     """
 
     def __init__(
-        self, running: Running, edit: Callable[[Builder], None], rings: Rings | None = None
+        self,
+        running: Running,
+        edit: Callable[[Builder], None],
+        rings: Rings | None = None,
+        *,
+        dead: Collection[int] = (),
+        supersedes: bool = False,
     ) -> None:
         self._running = running
         self._node = running.node
         now_hours = running.world.clock.wall_ns() / NS_PER_HOUR
         rings = rings or self._node.follower.rings
-        self.plan: Plan = plan_change(rings, self._node.cluster.cluster_id, edit, now_hours)
+        self.plan: Plan = plan_change(
+            rings, self._node.cluster.cluster_id, edit, now_hours, dead=dead, supersedes=supersedes
+        )
 
     async def preview(self) -> Preview:
         """Return what the change will do, without changing anything."""
@@ -164,13 +179,21 @@ class Change:
             raise OperatorError("the rings were changed meanwhile; nothing was done")
 
     async def follow(self, tell: Callable[[str], None]) -> None:
-        """Wait until the change is complete, and report what it is waiting for."""
+        """Wait until the change is complete, and report what it is waiting for.
+
+        Raises:
+            OperatorError: it was cancelled.
+        """
         node, told = self._node, ""
         ask = ask_supervisor(self._running.world, DataFolder(self._running.data))
         while True:
             rings = node.follower.rings
-            if rings.file.epoch > self.plan.file.epoch and rings.file.stage is Stage.REST:
-                return
+            if rings.file.epoch > self.plan.file.epoch:
+                if rings.target is rings.by_name and rings.file.rings == self.plan.file.rings:
+                    raise OperatorError("the change was cancelled")
+                is_leaving = any(one.leaving for one in rings.devices.values())
+                if rings.file.stage is Stage.REST and not is_leaving:
+                    return
             if rings.file.epoch >= self.plan.file.epoch:
                 reports = await ask_nodes(node.identity, rings, node.peers, ask)
                 step = next_step(rings, node.placement, facts_of_all(reports))
@@ -223,12 +246,14 @@ class Place:
         region: the region it is in.
         zone: its zone in the region.
         device_class: None to detect it.
+        listen: the address of the node's front doors; needed for its first device.
     """
 
     weight: float
     region: int | None = None
     zone: int | None = None
     device_class: str | None = None
+    listen: str = ServerSettings().listen
 
 
 def add_device(
@@ -248,7 +273,7 @@ def add_device(
         (one for one in node.follower.rings.devices.values() if node.identity.owns(one)), None
     )
     if sibling is None:
-        raise RingInputError("this node has no device yet; atoll node join brings its first ones")
+        sibling = _first_device(node, number, place.listen)
     if place.device_class is None:
         detected = detect_class(StorageFolder(running.data).device(number))
         place = replace(place, device_class=detected)
@@ -288,7 +313,30 @@ async def change_weight(running: Running, number: int, value: float | None) -> t
         weights = size_weights(rings.by_name[ACCOUNTS].devices, spaces, [number])
     else:
         raise OperatorError(f"device {number} does not report its size; give a weight")
-    return weights[number].value, Change(running, lambda builder: set_weights(builder, weights))
+
+    def edit(builder: Builder) -> None:
+        edit_devices({number: unmark})(builder)
+        set_weights(builder, weights)
+
+    return weights[number].value, Change(running, edit)
+
+
+def _first_device(node: Node, number: int, listen: str) -> Device:
+    """Return a model for the first device of a node, in a zone of its own as `join` chooses it."""
+    if node.identity.address not in node.follower.rings.members:
+        raise RingInputError("this node was removed from the cluster; let it join again")
+    host, _, rpc_port = node.identity.address.rpartition(":")
+    return Device(
+        id=number,
+        region=1,
+        zone=node.identity.number + 1,
+        node=host,
+        port=int(listen.rpartition(":")[2]),
+        device=f"d{number}",
+        weight=0.0,
+        replication_node=host,
+        replication_port=int(rpc_port),
+    )
 
 
 def add_like(builder: Builder, sibling: Device, number: int, place: Place) -> None:

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from enum import IntEnum
 from typing import Any, NamedTuple
 
+from storage.fleet.repair_status import repair_findings
 from storage.fleet.status import FILLING, UP
 from storage.ledger.copy_count import Stock
 
@@ -65,9 +66,11 @@ def check_copies(stock: Stock) -> Iterator[Reason]:
 def check_fleet(fleet: Mapping[str, Any], clock_drift_s_max: float) -> Iterator[Reason]:
     """Yield what is wrong with the nodes and devices of `storage.fleet.status.fleet_status`."""
     for node in fleet["nodes"]:
-        name = f"node {node['address']}" if len(fleet["nodes"]) > 1 else "this node"
+        name = f"node {node['name']}" if len(fleet["nodes"]) > 1 else "this node"
         if node["state"] != UP:
             yield _warning("node_down", f"{name} is {node['state']}")
+        if node["is_in_maintenance"]:
+            yield _warning("maintenance", f"{name} is in maintenance: automatic repair is off")
         for trouble in node.get("troubles", ()):
             yield _warning("node_trouble", f"{name}: {trouble}")
         if abs(offset_s := node.get("clock_ahead_s") or 0) > clock_drift_s_max:
@@ -78,6 +81,8 @@ def check_fleet(fleet: Mapping[str, Any], clock_drift_s_max: float) -> Iterator[
         yield from _check_device(device)
     if obstacle := fleet.get("weights_obstacle"):
         yield _warning("weights", obstacle)
+    for check, sentence in repair_findings(fleet):
+        yield _warning(check, sentence)
 
 
 def _check_device(device: Mapping[str, Any]) -> Iterator[Reason]:
@@ -86,7 +91,8 @@ def _check_device(device: Mapping[str, Any]) -> Iterator[Reason]:
         yield _warning("device_filling", f"{name} is still being filled")
     elif device["state"] != UP:
         reason = f": {device['reason']}" if device["reason"] else ""
-        yield _warning("device_down", f"{name} is down ({device['state']}){reason}")
+        out = " and marked out" * device["is_out"]
+        yield _warning("device_down", f"{name} is down ({device['state']}){out}{reason}")
     elif device["is_full"]:
         yield critical("device_full", f"{name} is full: writes lack their copy on it, or fail")
     elif device["is_nearly_full"]:

@@ -16,14 +16,14 @@ from atoll.errors import RefusedError
 from atoll.log import get_logger
 from atoll.ticking import rest
 from atoll.world import DiskError, World
-from ring import RingFileError
+from ring import RingFileError, RingInputError
 from storage.model.errors import StoreError
 from storage.model.timestamp import ClockDriftError
 from storage.node.change import NodeFacts, next_step
 from storage.node.decisions import Decisions
 from storage.node.node import Node
 from storage.node.peers import RINGS
-from storage.node.report import REPORT_DEADLINE_S, Ask, ask_nodes, facts_of_all
+from storage.node.report import REPORT_DEADLINE_S, Ask, ask_nodes, devices_up, facts_of_all
 from storage.placement.rings import Rings, check_successor, write_rings
 from storage.placement.rings_file import RingsFile, Stage
 from storage.rpc.errors import RpcError
@@ -31,8 +31,8 @@ from storage.rpc.errors import RpcError
 INTERVAL_S = 0.5
 DECISIONS_INTERVAL_S = 2.0
 PATIENCE_S = 60.0
-"""How long a leaving device may be silent until the change goes on without the data it holds."""
-_PASSING = (StoreError, ClockDriftError, RpcError, DiskError, ConnectionError, trio.TooSlowError)
+"""How long a joining or leaving device may be silent until the change stops waiting for it."""
+PASSING = (StoreError, ClockDriftError, RpcError, DiskError, ConnectionError, trio.TooSlowError)
 log = get_logger()
 
 
@@ -65,10 +65,10 @@ class Mover:
         while True:
             try:
                 await self.run_once()
-            except _PASSING as error:
+            except PASSING as error:
                 self.waiting = str(error)
                 log.info("the rings are looked after again", reason=str(error))
-            except (RefusedError, RingFileError) as error:
+            except (RefusedError, RingFileError, RingInputError) as error:
                 self.waiting = str(error)
                 log.error("rings were refused", reason=str(error))
             await rest(INTERVAL_S)
@@ -86,21 +86,42 @@ class Mover:
         elif rings.file.stage is Stage.REST:
             self.waiting = ""
             self._heard_s.clear()
-        elif self._leads:
+            if any(one.leaving for one in rings.devices.values()) and leads(self._node):
+                await self._continue(rings)
+        elif leads(self._node):
             identity, peers = self._node.identity, self._node.peers
             reports = await ask_nodes(identity, rings, peers, self._ask)
             nodes = facts_of_all(reports)
             step = next_step(rings, self._node.placement, nodes, self._find_gone(rings, nodes))
             self.waiting = step.waiting
-            if step.next is not None and await self._decisions.decide(step.next):
-                install_rings(self._world, self._node, self._folder, step.next)
+            if step.next is not None:
+                await self._take(step.next)
+
+    async def _take(self, file: RingsFile) -> None:
+        with self._node.epochs.request():
+            is_chosen = await self._decisions.decide(file)
+        if is_chosen:
+            install_rings(self._world, self._node, self._folder, file)
+
+    async def _continue(self, rings: Rings) -> None:
+        """Start the next change for leaving devices: one change moves one copy of a partition."""
+        from storage.node.planning import NS_PER_HOUR, plan_change  # it loads numpy
+
+        node = self._node
+        reports = await ask_nodes(node.identity, rings, node.peers, self._ask)
+        dead = rings.devices.keys() - devices_up(reports.values())
+        cluster_id, now_hours = node.cluster.cluster_id, self._world.clock.wall_ns() / NS_PER_HOUR
+        plan = await self._world.threads.run(
+            lambda: plan_change(rings, cluster_id, lambda _: None, now_hours, dead=dead)
+        )
+        await self._take(plan.file)
 
     def _find_gone(self, rings: Rings, nodes: Mapping[str, NodeFacts | None]) -> set[int]:
         """Return the devices that have been silent for too long since the change began."""
         now_s = self._world.clock.monotonic_s()
         told = {number for facts in nodes.values() if facts is not None for number in facts.held}
         self._heard_s |= dict.fromkeys(told, now_s)
-        return {
+        return (rings.out - told) | {
             number
             for number in rings.devices
             if now_s - self._heard_s.setdefault(number, now_s) > PATIENCE_S
@@ -118,10 +139,13 @@ class Mover:
         with self._node.epochs.request():
             return await self._decisions.newest(epoch)
 
-    @property
-    def _leads(self) -> bool:
-        known = self._node.peers.known.items()
-        return all(self._node.identity.address < at or not one.peer.is_up for at, one in known)
+
+def leads(node: Node) -> bool:
+    """Tell whether a node has the lowest address of the members that it reaches."""
+    own = node.identity.address
+    if own and own not in node.follower.rings.members:
+        return False  # it was removed
+    return all(own < address or not one.peer.is_up for address, one in node.peers.known.items())
 
 
 def install_rings(world: World, node: Node, folder: Path, file: RingsFile) -> None:

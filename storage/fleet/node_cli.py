@@ -11,9 +11,9 @@ import click
 
 from atoll.commands import data_option
 from atoll.config.settings import DEVICE_CLASSES, DeviceSettings
-from storage.fleet.device_cli import timeout_option
-from storage.fleet.host_cli import empty_host, host
+from storage.fleet.host_cli import host
 from storage.fleet.keys_cli import backup_keys, restore_keys
+from storage.fleet.membership_cli import leave, maintenance, remove, rename
 
 UNIT = """\
 [Unit]
@@ -143,7 +143,7 @@ def token(data: Path) -> None:
 
 @click.group("node")
 def node_group() -> None:
-    """Let nodes join a cluster, leave it, or start at boot."""
+    """Add, remove, name and maintain the nodes of a cluster, or let one start at boot."""
 
 
 @node_group.command()
@@ -201,36 +201,8 @@ def join(
     click.echo(f"start it  atoll up --data {data} --listen {listen}")
 
 
-node_group.add_command(host)
-
-
-@node_group.command()
-@data_option
-@timeout_option
-def leave(data: Path, timeout_s: float) -> None:
-    """Move servers and data off the node in DIR, and report when it can be switched off."""
-    from ring.builder import Builder
-    from storage.fleet.devices import Change
-    from storage.fleet.proof import prove_whole
-    from storage.node.running import Running, run_on_cloud
-
-    async def work(running: Running) -> None:
-        node = running.node
-        rings = node.follower.rings
-        own = [one for one, device in rings.devices.items() if node.identity.owns(device)]
-
-        def edit(builder: Builder) -> None:
-            for number in own:
-                builder.remove_device(number)
-
-        change = Change(running, edit)
-        await change.begin()
-        await change.follow(click.echo)
-        await prove_whole(running, click.echo)
-        click.echo("this node can be switched off, and its folder removed")
-
-    empty_host(data)
-    run_on_cloud(data, work, timeout_s)
+for _command in (host, leave, maintenance, remove, rename):
+    node_group.add_command(_command)
 
 
 @node_group.command()

@@ -7,8 +7,10 @@ from collections.abc import Mapping
 from typing import Any
 
 from atoll.status import progress_text
+from storage.fleet.repair_status import repair_findings, repair_status
 from storage.model.policies import Policies
 from storage.node.report import Report, space_in
+from storage.node.roster import Roster
 from storage.placement.device_classes import class_of
 from storage.placement.node_file import rpc_address
 from storage.placement.rings import Rings
@@ -29,8 +31,13 @@ def fleet_status(
         reports: each node's report, by its address; None for a silent node.
         clocks: how many seconds each node's clock is ahead of ours.
     """
+    keepers = [_keeper(reports[address]) for address in sorted(reports)]
+    rosters = (one["roster"] for one in keepers if "roster" in one)
+    known = max(rosters, key=lambda one: len(one["names"]), default=Roster().facts())
+    roster = Roster.of_facts(known)
     devices = [
         _device(rings, number, reports.get(rpc_address(device)))
+        | {"node_name": roster.name(rpc_address(device)), "is_out": number in rings.out}
         for number, device in sorted(rings.devices.items())
     ]
     told = [one for one in map(_durability, reports.values()) if one]
@@ -38,7 +45,12 @@ def fleet_status(
     return {
         "cluster": rings.file.cluster_id,
         "rings": _rings(rings, reports),
-        "nodes": [_node(at, one, clocks.get(at)) for at, one in sorted(reports.items())],
+        "nodes": [
+            _node(at, one, clocks.get(at))
+            | {"name": roster.name(at), "is_in_maintenance": at in roster.maintenance}
+            for at, one in sorted(reports.items())
+        ],
+        "repair": repair_status(rings, keepers),
         "devices": devices,
         "weights_obstacle": max(
             _keeper(one).get("weights_obstacle", "") for one in reports.values()
@@ -165,15 +177,17 @@ def fleet_lines(fleet: Mapping[str, Any]) -> list[str]:
     return [
         f"rings of epoch {rings['epoch']}{moving}",
         f"{short}, {owed}",
+        *(sentence for _, sentence in repair_findings(fleet)),
         *_table(
-            ("NODE", "STATE", "LISTEN", "CLOCK", "RINGS", "TROUBLES"),
+            ("NODE", "STATE", "LISTEN", "CLOCK", "RINGS", "NAME", "TROUBLES"),
             [
                 (
                     one["address"],
-                    one["state"],
+                    one["state"] + " (maintenance)" * one["is_in_maintenance"],
                     one.get("listen", "-"),
                     _clock(one.get("clock_ahead_s")),
                     one.get("epoch", "-"),
+                    one["name"],
                     "; ".join(one.get("troubles", ())),
                 )
                 for one in fleet["nodes"]
@@ -182,7 +196,7 @@ def fleet_lines(fleet: Mapping[str, Any]) -> list[str]:
         *device_lines(fleet),
         *filter(None, [fleet.get("weights_obstacle")]),
         *(
-            f"{one['address'] or 'keeper'}: {duty} {progress_text(facts)}"
+            f"{one['name'] or 'keeper'}: {duty} {progress_text(facts)}"
             for one in fleet["nodes"]
             for duty, facts in one.get("duties", {}).items()
         ),
@@ -207,9 +221,9 @@ def device_lines(fleet: Mapping[str, Any]) -> list[str]:
         [
             (
                 one["device"],
-                one["node"],
+                one["node_name"],
                 f"{one['region']}/{one['zone']}",
-                f"{one['weight']:g}",
+                "out" if one["is_out"] else f"{one['weight']:g}",
                 f"{one['state']} {one['reason']}".strip(),
                 one["objects"],
                 _free_text(one),

@@ -8,10 +8,10 @@ stage     voters                                goes on when
 FILLING   the old ones                          every newcomer holds what the old voters hold
 JOINING   one newcomer more                     no request uses the previous voters any more
 FENCED    the same                              a majority now refuses such requests
-PROVING   the old ones and all newcomers        every newcomer was compared again since then and
+PROVING   the same                              every newcomer was compared again since then and
                                                 lacks nothing: it has all acknowledged writes
-LEAVING   one leaver fewer                      as JOINING; skipped if only one voter leaves
-SEALED    the same                              as FENCED
+LEAVING   one leaver fewer                      as JOINING; skipped for the last leaver
+SEALED    the same                              as FENCED; the next newcomer then joins
 EMPTYING  the new ones                          devices that leave have handed on what they held,
                                                 or are gone
 REST      the same
@@ -21,6 +21,9 @@ Only one voter of a partition changes at a time, so majorities of two neighbouri
 overlap. Majorities of stages further apart may not. So the next step is taken only when a majority
 of the voters of every partition, and every reachable node, has left the step before the last. An
 unreachable node learns that it is behind when its first request is refused.
+
+Until a voter has left, a change can return to FILLING. There it can be cancelled, or superseded by
+another (`storage.node.planning`). docs/design/consistency.md has the argument.
 """
 
 from __future__ import annotations
@@ -34,6 +37,10 @@ from storage.placement.rings_file import RingsFile, Stage
 from storage.placement.voters import Placement, Way
 from storage.proxy.agreement.quorum import majority
 
+HEALING = "healing"
+FEATURES: tuple[str, ...] = (HEALING,)
+"""What this release can do that older ones cannot; each keeper reports it."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NodeFacts:
@@ -45,12 +52,14 @@ class NodeFacts:
             nothing missing.
         held: for each of its devices, how many things it must hand on before it leaves.
         swept: the epoch at the start of the last sweep that found all fragments in place.
+        features: the `FEATURES` of its release; None while its keeper does not report.
     """
 
     epoch: int
     complete: Mapping[int, int]
     held: Mapping[int, int]
     swept: int = 0
+    features: Collection[str] | None = FEATURES
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,6 +92,8 @@ def next_step(
     file = rings.file
     if file.stage is Stage.REST:
         return Step()
+    if placement.joining.intersection(gone) and (back := step_back(file)):
+        return Step(back)  # a dead newcomer must not count towards the size of majorities
     waiting = find_late(rings, placement, nodes)
     if waiting:
         return Step(waiting=waiting)
@@ -93,8 +104,30 @@ def next_step(
         waiting = _find_unreturned(rings, owners, nodes, gone)
     if waiting:
         return Step(waiting=waiting)
-    after = _advance(file, placement.way)
+    after = _advance(file, placement.way, swaps=not _has_older_release(nodes))
     return Step(_without_leavers(rings, after) if after.stage is Stage.REST else after)
+
+
+def step_back(file: RingsFile) -> RingsFile | None:
+    """Return rings in which the newcomers have no vote again; None if that is not possible."""
+    if file.stage not in (Stage.JOINING, Stage.FENCED, Stage.PROVING) or file.joined != 1:
+        return None
+    return replace(file, epoch=file.epoch + 1, stage=Stage.FILLING, joined=0)
+
+
+def cancel(file: RingsFile) -> RingsFile | None:
+    """Return rings that abandon the change; None if it has gone too far, or there is none.
+
+    The devices that were being filled then hand on what they hold, as leaving devices do.
+    """
+    if file.stage is not Stage.FILLING and step_back(file) is None:
+        return None
+    return replace(file, epoch=file.epoch + 1, stage=Stage.EMPTYING, joined=0)
+
+
+def _has_older_release(nodes: Mapping[str, NodeFacts | None]) -> bool:
+    known = (facts.features for facts in nodes.values() if facts is not None)
+    return any(features is not None and HEALING not in features for features in known)
 
 
 def find_late(rings: Rings, placement: Placement, nodes: Mapping[str, NodeFacts | None]) -> str:
@@ -167,12 +200,14 @@ def _find_unreturned(
     return ""
 
 
-def _advance(file: RingsFile, way: Way) -> RingsFile:
+def _advance(file: RingsFile, way: Way, *, swaps: bool) -> RingsFile:
     """Return the rings of the next stage.
 
     Args:
         file: the current rings.
         way: the most voters that join, and that leave, any one partition.
+        swaps: whether each newcomer is proven, and a leaver leaves, before the next one joins.
+            A leader of an older release cannot continue such a change.
     """
     after = replace(file, epoch=file.epoch + 1)
     fenced = replace(after, floor=file.epoch)
@@ -183,10 +218,12 @@ def _advance(file: RingsFile, way: Way) -> RingsFile:
             return replace(fenced, stage=Stage.SEALED)
         case Stage.EMPTYING:
             return replace(fenced, stage=Stage.REST, other={}, joined=0, left=0)
-        case Stage.FENCED if file.joined >= way.joined:
+        case Stage.FENCED if swaps or file.left or file.joined >= way.joined:
             return replace(after, stage=Stage.PROVING)
-        case Stage.FILLING | Stage.FENCED:
-            return replace(after, stage=Stage.JOINING, joined=file.joined + 1)
-    if file.left + 1 < way.left:
+    is_last = file.joined >= way.joined
+    may_leave = file.stage is Stage.PROVING and file.left < way.left
+    if file.stage is Stage.FILLING or not (is_last or may_leave):
+        return replace(after, stage=Stage.JOINING, joined=file.joined + 1)
+    if not is_last or file.left + 1 < way.left:
         return replace(after, stage=Stage.LEAVING, left=file.left + 1)
     return replace(after, stage=Stage.EMPTYING, rings=file.other, other=file.rings)

@@ -7,6 +7,7 @@ dies at once.
 from __future__ import annotations
 
 from atoll.errors import RefusedError
+from storage.model.container import ContainerRecord
 from storage.model.errors import ObjectMissingError, PreconditionFailedError
 from storage.model.object import ObjectRecord
 from storage.model.reserved import RINGS, SYSTEM_ACCOUNT
@@ -40,11 +41,7 @@ class Decisions:
         if container is None or record is None or _epoch_of(record) <= epoch:
             return None
         try:
-            async with self._engine.open(container, record) as payload:
-                if payload.whole is not None:
-                    return RingsFile.load(bytes(payload.whole))
-                pieces = [bytes(one) async for one in payload.read(0, record.size_bytes)]
-                return RingsFile.load(b"".join(pieces))
+            return RingsFile.load(await read_payload(self._engine, container, record))
         except ObjectMissingError:
             return None  # replaced in the meantime; the next look finds the new one
 
@@ -73,6 +70,18 @@ class Decisions:
         except PreconditionFailedError:
             return False
         return True
+
+
+async def read_payload(engine: Engine, container: ContainerRecord, record: ObjectRecord) -> bytes:
+    """Return all bytes of an object.
+
+    Raises:
+        ObjectMissingError: it was replaced or deleted.
+    """
+    async with engine.open(container, record) as payload:
+        if payload.whole is not None:
+            return bytes(payload.whole)
+        return b"".join([bytes(one) async for one in payload.read(0, record.size_bytes)])
 
 
 def _epoch_of(record: ObjectRecord) -> int:

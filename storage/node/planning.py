@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
@@ -14,7 +14,7 @@ from ring.builder import Builder
 from ring.device import Device
 from ring.errors import RingInputError
 from ring.limits import NO_DEVICE
-from ring.table import with_rows
+from ring.table import Table, with_rows
 from storage.model.policies import Policies, Policy
 from storage.placement.device_classes import admits, class_of, shortage
 from storage.placement.rings import ACCOUNTS, Rings
@@ -54,40 +54,55 @@ class Plan:
     power: Mapping[str, int]
 
 
-def plan_change(rings: Rings, cluster_id: str, edit: Edit, now_hours: float) -> Plan:
+def plan_change(
+    rings: Rings,
+    cluster_id: str,
+    edit: Edit,
+    now_hours: float,
+    *,
+    dead: Collection[int] = (),
+    supersedes: bool = False,
+) -> Plan:
     """Return the plan for an edit of the devices.
 
     Args:
-        rings: the rings of the cluster; no change may be under way.
+        rings: the rings of the cluster.
         edit: is applied to each ring.
         now_hours: hours since 1970.
+        dead: devices that are down. Those without weight lose all their partitions at once, and an
+            edit of only such devices moves nothing else.
+        supersedes: whether the plan may replace a running change, whose edits it then includes.
+            It may be begun only in FILLING or EMPTYING, once `find_late` has found nobody.
 
     Raises:
         RingInputError: the edit is impossible, changes nothing, or leaves a policy with too few
             devices of its class.
     """
-    if rings.file.stage is not Stage.REST:
-        raise RingInputError("the rings are changing already; atoll status shows how far they are")
+    file = rings.file
+    if file.stage is not Stage.REST:
+        if not supersedes:
+            raise RingInputError(
+                "the rings are changing already; atoll status shows how far they are"
+            )
+        current = {name: _with_all_devices(rings, name).dump() for name in rings.by_name}
+        file = replace(file, rings=current, floor=file.epoch, joined=0, left=0)
     arrivals: list[Arrival] = []
     other: dict[str, bytes] = {}
     copies: list[int] = []
     policies = {one.ring_name: one for one in rings.policies.all}
-    unrestricted = Builder.load(rings.by_name[ACCOUNTS].data)
+    unrestricted = _with_intended_devices(rings, ACCOUNTS)
     edit(unrestricted)
-    for name, ring in rings.by_name.items():
-        builder = Builder.load(ring.data)
+    for name in rings.by_name:
+        builder = _with_intended_devices(rings, name)
         before = builder.table.copy()
         edit(builder)
         excluded: list[int] = []
         if name in policies and rings.policies.has_tiers:
             excluded = restrict(builder, policies[name], unrestricted.devices)
-        _want_copies(builder, name, rings.policies)
-        # The minimum number of hours between two moves of a partition protects clusters that do not
-        # wait for the first move to end. Here the rings do wait.
-        builder.rebalance(rings.file.epoch, now_hours, ignore_min_part_hours=True)
-        for _ in range(len(builder.table)):  # a rebalance moves one replica of each partition
-            if np.isin(builder.table, excluded).any():
-                builder.rebalance(rings.file.epoch, now_hours, ignore_min_part_hours=True)
+        builder.evacuate(dead, file.epoch, now_hours)
+        if not dead or _moves_live_data(rings, name, builder, dead):
+            _want_copies(builder, name, rings.policies)
+            _rebalance(builder, before, excluded, file.epoch, now_hours)
         other[name] = builder.dump()
         after = builder.table
         came = (after != NO_DEVICE) & (after != with_rows(before, len(after)))
@@ -97,14 +112,74 @@ def plan_change(rings: Rings, cluster_id: str, edit: Edit, now_hours: float) -> 
         ]
         copies.append(int(np.count_nonzero(before != NO_DEVICE, axis=0).min()))
     file = replace(
-        rings.file,
-        cluster_id=cluster_id,
-        epoch=rings.file.epoch + 1,
-        stage=Stage.FILLING,
-        other=other,
+        file, cluster_id=cluster_id, epoch=file.epoch + 1, stage=Stage.FILLING, other=other
     )
     power = {name: ring.power for name, ring in rings.by_name.items()}
     return Plan(file, tuple(arrivals), min(copies), power)
+
+
+def _with_all_devices(rings: Rings, name: str) -> Builder:
+    """Return a current ring that also lists the devices of the other one, as leaving.
+
+    They may hold fragments or open segments, so they must not vanish when that ring is replaced.
+    """
+    builder = Builder.load(rings.by_name[name].data)
+    listed = {one.id for one in builder.devices if one}
+    for device in rings.other[name].devices if rings.other else ():
+        if device and device.id not in listed:
+            builder.put_device(replace(device, weight=0.0, leaving=True))
+    return builder
+
+
+def _with_intended_devices(rings: Rings, name: str) -> Builder:
+    """Return the current table of a ring, with the devices that the running change leads to."""
+    builder = _with_all_devices(rings, name)
+    intended = {one.id: one for one in rings.target[name].devices if one}
+    for device in filter(None, builder.devices):
+        wanted = intended.get(device.id) or replace(device, weight=0.0, leaving=True)
+        if wanted != device:
+            builder.put_device(wanted)
+    return builder
+
+
+def _moves_live_data(rings: Rings, name: str, edited: Builder, dead: Collection[int]) -> bool:
+    """Tell whether an edited ring needs a rebalance besides the evacuation of dead devices."""
+    if rings.file.stage is Stage.EMPTYING:
+        return False  # a reader finds its way around only one fragment that has not moved yet
+    weights = {one.id: one.weight for one in rings.by_name[name].devices if one}
+    return any(
+        one.weight != weights.get(one.id, 0.0) if one.weight else one.id in edited.table
+        for one in filter(None, edited.devices)
+    )
+
+
+def _rebalance(
+    builder: Builder, before: Table, excluded: list[int], seed: int, now_hours: float
+) -> None:
+    """Rebalance the partitions that have not changed yet, and empty the excluded devices."""
+    # The minimum number of hours between two moves of a partition protects clusters that do not
+    # wait for the first move to end. Here the rings do wait.
+    unchanged = np.logical_and.reduce(builder.table == before, axis=0)
+    builder.rebalance(seed, now_hours, ignore_min_part_hours=True, only=unchanged)
+    for _ in range(len(builder.table)):  # a rebalance moves one replica of each partition
+        if np.isin(builder.table, excluded).any():
+            builder.rebalance(seed, now_hours, ignore_min_part_hours=True)
+
+
+def edit_devices(edits: Mapping[int, Callable[[Device], Device]]) -> Edit:
+    """Return an edit that applies a function to each of some devices, unless it is leaving."""
+
+    def edit(builder: Builder) -> None:
+        for device in filter(None, builder.devices):
+            if device.id in edits and not device.leaving:
+                builder.put_device(edits[device.id](device))
+
+    return edit
+
+
+def remove_devices(numbers: Collection[int]) -> Edit:
+    """Return an edit that removes devices; those that are leaving already stay so."""
+    return edit_devices(dict.fromkeys(numbers, lambda one: replace(one, weight=0.0, leaving=True)))
 
 
 def restrict(builder: Builder, policy: Policy, devices: Iterable[Device | None]) -> list[int]:

@@ -14,7 +14,7 @@ from atoll.world import World
 from storage.device.space import DeviceSpace
 from storage.node.change import NodeFacts
 from storage.node.peers import REPORT, Peers
-from storage.placement.node_file import NodeIdentity, rpc_address
+from storage.placement.node_file import NodeIdentity
 from storage.placement.rings import Rings
 from storage.rpc.errors import RpcError
 
@@ -55,7 +55,7 @@ async def ask_nodes(
         ConnectionError, trio.TooSlowError: this node's supervisor does not answer.
     """
     own = identity.address
-    addresses = {rpc_address(device) for device in rings.devices.values()} | {*rings.file.nodes}
+    addresses = rings.members
     if not own:  # the only node, which has all devices
         return dict.fromkeys(addresses, await ask("status"))
     reports: dict[str, Report | None] = dict.fromkeys((*addresses, own))
@@ -72,6 +72,14 @@ async def ask_nodes(
         for address in addresses - {own}:
             nursery.start_soon(ask_one, address)
     return reports
+
+
+def devices_up(reports: Iterable[Report | None]) -> set[int]:
+    """Return the devices whose disk processes run without trouble."""
+    roles = (one for report in reports if report is not None for one in report["roles"])
+    disks = (one for one in roles if one["role"] == "disk" and one["phase"] == "running")
+    sound = (one["status"] for one in disks if not one.get("reason"))
+    return {int(one["device"]) for one in sound if "device" in one and "trouble" not in one}
 
 
 def facts_of_all(reports: Mapping[str, Report | None]) -> dict[str, NodeFacts | None]:
@@ -105,6 +113,9 @@ def facts_of(report: Report) -> NodeFacts:
             if "device" in one
         },
         swept=int(_first(keepers, "swept", 0)),
+        features=_first(keepers, "features", ())
+        if any("rings" in one for one in keepers)
+        else None,
     )
 
 

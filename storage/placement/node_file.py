@@ -25,11 +25,13 @@ class NodeIdentity:
             one, because it is part of the timestamps that a node draws.
         address: "host:port" where the other nodes reach it, as in the rings' entries for its
             devices; empty if the node is the only one, which then owns all devices.
+        name: the name with which it registers in the roster; empty for the host name.
     """
 
     node_id: str
     number: int = 0
     address: str = ""
+    name: str = ""
 
     def owns(self, device: Device) -> bool:
         """Tell whether a device of the rings belongs to this node."""

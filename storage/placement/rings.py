@@ -12,6 +12,8 @@ from ring import Device, Ring, RingFileError
 from storage.model.policies import FILE_NAME as POLICIES_NAME
 from storage.model.policies import Policies, first_policies, read_policies
 from storage.model.sums import RANGE_BITS
+from storage.placement.node_file import rpc_address
+from storage.placement.out_marks import is_out
 from storage.placement.rings_file import FILE_NAME, RingsFile, Stage, read_rings_file
 from storage.placement.voters import NO_WAY, Placement, Way
 
@@ -47,6 +49,35 @@ class Rings:
             for device in ring.devices
             if device is not None
         }
+
+    @property
+    def target(self) -> Mapping[str, Ring]:
+        """The rings that hold once the running change has ended."""
+        return self.by_name if self.file.stage in (Stage.REST, Stage.EMPTYING) else self.other
+
+    @property
+    def intended(self) -> dict[int, Device]:
+        """The devices as they will be once the running change has ended, by number."""
+        return {one.id: one for one in self.target[ACCOUNTS].devices if one is not None}
+
+    @property
+    def out(self) -> set[int]:
+        """The devices that automatic repair has marked out."""
+        devices = self.devices | self.intended
+        return {number for number, device in devices.items() if is_out(device)}
+
+    @property
+    def newly_out(self) -> set[int]:
+        """The devices that the running change marks out."""
+        is_copied = self.file.stage in (Stage.REST, Stage.EMPTYING)
+        before = (self.other if is_copied else self.by_name).get(ACCOUNTS)
+        weighted = {one.id for one in (before.devices if before else ()) if one and one.weight}
+        return self.out & weighted
+
+    @property
+    def members(self) -> set[str]:
+        """The addresses of all nodes."""
+        return {*map(rpc_address, self.devices.values()), *self.file.nodes}
 
     @property
     def versions(self) -> dict[str, tuple[str, int]]:

@@ -146,6 +146,21 @@ class Placement:
         is_account = kind is Collections.ACCOUNTS
         return (self._accounts if is_account else self._containers).newcomers()
 
+    def arrivals_of_objects(self, policy: int) -> OfRanges:
+        """Return, for each range, the devices that the change adds, with or without a vote."""
+        return self._objects[policy].arrivals
+
+    def arrivals_of_collections(self, kind: Collections) -> OfRanges:
+        """Return the devices that the change adds; see `arrivals_of_objects`."""
+        return (self._accounts if kind is Collections.ACCOUNTS else self._containers).arrivals
+
+    def arrivals_of_all(self) -> Iterator[OfRanges]:
+        """Yield the devices that the change adds, in the order of `voters_of_all`."""
+        for kind in Collections:
+            yield self.arrivals_of_collections(kind)
+        for policy in self.policies:
+            yield self.arrivals_of_objects(policy)
+
     @property
     def joining(self) -> set[int]:
         """The devices that are to become voters of partitions where they were none before."""
@@ -257,6 +272,7 @@ class _Voters:
         self._coming: _Voters | None = None
         self._way = NO_WAY
         self.joining: set[int] = set()
+        self.arrivals: OfRanges = _NOBODY
         self.way = NO_WAY
 
     def head_for(self, coming: _Voters, way: Way) -> None:
@@ -273,6 +289,7 @@ class _Voters:
         self.way = Way(max(map(len, newcomers)), max(map(len, leavers)))
         self._copies = _by_range([len(some) for some in ours])
         self._newcomers = _by_range([some[way.joined :] for some in newcomers])
+        self.arrivals = _by_range(newcomers)
         self._coming, self._way, self._ranges = coming, way, None
 
     def copies(self) -> tuple[int, ...]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import nullcontext
 
@@ -18,7 +19,9 @@ from storage.duties.budget import Budget
 from storage.duties.duty import Duties
 from storage.fleet.container_mover import ContainerMover
 from storage.fleet.fence import Fence
+from storage.fleet.healer import Healer
 from storage.fleet.mover import Mover
+from storage.fleet.registrar import Registrar
 from storage.fleet.reweighting import Reweighting
 from storage.ledger.ledger import Ledger
 from storage.metrics import KEEPER_ACTIONS
@@ -27,9 +30,10 @@ from storage.model.event import EXPIRATION, occasion
 from storage.model.index import IndexFailedError
 from storage.model.policies import FORMAT_VERSION, POLICIES_FORMAT
 from storage.model.timestamp import ClockDriftError
+from storage.node.change import FEATURES
 from storage.node.node import KEEPER_SLOT, Node, open_node
 from storage.node.report import ask_supervisor
-from storage.processes.keeper_metrics import report_duties, report_node, report_stock
+from storage.processes.keeper_metrics import report_duties, report_node, report_repair, report_stock
 from storage.proxy.multipart.multipart import Multipart, MultipartSettings
 from storage.proxy.payloads.fanout import FAILURES
 from storage.reaper.due import settle_due
@@ -109,6 +113,7 @@ async def _work(context: RoleContext, changed: trio.Event) -> None:
             nursery.start_soon(keeper.move_rings)
             nursery.start_soon(keeper.duties["mover"].run, keeper.reweighting.run)
             nursery.start_soon(keeper.remember)
+            nursery.start_soon(keeper.registrar.run)
             for end in (context.stopping, node.local.changed, changed):
                 nursery.start_soon(_cancel_after, end, nursery.cancel_scope)
 
@@ -157,6 +162,8 @@ class Keeper:
         self.reweighting = Reweighting(
             context.world, node, self._ask, self._settings.reweight_interval_s
         )
+        self._healer = Healer(context.world, node, self._ask, self._settings.handoff_delay_s)
+        self.registrar = Registrar(node, os.uname().nodename)
         self._delivery: Delivery | None = None
         self._replicator = Replicator(context.world, node.store, self._s3_settings, self._count)
         realms = Realms.load(context.config[SwiftSettings].sync_realms_file)
@@ -167,7 +174,11 @@ class Keeper:
         actions = {labels[0]: count for labels, count in self._actions.items()}
         report_node(self._metrics, self._node)
         report_duties(self._metrics, self.duties)
-        rings: dict[str, object] = {"rings": self._node.epochs.oldest}
+        report_repair(self._metrics, self._node, self._healer.state, self.registrar.roster)
+        rings: dict[str, object] = {"rings": self._node.epochs.oldest, "features": FEATURES}
+        rings["roster"] = self.registrar.roster.facts()
+        if self._healer.state is not None:
+            rings["repair"] = self._healer.state.facts()
         if self._replication is not None:
             rings["complete"] = self._replication.complete
         if self._reconstruction is not None:
@@ -224,6 +235,8 @@ class Keeper:
         yield "reconstructor", self.reconstruct
         if self._node.identity.address or len(self._node.devices) > 1:
             yield "replicator", self.replicate
+        if self._node.identity.address or len(self._node.follower.rings.devices) > 1:
+            yield "healer", self._healer.run
 
     async def deliver_reports(self) -> None:
         """The updater: deliver pending reports of containers to their accounts.

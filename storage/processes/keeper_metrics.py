@@ -7,8 +7,11 @@ from typing import Any
 from atoll.metrics import Metrics
 from storage import metrics as table
 from storage.duties.duty import Duties
+from storage.fleet.healer import RepairState
+from storage.fleet.healing import Guard
 from storage.ledger.copy_count import Stock
 from storage.node.node import Node
+from storage.node.roster import Roster
 from storage.placement.rings_file import Stage
 
 
@@ -20,6 +23,17 @@ def report_node(metrics: Metrics, node: Node) -> None:
     metrics.gauge(table.NODES)[()] = len(peers.keys() | {node.identity.address})
     metrics.gauge(table.NODES_SILENT)[()] = sum(not one.peer.is_up for one in peers.values())
     metrics.gauge(table.CLOCK_OFF)[()] = int(bool(node.clock.drift_ms))
+
+
+def report_repair(metrics: Metrics, node: Node, state: RepairState | None, roster: Roster) -> None:
+    """Set the gauges of automatic repair; `state` is None on all nodes but the leading one."""
+    rings, state = node.follower.rings, state or RepairState()
+    metrics.gauge(table.DEVICES_OUT)[()] = len(rings.out)
+    metrics.gauge(table.REPAIR_RUNNING)[()] = int(bool(rings.newly_out))
+    metrics.gauge(table.REPAIR_PENDING)[()] = len(state.down)
+    held = state.hold.guard if state.hold else None
+    metrics.gauge(table.REPAIR_HELD).set_all({(one.value,): int(one is held) for one in Guard})
+    metrics.gauge(table.NODES_IN_MAINTENANCE)[()] = len(roster.maintenance)
 
 
 def report_duties(metrics: Metrics, duties: Duties) -> None:

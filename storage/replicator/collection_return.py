@@ -7,7 +7,7 @@ lists the name again according to the object's records; an account takes over th
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 
 from atoll.branch import Branch
 from atoll.log import get_logger
@@ -22,13 +22,13 @@ from storage.model.row import Row
 from storage.model.timestamp import ZERO
 from storage.model.version_rows import versions_id
 from storage.placement.epochs import Epochs
-from storage.placement.voters import Placement
+from storage.placement.voters import OfRanges, Placement
 from storage.proxy.store import Store
 from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError
 from storage.replica.local import LocalReplica
 from storage.replicator.row_repair import GROUP_ROWS_MAX, names_listed, read_rows
-from storage.replicator.shares import foreign_ranges
+from storage.replicator.shares import awaited_ranges, foreign_ranges
 from storage.writer.client import COMMIT_DEADLINE_S, CommitUnknownError, DeviceUnavailableError
 
 Record = ContainerRecord | AccountRecord
@@ -71,20 +71,43 @@ class CollectionReturn:
         Raises:
             ReplicaFailedError: the device itself cannot be read or written.
         """
+        return await self._for_each(foreign_ranges, self._return)
+
+    async def drop_awaited(self) -> None:
+        """Delete the collections that the device is about to vote on, so that it is filled anew.
+
+        They may be left from an earlier time, with rows whose tombstones have been reclaimed.
+
+        Raises:
+            ReplicaFailedError: the device itself cannot be read or written.
+        """
+
+        async def drop(kind: Collections, name_hash: bytes) -> bool:
+            record = await self._read(self._local, kind, name_hash)
+            return record is not None and await self._drop(name_hash, record)
+
+        with self._epochs.request():  # the device is proven only after this has ended
+            await self._for_each(awaited_ranges, drop)
+
+    async def _for_each(
+        self,
+        ranges: Callable[[int, OfRanges, OfRanges], bytes],
+        delete: Callable[[Collections, bytes], Awaitable[bool]],
+    ) -> int:
         forgotten = 0
         own = self._local.number
         for kind in Collections:
             voters = self._placement.voters_of_collections(kind)
             newcomers = self._placement.newcomers_of_collections(kind)
-            foreign = foreign_ranges(own, voters, newcomers)
-            held = await self._local.read(reads.RANGE_DIGESTS, kind.ring, foreign)
+            mask = ranges(own, voters, newcomers)
+            held = await self._local.read(reads.RANGE_DIGESTS, kind.ring, mask)
             after = b""
             while held:
                 page = await self._local.read(
                     reads.COLLECTIONS, kind, ranges_mask(iter(held)), after
                 )
                 for one in page:
-                    forgotten += await self._return(kind, one.name_hash)
+                    forgotten += await delete(kind, one.name_hash)
                 if len(page) < COLLECTIONS_MAX:
                     break
                 after = page[-1].name_hash
@@ -104,6 +127,9 @@ class CollectionReturn:
             except (StoreError, DeviceUnavailableError, CommitUnknownError) as error:
                 log.info("a voter does not show its rows yet", device=number, reason=str(error))
                 return False
+        return await self._drop(name_hash, record)
+
+    async def _drop(self, name_hash: bytes, record: Record) -> bool:
         ask = DropCollection(name_hash, record.latest)
         is_left = True
         while is_left:

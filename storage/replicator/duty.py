@@ -18,6 +18,7 @@ from storage.proxy.payloads.fanout import FAILURES
 from storage.replicator.collection_return import CollectionReturn
 from storage.replicator.damage_repair import DamageRepair
 from storage.replicator.handoff_return import HandoffReturn, ReturnReport
+from storage.replicator.obsolete import ObsoleteRecords
 from storage.replicator.replicator import ReplicationReport, Replicator
 from storage.settings import StorageSettings
 
@@ -58,6 +59,7 @@ class ReplicationDuty:
         self.facts: dict[str, object] = {}
         self.complete: dict[int, int] = {}
         self._epochs: dict[int, int] = {}
+        self._obsolete = ObsoleteRecords(world.clock, settings.reclaim_age_s)
         settle_s = settings.write_deadline_s + WITHDRAWAL_S
         self._replicators = {
             number: Replicator(
@@ -107,7 +109,7 @@ class ReplicationDuty:
     async def _replicate_devices(self) -> None:
         """Compare devices with their peers; without a pause while a device waits for its vote."""
         while True:
-            is_waiting = False
+            is_waiting, changed = False, self._node.follower.changed
             with self._duty.round():
                 for number, device in self._node.devices.items():
                     if device.replica.failed is None:
@@ -115,30 +117,40 @@ class ReplicationDuty:
                             is_waiting |= not await self._replicate(number, device)
                         except (StoreError, *FAILURES) as error:
                             log.warning("replication will try again", reason=str(error))
+                    else:
+                        self.complete.pop(number, None)
             interval_s = self._settings.replication_interval_s
             if is_waiting or self._node.follower.rings.file.stage is not Stage.REST:
                 interval_s = min(FILL_INTERVAL_S, interval_s)
             with trio.move_on_after(interval_s):
-                await self._node.follower.changed.wait()
+                await changed.wait()
 
     async def _replicate(self, number: int, device: LocalDevice) -> bool:
         """Bring one device up to date; return whether it has its vote."""
         replicator, epoch = self._replicators[number], self._node.epochs.current
-        stage = self._node.follower.rings.file.stage
+        rings = self._node.follower.rings
+        stage = rings.file.stage
         if self._epochs.get(number) != epoch:
+            if stage is Stage.FILLING:
+                await self._forgetting[number].drop_awaited()
             replicator.expect_all()
             self._epochs[number] = epoch
         pulled = await replicator.run_once()
         is_new = device.replica.is_filled and stage is Stage.FILLING  # checked again in PROVING
-        is_complete = epoch == self._node.epochs.current and replicator.is_filled_by(
-            pulled, but_for_young=is_new
-        )
-        returned = await self._returns[number].run_once()
+        is_complete = replicator.is_filled_by(pulled, but_for_young=is_new)
+        if stage is Stage.PROVING and (pulled.silent | pulled.unfilled) - rings.out:
+            # A voter that was not heard may hold a ballot that later ones must exceed.
+            is_complete &= replicator.waited_ms >= 2 * self._settings.clock_drift_ms_max
+        if stage is Stage.FILLING:
+            is_complete &= await self._returns[number].drop_obsolete(self._obsolete)
+        is_complete &= epoch == self._node.epochs.current
+        if is_complete:
+            self.complete[number] = epoch
+        # Rings of epoch 0 may have been edited by hand, so that their voters lack everything.
+        returned = await self._returns[number].run_once(self._obsolete if epoch else None)
         if stage is Stage.REST and device.replica.is_filled:
             self._count("collections_forgotten", await self._forgetting[number].run_once())
         self._report(number, pulled, returned)
-        if is_complete:
-            self.complete[number] = epoch
         if device.replica.is_filled:
             return True
         if not is_complete:

@@ -58,10 +58,10 @@ class Filling:
         ]
         if not lacking:
             return list(span.ranges)
-        votes = await _votes(span, ring, mask, theirs)
-        if votes is not None:
+        votes, are_all_heard = await _votes(span, ring, mask, theirs)
+        if are_all_heard or (self._local.is_filled and span.others):
             lacking = [one for one in lacking if votes[one.number] >= span.needed]
-            until = span.until if self._local.is_filled else b""
+            until = span.until if self._local.is_filled and not span.is_arriving else b""
             await self._copy(span, lacking, until, is_decided=True)
         elif not self._local.is_filled:
             await self.owe_listing(span)
@@ -161,21 +161,23 @@ class Filling:
 
 async def _votes(
     span: Span, ring: bytes, mask: bytes, theirs: Mapping[int, bytes]
-) -> Counter[int] | None:
+) -> tuple[Counter[int], bool]:
     """Return, for each range, how many other voters have the same as the peer.
 
-    Returns None if one of them does not answer, or if there are none. In that case a device that is
-    being filled trusts the peer for everything that is too old to be taken back. It is compared
-    with all voters again before it has its vote.
+    The second result is false if one of them does not answer, or if there are none. In that case a
+    device that is being filled trusts the peer for everything that is too old to be taken back. It
+    is compared with all voters again before it has its vote.
     """
     votes: Counter[int] = Counter()
+    heard = 0
     for other in span.others:
         try:
             digests = await other.read(reads.RANGE_DIGESTS, ring, mask)
         except ReplicaFailedError:
-            return None
+            continue
+        heard += 1
         votes.update(number for number in theirs if digests.get(number) == theirs[number])
-    return votes if span.others else None
+    return votes, 0 < heard == len(span.others)
 
 
 async def _is_alone(

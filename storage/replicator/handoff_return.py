@@ -1,12 +1,13 @@
 """Hands on the records that a device holds for other devices.
 
 The device took them while a voter was away, or it was a voter itself before the ring changed. A
-name is removed from the device only when every voter holds all of its records.
+name is removed from the device only when every voter holds all of its records. Obsolete records
+are removed without being handed on (`storage.replicator.obsolete`).
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from atoll.branch import Branch
@@ -16,7 +17,6 @@ from storage.device.comparison import (
     BUNDLE_NAMES_MAX,
     NAMES_MAX,
     Copy,
-    NameDigest,
     ranges_mask,
 )
 from storage.duties.copying import copy_record
@@ -25,14 +25,17 @@ from storage.model.mutation import Mutation, WithdrawObject
 from storage.model.object import Where, object_prefix, outranks
 from storage.model.sums import ring_key
 from storage.placement.voters import Placement
+from storage.proxy.agreement.quorum import majority
 from storage.proxy.payloads.copying import set_aside
 from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError
 from storage.replica.local import LocalReplica
-from storage.replicator.shares import foreign_ranges
+from storage.replicator.obsolete import ObsoleteRecords
+from storage.replicator.shares import awaited_ranges, foreign_ranges
 from storage.writer.client import COMMIT_DEADLINE_S, CommitUnknownError, DeviceUnavailableError
 
 _RETURNED = Branch("handoff: a name was returned to its voters and removed here")
+_OBSOLETE = Branch("handoff: a record whose tombstone may be reclaimed was dropped")
 log = get_logger()
 
 
@@ -73,8 +76,12 @@ class HandoffReturn:
         self._local = local
         self._duty = duty
 
-    async def run_once(self) -> ReturnReport:
-        """Hand on all that belongs to other devices. On cancel: the next pass continues."""
+    async def run_once(self, obsolete: ObsoleteRecords | None = None) -> ReturnReport:
+        """Hand on all that belongs to other devices. On cancel: the next pass continues.
+
+        Args:
+            obsolete: finds the records to drop instead; None if the voters may lack anything.
+        """
         report = ReturnReport()
         for policy in self._placement.policies:
             voters = self._placement.voters_of_objects(policy)
@@ -82,43 +89,95 @@ class HandoffReturn:
             foreign = foreign_ranges(self._local.number, voters, newcomers)
             held = await self._local.read(reads.RANGE_DIGESTS, ring_key(policy), foreign)
             for number in sorted(held):
-                await self._return_range(policy, number, voters[number], report)
+                await self._return_range(policy, number, voters[number], obsolete, report)
         return report
 
-    async def _return_range(
-        self, policy: int, number: int, voters: Sequence[int], report: ReturnReport
-    ) -> None:
+    async def drop_obsolete(self, obsolete: ObsoleteRecords) -> bool:
+        """Drop obsolete records in the ranges that the device is about to vote on.
+
+        Returns:
+            Whether it is certain that none is left.
+        """
+        is_clean = True
+        for policy in self._placement.policies:
+            voters = self._placement.voters_of_objects(policy)
+            newcomers = self._placement.newcomers_of_objects(policy)
+            awaited = awaited_ranges(self._local.number, voters, newcomers)
+            for number in await self._unconfirmed(policy, awaited):
+                others = [self._replicas[one] for one in voters[number]]
+                async for ours in self._pages(policy, number):
+                    found = await obsolete.find(policy, ours, others, majority(len(others)))
+                    is_clean &= found is not None and await self._drop(policy, found)
+        return is_clean
+
+    async def _unconfirmed(self, policy: int, mask: bytes) -> list[int]:
+        """Return the ranges in which the device has records, and no voter has just the same."""
+        ring, voters = ring_key(policy), self._placement.voters_of_objects(policy)
+        held = await self._local.read(reads.RANGE_DIGESTS, ring, mask)
+        for voter in sorted({one for number in held for one in voters[number]}):
+            shared = [number for number in held if voter in voters[number]]
+            try:
+                theirs = await self._replicas[voter].read(
+                    reads.RANGE_DIGESTS, ring, ranges_mask(iter(shared))
+                )
+            except ReplicaFailedError:
+                continue
+            held = {number: one for number, one in held.items() if theirs.get(number) != one}
+        return sorted(held)
+
+    async def _drop(self, policy: int, copies: Sequence[Copy]) -> bool:
+        if copies:
+            _OBSOLETE.reached()
+        return await self._withdraw(policy, copies)
+
+    async def _pages(self, policy: int, number: int) -> AsyncIterator[list[Copy]]:
+        """Yield the records of a range, a bundle of whole names at a time."""
         mask, after = ranges_mask(iter((number,))), b""
         while True:
             names = await self._local.read(reads.NAMES_OF_RANGES, policy, mask, after)
-            report.foreign += len(names)
-            for at in range(0, len(names), BUNDLE_NAMES_MAX):
-                await self._return_names(policy, names[at : at + BUNDLE_NAMES_MAX], voters, report)
+            hashes = [one.name_hash for one in names]
+            while hashes:
+                done, ours = await self._local.read(reads.BUNDLE, policy, hashes[:BUNDLE_NAMES_MAX])
+                hashes = hashes[max(1, done) :]
+                yield ours
             if len(names) < NAMES_MAX:
                 return
             after = names[-1].name_hash
 
-    async def _return_names(
+    async def _return_range(
         self,
         policy: int,
-        names: Sequence[NameDigest],
+        number: int,
         voters: Sequence[int],
+        obsolete: ObsoleteRecords | None,
         report: ReturnReport,
     ) -> None:
+        others = [self._replicas[one] for one in voters]
+        async for ours in self._pages(policy, number):
+            found = await obsolete.find(policy, ours, others, len(others)) if obsolete else []
+            if found is None or not await self._drop(policy, found):
+                report.foreign += len({one.name_hash for one in ours})
+                continue
+            if kept := [one for one in ours if one not in found]:
+                await self._return_names(policy, kept, voters, report)
+
+    async def _return_names(
+        self, policy: int, ours: Sequence[Copy], voters: Sequence[int], report: ReturnReport
+    ) -> None:
         """Copy names to each voter; then remove those that all voters hold."""
-        hashes = [one.name_hash for one in names]
-        while hashes:
-            done, ours = await self._local.read(reads.BUNDLE, policy, hashes)
-            page, hashes = set(hashes[:done]), hashes[max(1, done) :]
-            for voter in voters:
-                try:
-                    page &= await self._push(policy, ours, self._replicas[voter], page, report)
-                except (ReplicaFailedError, DiskError) as error:
-                    log.info("a voter does not take its own yet", device=voter, reason=str(error))
-                    return
-            leaving = [one for one in ours if one.name_hash in page]
-            if await self._pass_on_notes(policy, leaving, voters):
-                await self._remove(policy, leaving, report)
+        page = {one.name_hash for one in ours}
+        report.foreign += len(page)
+        for voter in voters:
+            try:
+                page &= await self._push(policy, ours, self._replicas[voter], page, report)
+            except (ReplicaFailedError, DiskError) as error:
+                log.info("a voter does not take its own yet", device=voter, reason=str(error))
+                return
+        leaving = [one for one in ours if one.name_hash in page]
+        is_noted = await self._pass_on_notes(policy, leaving, voters)
+        if leaving and is_noted and await self._withdraw(policy, leaving):
+            _RETURNED.reached()
+            report.returned += len(page)
 
     async def _pass_on_notes(
         self, policy: int, copies: Sequence[Copy], voters: Sequence[int]
@@ -170,19 +229,18 @@ class HandoffReturn:
                 whole.discard(copy.name_hash)
         return whole
 
-    async def _remove(self, policy: int, copies: Sequence[Copy], report: ReturnReport) -> None:
+    async def _withdraw(self, policy: int, copies: Sequence[Copy]) -> bool:
+        """Remove records from the device; return whether that is known to be done."""
         asks: list[Mutation] = [
             WithdrawObject(policy, one.name_hash, one.record.write_id, one.record.changed)
             for one in copies
         ]
-        if not asks:
-            return
         try:
-            await self._local.take(asks, COMMIT_DEADLINE_S)
+            if asks:
+                await self._local.take(asks, COMMIT_DEADLINE_S)
         except (DeviceUnavailableError, CommitUnknownError):
-            return
-        _RETURNED.reached()
-        report.returned += len({one.name_hash for one in copies})
+            return False
+        return True
 
 
 def _is_overlooked(copy: Copy) -> bool:

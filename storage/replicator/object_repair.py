@@ -110,10 +110,13 @@ class ObjectRepair:
         report: ObjectReport,
     ) -> Iterator[Span]:
         """Group the ranges that have the same voters."""
-        alike: dict[tuple[int, ...], list[int]] = {}
+        alike: dict[tuple[tuple[int, ...], bool], list[int]] = {}
+        of_ranges = self._placement.voters_of_objects(policy)
+        arrivals = self._placement.arrivals_of_objects(policy)
         for number in ranges:
-            alike.setdefault(self._placement.voters_of_objects(policy)[number], []).append(number)
-        for voters, numbers in alike.items():
+            key = of_ranges[number], self._local.number in arrivals[number]
+            alike.setdefault(key, []).append(number)
+        for (voters, is_arriving), numbers in alike.items():
             others = [
                 self._replicas[one]
                 for one in voters
@@ -122,7 +125,9 @@ class ObjectRepair:
             needed = majority(len(voters)) - 1
             for at in range(0, len(numbers), SPAN_RANGES_MAX):
                 some = numbers[at : at + SPAN_RANGES_MAX]
-                yield Span(peer, others, needed, policy, some, is_settled, until, report)
+                yield Span(
+                    peer, others, needed, policy, some, is_settled, until, report, is_arriving
+                )
 
     async def _bring_span(self, span: Span) -> None:
         left = await self._filling.fill(span)
@@ -163,15 +168,16 @@ class ObjectRepair:
         may be no majority to settle anything, and the device is compared again later.
 
         Records that are so young that they may still be taken back are left alone. But a device
-        that is being filled takes them if a majority has them. So it need not wait until the last
-        writes are old enough.
+        that is being filled, or is new to these ranges, takes them if a majority has them. So it
+        need not wait until the last writes are old enough.
 
         Returns:
             The names to copy, by hash; each has its digest if a majority has the same records, else
             None.
         """
         is_filled = self._local.is_filled
-        if is_filled:
+        waits = is_filled and not span.is_arriving
+        if waits:
             differing = [one for one in differing if span.is_settled(one.changed)]
         if not differing:
             return {}
@@ -193,20 +199,26 @@ class ObjectRepair:
         lacking: dict[bytes, bytes | None] = {}
         for one in differing:
             is_decided = known[one] >= span.needed
-            if not (is_filled or is_decided or span.is_settled(one.changed)):
+            if not (waits or is_decided or span.is_settled(one.changed)):
+                if span.is_arriving and known[one]:
+                    await self._settle(span, one)  # as a reader does; the next pass sees the result
                 continue
             if (span.others or is_filled) and not known[one]:
                 _ALONE.reached()
-                try:
-                    await self._store.objects.settle(span.policy, one.name_hash)
-                except UnavailableError as error:
-                    log.info(
-                        "a write cannot be finished yet", peer=span.peer.number, reason=str(error)
-                    )
+                if not await self._settle(span, one):
                     span.report.failed += 1
                     continue
             lacking[one.name_hash] = one.digest if is_decided else None
         return lacking
+
+    async def _settle(self, span: Span, name: NameDigest) -> bool:
+        """Bring the records of a name to a majority, or take them back; tell whether it worked."""
+        try:
+            await self._store.objects.settle(span.policy, name.name_hash)
+        except UnavailableError as error:
+            log.info("a write cannot be finished yet", peer=span.peer.number, reason=str(error))
+            return False
+        return True
 
     async def _take(self, span: Span, copies: Sequence[Copy], decided: Set[bytes]) -> None:
         """Store records: all complete ones in one commit, the others as their files arrive."""

@@ -41,7 +41,7 @@ from storage.replica.interface import Replica, ReplicaFailedError
 from storage.replica.local import LocalReplica
 from storage.replicator.object_repair import ObjectRepair
 from storage.replicator.row_repair import RowRepair
-from storage.replicator.shares import fellow_voters, shared_ranges
+from storage.replicator.shares import fellow_voters, shared_ranges, voters_to_join
 
 _YOUNG = Branch("replicator: a difference was too young to be judged")
 log = get_logger()
@@ -60,6 +60,7 @@ class ReplicationReport:
         young: differences that were left alone, because they may still be taken back.
         unsettled: those of them that are older than the device's wait for its vote.
         silent: peers that did not answer.
+        unfilled: peers that are being filled themselves, and so prove nothing.
     """
 
     ranges_differing: int = 0
@@ -70,6 +71,7 @@ class ReplicationReport:
     young: int = 0
     unsettled: int = 0
     silent: set[int] = field(default_factory=set)
+    unfilled: set[int] = field(default_factory=set)
 
 
 Differing = dict[bytes, dict[int, bytes]]
@@ -117,7 +119,7 @@ class Replicator:
         self._unfilled_since_s = self._world.clock.monotonic_s()
 
     @property
-    def _waited_ms(self) -> float:
+    def waited_ms(self) -> float:
         """How long the device has waited for its vote; monotonic, as physical time may jump."""
         return (self._world.clock.monotonic_s() - self._unfilled_since_s) * 1000
 
@@ -133,7 +135,7 @@ class Replicator:
         report = ReplicationReport()
         differing: Differing = {}
         for peer, shares in self._shares().items():
-            compare = partial(self._compare, shares=shares, differing=differing)
+            compare = partial(self._compare, shares=shares, differing=differing, report=report)
             await self._attempt(peer, report, compare)
         if differing:
             works = (self._pull_all_collections, self._pull_all_objects)
@@ -150,7 +152,9 @@ class Replicator:
                 found.setdefault(peer, []).append((ring, mask))
         return found
 
-    async def _compare(self, peer: Replica, shares: list[Share], differing: Differing) -> None:
+    async def _compare(
+        self, peer: Replica, shares: list[Share], differing: Differing, report: ReplicationReport
+    ) -> None:
         """Note the rings in which a peer differs from the device; usually there are none.
 
         A filled device ignores a peer that is still being filled. Otherwise it would compare
@@ -158,6 +162,8 @@ class Replicator:
         """
         theirs = await peer.read(reads.SHARED_DIGESTS, shares)
         ours = await self._local.read(reads.SHARED_DIGESTS, shares)
+        if NO_DIGEST in theirs:
+            report.unfilled.add(peer.number)
         for (ring, mask), digest, own in zip(shares, theirs, ours, strict=True):
             if not self._local.is_filled or digest not in (NO_DIGEST, own):
                 differing.setdefault(ring, {})[peer.number] = mask
@@ -178,20 +184,22 @@ class Replicator:
         """Tell whether a pass showed that the device has every write that it might have voted for.
 
         For a device without a vote, this is certain only after a while: writes that were sent to
-        whatever device had its place before must have ended.
+        whatever device had its place before must have ended. A device with a vote has kept its
+        writes, so it needs proof only for the ranges that a change of the rings adds it to.
 
         Args:
             but_for_young: ignore records that were too young to be copied.
         """
-        if self._waited_ms < self._settle_ms and not self._local.is_filled:
+        if self.waited_ms < self._settle_ms and not self._local.is_filled:
             return False
         if report.records_failed or (report.unsettled and not but_for_young):
             return False
         own = self._local.number
-        all_newcomers = self._placement.newcomers_of_all()
-        for voters, newcomers in zip(self._placement.voters_of_all(), all_newcomers, strict=True):
-            for others in fellow_voters(own, voters, newcomers):
-                heard = sum(number not in report.silent for number in others)
+        witnesses = voters_to_join if self._local.is_filled else fellow_voters
+        unheard, all_arrivals = report.silent | report.unfilled, self._placement.arrivals_of_all()
+        for voters, arrivals in zip(self._placement.voters_of_all(), all_arrivals, strict=True):
+            for others in witnesses(own, voters, arrivals):
+                heard = sum(number not in unheard for number in others)
                 if heard < majority(len(others)):
                     return False
         return True
@@ -248,7 +256,7 @@ class Replicator:
             return True
         _YOUNG.reached()
         report.young += 1
-        report.unsettled += at_ms <= self._now_ms() - self._waited_ms
+        report.unsettled += at_ms <= self._now_ms() - self.waited_ms
         return False
 
     async def _pull_collections(

@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from atoll.branch import Branch
 from atoll.log import get_logger
+from storage.device.comparison import range_of
 from storage.duties.duty import Duty
 from storage.duties.worker_pool import work_off
 from storage.model.collections import Collections
@@ -59,6 +60,7 @@ class _Collection(NamedTuple):
         container: the container that the rows belong to; None for an account.
         is_settled: tells, for a row's timestamp, whether it is too old to be taken back.
         report: collects the result.
+        is_arriving: whether a change of the rings is adding the device to the collection's voters.
     """
 
     peer: Replica
@@ -67,6 +69,7 @@ class _Collection(NamedTuple):
     container: ContainerRecord | None
     is_settled: Callable[[bytes], bool]
     report: RowReport
+    is_arriving: bool
 
 
 class _Difference(NamedTuple):
@@ -140,6 +143,8 @@ class RowRepair:
         others = [
             self._replicas[one] for one in voters if one not in (peer.number, self._local.number)
         ]
+        arrivals = self._placement.arrivals_of_collections(kind)[range_of(name_hash)]
+        rest = is_settled, report, self._local.number in arrivals
         is_peer_enough = not (others or self._local.is_filled)
         if is_account:
             account = None if is_peer_enough else await self._store.accounts.newest(name_hash)
@@ -149,7 +154,7 @@ class RowRepair:
             if account is not None:
                 await self._take([PutAccount(name_hash, account)])
                 owner = Owner(name_hash, name_hash, account.id)
-                await self._bring_rows(_Collection(peer, others, owner, None, is_settled, report))
+                await self._bring_rows(_Collection(peer, others, owner, None, *rest))
             return report
         if is_peer_enough:
             container = await peer.read(reads.CONTAINER, name_hash)
@@ -162,7 +167,7 @@ class RowRepair:
         await self._take([PutContainer(account_hash, name_hash, container, is_decided=True)])
         for owner_id in (container.id, versions_id(container.id)):
             owner = Owner(account_hash, name_hash, owner_id)
-            await self._bring_rows(_Collection(peer, others, owner, container, is_settled, report))
+            await self._bring_rows(_Collection(peer, others, owner, container, *rest))
         return report
 
     async def _bring_rows(self, rows: _Collection) -> None:
@@ -184,9 +189,11 @@ class RowRepair:
     async def _bring_range(self, rows: _Collection, differing: _Difference) -> None:
         """Copy the rows of one range.
 
-        A device that is being filled also takes young rows, if two others agree on them.
+        A device that is being filled, or is new to the collection, also takes young rows, if two
+        others agree on them.
         """
         start, stop, digest, is_empty = differing
+        is_new = not self._local.is_filled or (rows.is_arriving and bool(rows.others))
         if is_empty and rows.container is not None and not self._local.is_filled:
             brought = await self._filling.fill_rows(
                 rows.peer, rows.others, rows.owner, start, stop, digest
@@ -200,7 +207,11 @@ class RowRepair:
             for name, row in await read_rows(rows.peer, rows.owner.id, start, stop)
             if name not in held or held[name].timestamp < row.timestamp
         }
-        if self._local.is_filled or rows.container is None:
+        if lacking and rows.container is None and rows.is_arriving:
+            alone = await self._find_alone(rows, lacking, start, stop, digest)
+            shared = {name: row for name, row in lacking.items() if name not in alone}
+            lacking = shared | _settled(rows, alone)
+        elif not is_new or rows.container is None:
             lacking = _settled(rows, lacking)
         if lacking and rows.container is not None:
             alone = await self._find_alone(rows, lacking, start, stop, digest)

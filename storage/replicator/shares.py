@@ -80,3 +80,17 @@ def fellow_voters(own: int, voters: OfRanges, newcomers: OfRanges) -> Set[tuple[
         if own in numbers or own in joining:
             found.add(tuple(number for number in numbers if number != own))
     return found - {()}
+
+
+@_remembered
+def voters_to_join(own: int, voters: OfRanges, arrivals: OfRanges) -> Set[tuple[int, ...]]:
+    """Return the sets of other voters, for the ranges that a change adds a device to."""
+    pairs = set(zip(voters, arrivals, strict=True))
+    return {tuple(one for one in some if one != own) for some, new in pairs if own in new}
+
+
+@_remembered
+def awaited_ranges(own: int, voters: OfRanges, newcomers: OfRanges) -> bytes:
+    """Return the ranges for which a device is being filled and has no vote yet, as a mask."""
+    masks = (mask for mask, _, joining in _runs(voters, newcomers) if own in joining)
+    return sum(masks).to_bytes(RANGES_SIZE_BYTES)

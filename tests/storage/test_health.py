@@ -12,11 +12,20 @@ from storage.health_cli import health
 from storage.ledger.copy_count import OpenStock, Stock
 
 OK, WARNING, CRITICAL = Severity
-NODE = {"address": "n1:1", "state": "up", "clock_ahead_s": 0.1, "troubles": [], "duties": {}}
+REPAIR = {"rebuilding": [], "down": [], "returned": [], "remaining_s": 9, "guard": "", "reason": ""}
+NODE = {
+    "name": "n1",
+    "is_in_maintenance": False,
+    "state": "up",
+    "clock_ahead_s": 0.1,
+    "troubles": [],
+    "duties": {},
+}
 DEVICE = {
     "device": 0,
     "state": "up",
     "reason": "",
+    "is_out": False,
     "is_full": False,
     "is_nearly_full": False,
     "available_bytes": 10,
@@ -37,6 +46,7 @@ def summary(reasons):
         ({"duties": {"auditor": {"paused": True}}}, {}, WARNING, ["paused"]),
         ({"state": "silent"}, {"state": "silent"}, WARNING, ["node_down", "device_down"]),
         ({"troubles": ["worker-0: starting"]}, {}, WARNING, ["node_trouble"]),
+        ({"is_in_maintenance": True}, {}, WARNING, ["maintenance"]),
         ({"clock_ahead_s": -6}, {}, WARNING, ["clock"]),
         ({}, {"state": "filling"}, WARNING, ["device_filling"]),
         ({}, {"is_nearly_full": True}, WARNING, ["device_nearly_full"]),
@@ -44,8 +54,23 @@ def summary(reasons):
     ],
 )
 def test_nodes_and_devices(node, device, severity, checks):
-    fleet = {"nodes": [NODE | node], "devices": [DEVICE | device]}
+    fleet = {"nodes": [NODE | node], "devices": [DEVICE | device], "repair": REPAIR}
     assert summary(check_fleet(fleet, 5)) == (severity, checks)
+
+
+@pytest.mark.parametrize(
+    ("repair", "message"),
+    [
+        ({"down": [3]}, "repair marks device 3 out in 9 s"),
+        ({"returned": [3, 4]}, "repair takes devices 3, 4 back in 9 s"),
+        ({"rebuilding": [3]}, "copies of device 3 (filling, 7 partitions short)"),
+        ({"down": [3], "guard": "no_spare", "reason": "why"}, "held back by guard no_spare: why"),
+    ],
+)
+def test_repair(repair, message):
+    fleet = {"nodes": [], "devices": [], "rings": {"stage": "filling"}, "under_replicated": 7}
+    (reason,) = check_fleet(fleet | {"repair": REPAIR | repair}, 5)
+    assert message in reason.message
 
 
 @pytest.mark.parametrize(

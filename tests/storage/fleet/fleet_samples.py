@@ -31,7 +31,7 @@ def first_rings(devices: int, copies: int = 3) -> Rings:
     """Return the rings that a cluster was made with; with enough devices one is erasure coded."""
     widths = dict.fromkeys(("accounts", "containers", "objects-0"), min(copies, devices))
     texts = [f"{copies}"]
-    if devices > FRAGMENTS:
+    if devices > FRAGMENTS and copies == 3:
         widths["objects-1"] = FRAGMENTS
         texts.append("cold=ec:4+2")
     files = {}

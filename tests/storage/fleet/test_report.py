@@ -17,7 +17,7 @@ async def test_a_silent_supervisor_is_an_error_of_its_own() -> None:
         raise ConnectionRefusedError(question)
 
     identity: Any = SimpleNamespace(address="a:1")
-    rings: Any = SimpleNamespace(devices={}, file=SimpleNamespace(nodes={"a:1": 0, "b:1": 1}))
+    rings: Any = SimpleNamespace(members={"a:1", "b:1"})
     peers: Any = SimpleNamespace(known={})
     with pytest.raises(ConnectionRefusedError):
         await ask_nodes(identity, rings, peers, ask)

@@ -1,0 +1,115 @@
+"""The commands of ``atoll node`` that take nodes out, name them, and put them in maintenance."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from atoll.commands import data_option
+from storage.fleet.device_cli import timeout_option
+from storage.fleet.host_cli import empty_host
+
+if TYPE_CHECKING:  # imported when a command runs, so that `atoll --help` is fast
+    from storage.node.roster import Roster
+    from storage.node.running import Running
+
+ROSTER_DEADLINE_S = 60.0
+
+
+@click.command()
+@data_option
+@timeout_option
+def leave(data: Path, timeout_s: float) -> None:
+    """Move servers and data off the node in DIR, and report when it can be switched off."""
+    from storage.node.running import run_on_cloud
+
+    async def run(running: Running) -> None:
+        await _remove(running, None)
+        click.echo("this node can be switched off, and its folder removed")
+
+    empty_host(data)
+    run_on_cloud(data, run, timeout_s)
+
+
+@click.command()
+@data_option
+@click.argument("name")
+@timeout_option
+def remove(data: Path, name: str, timeout_s: float) -> None:
+    """Remove the node with this NAME or address, also a dead one; run it on any node.
+
+    Its copies are made again on the other nodes. It does not move servers, as `leave` does.
+    """
+    from storage.node.running import run_on_cloud
+
+    async def run(running: Running) -> None:
+        await _remove(running, name)
+        click.echo(f"node {name} is removed; do not start it again with its old folder")
+
+    run_on_cloud(data, run, timeout_s)
+
+
+@click.command()
+@data_option
+@click.argument("mode", type=click.Choice(("on", "off")))
+@click.argument("name", required=False)
+def maintenance(data: Path, mode: str, name: str | None) -> None:
+    """Begin or end the maintenance of the node NAME, by default the one in DIR.
+
+    While any node is in maintenance, automatic repair starts no change of the rings.
+    """
+    is_on = mode == "on"
+    shown = _edit(data, name, lambda roster, address: roster.set_maintenance(address, is_on=is_on))
+    click.echo(f"node {shown} is {'in' if is_on else 'not in'} maintenance")
+
+
+@click.command()
+@data_option
+@click.argument("name")
+@click.argument("new_name")
+def rename(data: Path, name: str, new_name: str) -> None:
+    """Give the node with this NAME or address another name."""
+    _edit(data, name, lambda roster, address: roster.rename(address, new_name))
+    click.echo(f"node {name} is now named {new_name}")
+
+
+async def _find(running: Running, name: str | None) -> tuple[str, str]:
+    """Return the address and the name of a node; None stands for this one."""
+    from storage.fleet.registrar import current_roster, own_address
+
+    node = running.node
+    roster = await current_roster(node, os.uname().nodename)
+    address = own_address(node) if name is None else roster.find(name, node.follower.rings.members)
+    return address, roster.name(address)
+
+
+def _edit(data: Path, name: str | None, edit: Callable[[Roster, str], Roster]) -> str:
+    """Change a node's entry in the roster; return the name that the node had."""
+    from storage.node.roster import change_roster
+    from storage.node.running import run_on_cloud
+
+    async def run(running: Running) -> str:
+        address, shown = await _find(running, name)
+        members = running.node.follower.rings.members
+        with running.node.epochs.request():
+            await change_roster(running.node.store, lambda one: edit(one.of(members), address))
+        return shown
+
+    return run_on_cloud(data, run, ROSTER_DEADLINE_S)
+
+
+async def _remove(running: Running, name: str | None) -> None:
+    from storage.fleet.proof import prove_whole
+    from storage.fleet.removal import devices_of, forget_node, plan_removal
+
+    address, _ = await _find(running, name)
+    if numbers := devices_of(running, address):
+        change = await plan_removal(running, numbers, click.echo)
+        await change.begin()
+        await change.follow(click.echo)
+    await forget_node(running, address)
+    await prove_whole(running, click.echo)

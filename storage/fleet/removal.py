@@ -1,0 +1,107 @@
+"""Removes devices and nodes, dead or alive, and cancels changes of the rings; from any node."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+from dataclasses import replace
+
+import trio
+
+from atoll.data_folder import DataFolder
+from atoll.errors import OperatorError
+from storage.fleet.devices import LOOK_INTERVAL_S, Change
+from storage.node.change import cancel, find_late, step_back
+from storage.node.decisions import Decisions
+from storage.node.planning import remove_devices
+from storage.node.report import ask_nodes, ask_supervisor, devices_up, facts_of_all
+from storage.node.roster import change_roster
+from storage.node.running import Running
+from storage.placement.node_file import rpc_address
+from storage.placement.rings_file import RingsFile, Stage
+
+Tell = Callable[[str], None]
+
+
+async def plan_removal(
+    running: Running, numbers: Collection[int], tell: Tell, *, is_preview: bool = False
+) -> Change:
+    """Plan the removal of devices; it supersedes a running change, and keeps that one's goal.
+
+    Waits while the running change is at a step that cannot be superseded.
+
+    Args:
+        tell: is told what it is waiting for.
+        is_preview: neither wait nor change anything; the plan must not be begun then.
+
+    Raises:
+        RingInputError: too few devices would be left.
+    """
+    node, told = running.node, ""
+    ask = ask_supervisor(running.world, DataFolder(running.data))
+    while True:
+        rings = node.follower.rings
+        reports = await ask_nodes(node.identity, rings, node.peers, ask)
+        dead = rings.devices.keys() - devices_up(reports.values())
+        stage, waiting = rings.file.stage, ""
+        # Two changes of live devices must not move fragments at the same time.
+        if stage is Stage.FILLING or (stage is Stage.EMPTYING and dead.issuperset(numbers)):
+            waiting = find_late(rings, node.placement, facts_of_all(reports))
+        elif stage is not Stage.REST:
+            waiting = f"the running change has to go on first; it is {stage.name.lower()}"
+        if is_preview or not waiting:
+            return Change(running, remove_devices(numbers), rings, dead=dead, supersedes=True)
+        if dead & node.placement.joining and (back := step_back(rings.file)):
+            await _decide(running, back)
+        if waiting != told:
+            tell(told := waiting)
+        await trio.sleep(LOOK_INTERVAL_S)
+
+
+def devices_of(running: Running, address: str) -> list[int]:
+    """Return the devices of a node."""
+    devices = running.node.follower.rings.devices
+    return sorted(number for number, one in devices.items() if rpc_address(one) == address)
+
+
+async def forget_node(running: Running, address: str) -> None:
+    """Remove a node without devices from the rings and from the roster.
+
+    Raises:
+        OperatorError: it has devices.
+    """
+    node = running.node
+    while address in node.follower.rings.members:
+        if numbers := devices_of(running, address):
+            raise OperatorError(f"the node still has devices {numbers}; repeat the command")
+        file = node.follower.rings.file
+        nodes = {one: number for one, number in file.nodes.items() if one != address}
+        await _decide(running, replace(file, epoch=file.epoch + 1, nodes=nodes))
+        await trio.sleep(LOOK_INTERVAL_S)
+    with node.epochs.request():
+        await change_roster(node.store, lambda roster: roster.without(address))
+
+
+async def cancel_change(running: Running) -> None:
+    """Abandon the running change of the rings. What was copied is removed in the background.
+
+    Raises:
+        OperatorError: there is none, or it has gone too far.
+    """
+    while True:
+        file = running.node.follower.rings.file
+        if file.stage is Stage.REST:
+            raise OperatorError("the rings are not changing")
+        cancelled = cancel(file)
+        if cancelled is None:
+            raise OperatorError(
+                f"the change is {file.stage.name.lower()}, and cannot be cancelled any more: "
+                "voters have been replaced; change the devices back when it has ended"
+            )
+        if await _decide(running, cancelled):
+            return
+        await trio.sleep(LOOK_INTERVAL_S)
+
+
+async def _decide(running: Running, file: RingsFile) -> bool:
+    with running.node.epochs.request():
+        return await Decisions(running.node.store).decide(file)

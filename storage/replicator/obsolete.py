@@ -1,0 +1,62 @@
+"""Finds records that a device must not bring back, because their tombstones may be reclaimed.
+
+A tombstone is reclaimed once all voters have it, which says nothing about a device that was away
+when it lost its vote. That device may still hold the deleted record. Such a record is older than
+the reclaim age, and no voter knows its version. An acknowledged record is never in that state,
+because a majority of the voters holds it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from atoll.world import Clock, wall_ms
+from storage.device.comparison import Copy
+from storage.model.object import object_prefix
+from storage.model.timestamp import DRIFT_MS_MAX, milliseconds
+from storage.replica import reads
+from storage.replica.interface import Replica, ReplicaFailedError
+
+
+class ObsoleteRecords:
+    """Judges the records of a device that has no vote on them.
+
+    Args:
+        clock: physical time.
+        reclaim_age_s: the age at which tombstones may be reclaimed.
+    """
+
+    def __init__(self, clock: Clock, reclaim_age_s: float) -> None:
+        self._clock = clock
+        self._age_ms = 1000 * reclaim_age_s - 2 * DRIFT_MS_MAX
+
+    async def find(
+        self, policy: int, copies: Sequence[Copy], voters: Sequence[Replica], needed: int
+    ) -> list[Copy] | None:
+        """Return the obsolete records, or None if fewer than `needed` voters answer."""
+        limit_ms = wall_ms(self._clock) - self._age_ms
+        unknown = [one for one in copies if milliseconds(one.record.changed) < limit_ms]
+        heard = 0
+        for voter in voters:
+            if not unknown:
+                break
+            try:
+                unknown = await _unknown_to(voter, policy, unknown)
+            except ReplicaFailedError:
+                continue
+            heard += 1
+        return None if unknown and heard < needed else unknown
+
+
+async def _unknown_to(voter: Replica, policy: int, copies: Sequence[Copy]) -> list[Copy]:
+    _, theirs = await voter.read(reads.BUNDLE, policy, sorted({one.name_hash for one in copies}))
+    held = {(one.name_hash, one.record.version_id) for one in theirs}
+    unknown = []
+    for copy in copies:
+        prefix, version = object_prefix(policy, copy.name_hash), copy.record.version_id
+        # A bundle may be cut short, and a device without a vote answers it too. This read is exact.
+        if (copy.name_hash, version) not in held and not await voter.read(
+            reads.VERSION, prefix, version
+        ):
+            unknown.append(copy)
+    return unknown
