@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 
 from benchmarks.load import HOST, KIB, RefusedRequestError
 
+CONNECT_S_MAX = 30.0
 SHED = 503
 BROKEN = 0
 """The status of a request whose connection ended without a response."""
@@ -103,7 +104,9 @@ class OpenLoop:
         if self._idle[port]:
             connection = self._idle[port].pop()
         else:
-            connection = _Connection(socket.create_connection((HOST, port), timeout=30), port)
+            connection = _Connection(socket.socket(), port)
+            connection.sock.settimeout(CONNECT_S_MAX)
+            connection.sock.connect((HOST, port))
             connection.sock.setblocking(False)
             self._selector.register(connection.sock, selectors.EVENT_READ, connection)
         head = self._head()

@@ -29,8 +29,11 @@ DELAY_S_MAX: Final = 0.5
 BURST_S_MAX: Final = 2.0
 """How long a longer delay is tolerated before requests are shed."""
 TICK_S: Final = 0.05
-REFUSALS_PER_TICK: Final = 50
-"""A refusal costs a good part of a small request, so unpaced ones would displace all real work."""
+REFUSALS_PER_TICK: Final = 40
+"""A refusal costs a good part of a small request, so unpaced ones would displace all real work.
+
+That of a large body counts like its slots, because it also costs the connection.
+"""
 STALLS_MAX: Final = 3
 """A fast client is found stalled now and then, for example just after `100 Continue`."""
 LEASE_TICKS: Final = 100
@@ -196,8 +199,11 @@ class Admission:
             self._shedding_until = now + BURST_S_MAX
             while queue and queue[0].queued_at <= overdue_at:
                 self._refused.append(queue.popleft())
-        for _ in range(min(len(self._refused), REFUSALS_PER_TICK)):
-            _wake(self._refused.popleft())
+        budget = REFUSALS_PER_TICK
+        while self._refused and budget > 0:
+            ticket = self._refused.popleft()
+            budget -= ticket.slots
+            _wake(ticket)
 
 
 def _wake(ticket: Ticket) -> None:
