@@ -116,7 +116,7 @@ class File(Protocol):
 
 
 class BlockFile(File, Protocol):
-    """An open file of fixed size, of which any part can be written again."""
+    """An open file of which any part can be written again. A write at its end extends it."""
 
     def write_at(self, pieces: Sequence[Buffer], offset: int) -> None:
         """Write buffers one behind the other, from the offset on.

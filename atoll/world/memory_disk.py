@@ -74,6 +74,7 @@ class _Blocks(_Content):
         """Write, and remember what the disk has in these sectors."""
         view = memoryview(data).cast("B")
         stop = offset + len(view)
+        self.written += bytes(max(0, stop - len(self.written)))
         for sector in range(offset // SECTOR_BYTES, -(-stop // SECTOR_BYTES)):
             start = sector * SECTOR_BYTES
             self.lasting.setdefault(sector, bytes(self.written[start : start + SECTOR_BYTES]))
@@ -231,19 +232,20 @@ class MemoryBlockFile(MemoryFile):
     def write_at(self, pieces: Sequence[Buffer], offset: int) -> None:
         """Write the buffers one behind the other, up to the sector where a fault strikes."""
         data = b"".join(pieces)
-        if offset + len(data) > len(self._blocks.written):
-            raise ValueError(f"{self._path} ends before {offset + len(data)}")
+        if offset > len(self._blocks.written):
+            raise ValueError(f"{self._path} ends before {offset}")
         try:
             self._disk.before("write", self._path)
         except DiskError:
             self._blocks.change(offset, data[: len(data) // SECTOR_BYTES // 2 * SECTOR_BYTES])
             raise
         pages = set(range(offset // _PAGE_BYTES, -(-(offset + len(data)) // _PAGE_BYTES)))
-        if len(pages - self._blocks.held) * _PAGE_BYTES > self._disk.free_bytes(self._path):
-            raise DiskFullError("write", self._path, "no space left")
-        self._blocks.held |= pages
+        if pages := pages - self._blocks.held:
+            if len(pages) * _PAGE_BYTES > self._disk.free_bytes(self._path):
+                raise DiskFullError("write", self._path, "no space left")
+            self._blocks.held |= pages
+            self._disk.files.forget_size()
         self._blocks.change(offset, data)
-        self._disk.files.forget_size()
 
     def sync(self) -> None:
         """Make all writes durable. What a failed sync did not write, no later one writes."""
@@ -367,6 +369,8 @@ class MemoryDisk:
         content = self.files.get(path)
         if content is None:
             raise FileNotFoundError(path)
+        if isinstance(content, _Blocks):
+            return MemoryBlockFile(self, content, path)
         return MemoryFile(self, content, path)
 
     def create_blocks(self, folder: Path, size_bytes: int) -> MemoryBlockFile:

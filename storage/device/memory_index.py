@@ -8,30 +8,34 @@ from collections.abc import Callable, Iterator
 from storage.model.index import TABLES, IndexFailedError
 
 
-class _Table:
+class Table:
     """A dictionary with a sorted list of its keys."""
 
     def __init__(self) -> None:
         self.keys: list[bytes] = []
         self.values: dict[bytes, bytes] = {}
 
-    def copy(self) -> _Table:
-        other = _Table()
+    def copy(self) -> Table:
+        """Return an independent copy."""
+        other = Table()
         other.keys, other.values = list(self.keys), dict(self.values)
         return other
 
     def entry(self, position: int) -> tuple[bytes, bytes] | None:
+        """Return the key at a position with its value; None if there is no such position."""
         if not 0 <= position < len(self.keys):
             return None
         key = self.keys[position]
         return key, self.values[key]
 
     def put(self, key: bytes, value: bytes) -> None:
+        """Store a value."""
         if key not in self.values:
             insort(self.keys, key)
         self.values[key] = value
 
     def delete(self, key: bytes) -> bool:
+        """Remove a key; return whether it was there."""
         if key not in self.values:
             return False
         del self.values[key]
@@ -42,7 +46,7 @@ class _Table:
 class MemorySnapshot:
     """A view. It stays valid because its user does not await, so nothing is written meanwhile."""
 
-    def __init__(self, tables: dict[str, _Table]) -> None:
+    def __init__(self, tables: dict[str, Table]) -> None:
         self._tables = tables
 
     def __enter__(self) -> MemorySnapshot:
@@ -136,7 +140,7 @@ class MemoryIndex:
         before_commit: Callable[[], None] = _no_fault,
         after_commit: Callable[[], None] = _no_fault,
     ) -> None:
-        self.tables = {table: _Table() for table in TABLES}
+        self.tables = {table: Table() for table in TABLES}
         self.before_commit = before_commit
         self.after_commit = after_commit
         self.transactions = 0

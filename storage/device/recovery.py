@@ -27,9 +27,10 @@ from storage.model.index import TABLES, IndexCorruptedError, IndexFailedError
 DATA_FILE: Final = "data.mdb"
 JOURNAL_FILE: Final = "journal"
 TURN_MS_MAX: Final = 300_000
+LMDB_MAGIC: Final = 0xBEEFC0DE
+RESTART_NEEDED: Final = "its disk failed a sync; restart the node to replay the journal"
 
 _PAUSE_MS: Final = 5
-_LMDB_MAGIC: Final = 0xBEEFC0DE
 _META: Final = struct.Struct("=40xI100xQ")
 """A meta page of LMDB 0.9 on a 64-bit machine: the size of pages, the last commit."""
 _META_LABEL: Final = struct.Struct("=16xII")
@@ -58,7 +59,7 @@ def has_anchor(world: World, folder: Path) -> bool:
 def _read_meta(data: File, start: int) -> bytes:
     meta = bytearray(_META.size)
     data.read_into(meta, start)
-    if _META_LABEL.unpack_from(meta) != (_LMDB_MAGIC, 1):
+    if _META_LABEL.unpack_from(meta) != (LMDB_MAGIC, 1):
         raise IndexCorruptedError("a meta page is not one of LMDB 0.9")
     return bytes(meta)
 
@@ -89,7 +90,7 @@ def enter(world: World, folder: Path, open_env: Callable[[], Any], *, writable: 
             is_alone = _try_lock(presence)
             if is_alone or writable:  # nobody writes the journal now
                 file = stack.enter_context(closing(world.disk.open(path)))
-                _settle(world, folder, file, open_env if is_alone else None)
+                clean_journal(world, folder, file, open_env if is_alone else None)
         fcntl.flock(presence, fcntl.LOCK_SH)
         on_error.pop_all()
     return presence
@@ -111,14 +112,25 @@ def _try_lock(file: BinaryIO) -> bool:
     return True
 
 
-def _settle(world: World, folder: Path, file: File, open_env: Callable[[], Any] | None) -> None:
-    """Leave a clean journal: by replaying it, or else by syncing what the page cache has."""
+def clean_journal(
+    world: World, folder: Path, file: File, open_env: Callable[[], Any] | None
+) -> None:
+    """Leave a clean journal: by replaying it, or else by syncing what the page cache has.
+
+    Args:
+        file: the journal, which no other process writes now.
+        open_env: see `enter`; None if other processes have the index open.
+
+    Raises:
+        IndexFailedError: the index cannot be recovered.
+        DiskError: the disk failed.
+    """
     head = read_head(file)
     if head.state == State.CLEAN:
         file.sync()  # its writer may have died before it did
         return
     if open_env is None and head.state == State.DOUBTED:
-        raise IndexFailedError("its disk failed a sync; restart the node to replay the journal")
+        raise IndexFailedError(RESTART_NEEDED)
     with (
         closing(world.disk.open_blocks(folder / DATA_FILE)) as data,
         closing(Journal(world.disk, folder / JOURNAL_FILE, world.random)) as journal,

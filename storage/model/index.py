@@ -135,6 +135,7 @@ class OpenIndex(Protocol):
 
         Raises:
             IndexFailedError: it cannot be opened.
+            IndexFullError: there is no space to replay its journal.
         """
 
 

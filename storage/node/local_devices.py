@@ -16,7 +16,7 @@ from atoll.world import DiskError, Threads, World
 from storage.data_folder import StorageFolder
 from storage.device.folder import DeviceFolder, FolderWatch, remedy
 from storage.device.transaction import read_highest
-from storage.model.index import Index, IndexFailedError, OpenIndex
+from storage.model.index import Index, IndexFailedError, IndexFullError, OpenIndex
 from storage.placement.node_file import NodeIdentity
 from storage.placement.rings import Rings
 from storage.placement.rollback import CommitHistory
@@ -247,7 +247,7 @@ class LocalDevices:
         """Open a device; return why it cannot be used, if it cannot.
 
         Raises:
-            IndexFailedError: its index does not exist yet.
+            IndexFailedError: its index does not exist yet, or cannot be recovered yet.
         """
         folder = self._folder_of(number)
         client = DiskClient(self._world, str(self._folder.disk_socket(number)))
@@ -291,6 +291,8 @@ class LocalDevices:
                 raise RefusedError(f"{folder.root}: the device was failed: {reason}")
             with index.snapshot() as snapshot:
                 highest = read_highest(snapshot)
+        except IndexFullError as error:  # the device is sound, so it is awaited and not refused
+            raise IndexFailedError(f"{folder.root}: no space to replay the journal") from error
         except IndexFailedError as error:
             if not description.has_index:
                 raise

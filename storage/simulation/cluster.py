@@ -21,7 +21,8 @@ from storage.placement.rings import ACCOUNTS, CONTAINERS, Rings, ring_path
 from storage.placement.voters import Placement
 from storage.settings import StorageSettings
 from storage.simulation.faults import DATA, FaultInjector
-from storage.simulation.machine import MAP_SIZE_BYTES, Machine, Worker
+from storage.simulation.index import MAP_SIZE_BYTES
+from storage.simulation.machine import Machine, Worker
 from storage.simulation.network import Internet
 from storage.simulation.process import Process
 

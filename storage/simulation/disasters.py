@@ -25,6 +25,7 @@ PAUSE_S_MAX = 12.0
 SKEW_S_MAX = 4.0
 HOUR_OFF_S_MAX = 10.0
 SET_BACK_LOOK_S = 1.0
+FREE_BYTES = (0, 5000, 60_000, 150_000, 400_000)
 DUSK = 0.2
 """The share of days that end with the loss of a device whose vote was part of a bare majority."""
 
@@ -72,6 +73,7 @@ class Disasters:
                     self._cut_ways,
                     self._pause,
                     self._darken,
+                    self._fill_disks,
                     self._rot,
                     self._replace,
                     self._turn_clocks,
@@ -89,6 +91,8 @@ class Disasters:
         else:
             self._cluster.internet.change(set())
         self._cluster.let_pass(0)
+        for machine in self._cluster.machines:
+            machine.free_disk()
         for machine in self._paused:
             self._go_on(machine)
 
@@ -181,6 +185,15 @@ class Disasters:
                 for machine in self._cluster.machines:
                     machine.cut_power()
 
+    async def _fill_disks(self) -> None:
+        """Leave disks so little space that the next writes fill them, and free it again later."""
+        while True:
+            await self._sleep(4 * self._pace_s)
+            if self._faults.happens("a disk fills up", 0.7):
+                self._any().fill_disk(FREE_BYTES[self._random.randrange(len(FREE_BYTES))])
+            if self._random.random() < 0.3:
+                self._any().free_disk()
+
     # The unlucky device
 
     async def _rot(self) -> None:
@@ -208,8 +221,8 @@ class Disasters:
         """Restore the unlucky device from the copy, if its node can tell that the copy is older."""
         machine, number = self._cluster.machine_of(self._unlucky), self._unlucky
         known = CommitHistory(machine.disk, DATA.past).of([number]).get(number)
-        if self._copy is None or known is None or known[1] <= self._copy.index.transactions:
-            return False
+        if self._copy is None or known is None or known[1] <= self._copy.index.transactions + 1:
+            return False  # the copy's journal may have one commit more than its index
         machine.cut_power(dark_s_max)
         machine.set_back(number, self._copy)
         self._faults.note("restored", f"device {number}")

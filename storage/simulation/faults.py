@@ -40,6 +40,7 @@ KINDS = (
     "a node loses power",
     "all nodes lose power",
     "power goes out at a step",
+    "a disk fills up",
     "clocks are skewed",
     "bits rot",
     "a device is emptied",
@@ -49,6 +50,7 @@ KINDS = (
 )
 DATA = StorageFolder(Path("/data"))
 _DEVICES = DATA.devices.name
+_INDEX = "index"
 _DEVICE_PART = len(DATA.devices.parts)
 _FAILING = frozenset(
     ("create", "write", "sync", "link", "unlink", "rename", "replace", "open", "read", "list")
@@ -143,23 +145,24 @@ class FaultInjector:
             self._kill(process)
         if operation not in _FAILING or len(path.parts) < _PAYLOAD_PARTS:
             return
+        if path.parts[_DEVICE_PART + 1] == _INDEX and (operation != "sync" or process.device < 0):
+            return  # the page cache serves all else; and a reader would give the device up for good
         if self.strikes(device, "disk fails", 0.3):
             raise DiskError(operation, path, "injected")
         if operation in ("write", "replace") and self.strikes(device, "disk is full", 0.7):
             raise DiskFullError(operation, path, "injected")
 
-    def commit(self, process: Process, step: str) -> None:
+    def commit(self, process: Process, device: int, step: str) -> None:
         """Possibly make a commit fail, before or after it is durable, or kill the process."""
         process.check()
-        device = process.device
         if self.happens("power goes out at a step", self._step_rate / 5):
             self.cut_power(process)
             raise ProcessDiedError(process.name)
         if not self._troubles.get(device):
             return
-        if self.strikes(device, "disk process dies at a step", 0.2):
+        if self.strikes(process.device, "disk process dies at a step", 0.2):
             self._kill(process)
-        if self.strikes(device, "commit fails", 0.2):
+        if self.strikes(process.device, "commit fails", 0.2):
             raise IndexFailedError("injected")
         if step == "commit" and self.strikes(device, "disk is full", 0.5):
             raise IndexFullError("injected")

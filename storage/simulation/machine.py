@@ -1,7 +1,7 @@
 """A machine of the simulated cluster: its clock, its disk, and its processes.
 
 The code that runs is real: the disk processes, the workers' service for clients and other nodes,
-and the keeper with its duties. Simulated are the disk, the index (below its interface), the
+and the keeper with its duties. Simulated are the disk, LMDB (below the journal), the
 network, the clock, and the supervisor, which restarts processes that died.
 """
 
@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractAsyncContextManager
+from copy import deepcopy
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -25,8 +26,8 @@ from atoll.world import DiskError, Random
 from atoll.world.interface import T
 from atoll.world.simulated import MemoryDisk, SimulatedClock
 from storage.device.folder import DeviceFolder
-from storage.device.memory_index import MemoryIndex, MemorySnapshot
-from storage.model.index import Index, IndexFailedError
+from storage.device.recovery import DATA_FILE, RESTART_NEEDED
+from storage.model.index import Index, IndexFailedError, IndexFullError, OpenIndex
 from storage.node.node import KEEPER_SLOT, Intervals, Node, node_handlers, open_node
 from storage.node.report import ask_supervisor
 from storage.placement.node_file import rpc_address
@@ -38,6 +39,7 @@ from storage.rpc.settings import RpcSettings
 from storage.simulation.doors.s3 import S3Door
 from storage.simulation.doors.swift import SwiftDoor
 from storage.simulation.faults import DATA, FaultInjector, device_of
+from storage.simulation.index import CachedIndex, create_index, open_index
 from storage.simulation.network import Host, Internet
 from storage.simulation.process import Process, ProcessDiedError
 from storage.writer import process as disk_process
@@ -54,8 +56,7 @@ RPC = RpcSettings(
 INTERVALS = Intervals(rings_s=1.0, devices_s=1.0, awaited_s=1.0, nodes_s=2.0)
 """Longer intervals than usual, because a quiet cluster does hardly anything but these checks."""
 STOP_S_MAX = 15.0
-MAP_SIZE_BYTES = 1 << 30
-INDEX_FILE = "data.mdb"
+DISK_SIZE_BYTES = 1 << 30
 DATA_FOLDER = DataFolder(DATA.root)
 
 
@@ -68,8 +69,8 @@ class DeviceCopy:
         index: the device's index.
     """
 
-    files: dict[Path, bytes]
-    index: MemoryIndex
+    files: dict[Path, Any]
+    index: CachedIndex
 
 
 class Worker:
@@ -171,8 +172,8 @@ class Machine:
         self.devices = list(devices)
         self.config = config
         self.clock = SimulatedClock()
-        self.disk = MemoryDisk()
-        self.indexes: dict[int, MemoryIndex] = {}
+        self.disk = MemoryDisk(DISK_SIZE_BYTES)
+        self.indexes: dict[int, CachedIndex] = {}
         self.workers = [Worker(self, slot) for slot in range(workers)]
         self.host = internet.hosts[address] = Host(address)
         self.processes: dict[str, Process] = {}
@@ -236,7 +237,9 @@ class Machine:
             )
             try:
                 await process.run(partial(role, process))
-            except* (DiskError, IndexFailedError, RefusedError) as errors:
+            except* (DiskError, IndexFailedError, IndexFullError, RefusedError) as errors:
+                if device < 0 and errors.subgroup(IndexFullError):
+                    raise  # one full device must not stop a process that serves the others
                 self._faults.note(name, f"gave up: {errors.exceptions[0]!r}")
             self._contexts.pop(process, None)
             if self._stopping[device >= 0].is_set():
@@ -304,22 +307,21 @@ class Machine:
             for end in (context.stopping, node.local.changed):
                 nursery.start_soon(_cancel_after, end, nursery.cancel_scope)
 
-    def _opener(self, process: Process) -> Callable[..., Index]:
-        def open_index(
-            folder: Path, /, *, map_size_bytes: int, writable: bool, create: bool
-        ) -> Index:
+    def _opener(self, process: Process) -> OpenIndex:
+        def opener(folder: Path, /, *, map_size_bytes: int, writable: bool, create: bool) -> Index:
             number = device_of(folder)
-            if create:
-                self.indexes[number] = MemoryIndex()
-                self.disk.replace(folder / INDEX_FILE, b"")
-            index = self.indexes[number]
-            if not writable:
-                return _ReaderIndex(index, number, self._faults)
-            index.before_commit = lambda: self._faults.commit(process, "commit")
-            index.after_commit = lambda: self._faults.commit(process, "committed")
-            return index
+            if create and DATA_FILE not in self.disk.entries(folder):
+                self.indexes[number] = create_index(self.disk, folder)
+            try:
+                return open_index(
+                    self.indexes[number], folder, process, self._faults, writable=writable
+                )
+            except IndexFailedError as error:
+                if str(error) == RESTART_NEEDED:
+                    self.restart()
+                raise
 
-        return open_index
+        return opener
 
     async def stop(self) -> list[Process]:
         """Stop all processes, the disk processes last; return those that did not stop."""
@@ -332,6 +334,20 @@ class Machine:
         return [process for process in self.processes.values() if not process.is_dead]
 
     # Faults of machines
+
+    def restart(self) -> None:
+        """Kill all processes at once, as an operator does if a device asks for a restart."""
+        self._faults.note("operator", f"restarts node {self.number}")
+        for process in self.processes.values():
+            process.die()
+
+    def fill_disk(self, free_bytes: int) -> None:
+        """Let other programs take all of the disk but this much."""
+        self.disk.size_bytes = self.disk.files.size_bytes + free_bytes
+
+    def free_disk(self) -> None:
+        """Give back the space that other programs took."""
+        self.disk.size_bytes = DISK_SIZE_BYTES
 
     def cut_power(self, dark_s_max: float = DARK_S_MAX) -> None:
         """Kill all processes at once; the disk loses what was not synced."""
@@ -356,6 +372,7 @@ class Machine:
 
     def empty(self, number: int) -> None:
         """Replace a device with an empty one, as an operator does when it is broken."""
+        self.free_disk()
         self._remove_files(number)
         del self.indexes[number]
 
@@ -363,14 +380,14 @@ class Machine:
         """Copy a device in the state that it would have after a power cut now."""
         folder = DATA.device(number)
         durable = self.disk.durable.items()
-        files = {at: bytes(one.synced or b"") for at, one in durable if folder in at.parents}
-        return DeviceCopy(files, self.indexes[number].copy())
+        files = {at: one.after_crash(self._random) for at, one in durable if folder in at.parents}
+        return DeviceCopy(deepcopy(files), self.indexes[number].copy())
 
     def set_back(self, number: int, copy: DeviceCopy) -> None:
         """Restore a device from a copy; no process of the machine may be running."""
         self.empty(number)
-        for path, data in copy.files.items():
-            self.disk.replace(path, data)
+        self.disk.files.update(copy.files)
+        self.disk.durable.update(copy.files)
         self.indexes[number] = copy.index
 
     def pull_out(self, number: int) -> None:
@@ -406,26 +423,3 @@ def _status(context: RoleContext) -> dict[str, object]:
 async def _cancel_after(end: trio.Event, scope: trio.CancelScope) -> None:
     await end.wait()
     scope.cancel()
-
-
-class _ReaderIndex(MemoryIndex):
-    """A device's index as other processes read it; reads may fail."""
-
-    def __init__(self, index: MemoryIndex, number: int, faults: FaultInjector) -> None:
-        super().__init__()
-        self.tables = index.tables
-        self._index = index
-        self._number = number
-        self._faults = faults
-        self._is_open = False
-
-    def commits(self) -> int:
-        """Return the number of commits."""
-        return self._index.commits()
-
-    def snapshot(self) -> MemorySnapshot:
-        """Open a snapshot; the first never fails, as it decides whether the device is used."""
-        is_open, self._is_open = self._is_open, True
-        if is_open and self._faults.strikes(self._number, "index cannot be read", 0.95):
-            raise IndexFailedError("injected")
-        return super().snapshot()

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
 import storage.object.effects
@@ -19,10 +20,11 @@ import storage.proxy.registers.registers
 import storage.simulation.run
 from atoll.errors import OperatorError
 from atoll.world import Random
-from atoll.world.simulated import MemoryDisk, MemoryFile
+from atoll.world.memory_disk import MemoryBlockFile, MemoryDisk, MemoryFile
 from storage.auditor.auditor import Auditor
+from storage.device.checkpoints import Checkpoints
 from storage.device.folder import DeviceFolder
-from storage.device.memory_index import MemoryBatch
+from storage.device.journal import Journal
 from storage.device.transaction import Transaction
 from storage.ledger.copy_count import RangeStock
 from storage.ledger.copy_count import Shape as CodedShape
@@ -33,12 +35,8 @@ from storage.proxy.agreement.quorum import Tally
 from storage.proxy.registers.recorder import Recorder
 from storage.simulation.cluster import Shape
 from storage.simulation.faults import FaultInjector
-from storage.simulation.machine import Machine
 from storage.simulation.workload import PAUSES_S_MAX, RACE, Mixture
 from storage.writer.writer import Writer
-
-UNSYNCED_COMMITS = 4
-"""How many commits of an index are lost in a power cut if the index is not synced."""
 
 Real = Callable[..., Any]
 
@@ -94,12 +92,14 @@ class Bug:
         patches: the patches that cause it.
         nodes: the number of nodes with which it shows soonest.
         seed: a seed that found the bug when this was last checked.
+        is_rare: whether it takes seconds of CPU time to find, unless that seed still does.
     """
 
     what: str
     patches: tuple[Patch, ...]
     nodes: int = 1
     seed: int = 0
+    is_rare: bool = False
 
     @contextmanager
     def planted(self) -> Iterator[None]:
@@ -138,21 +138,19 @@ def _doubt_nothing(real: Real, *arguments: Any) -> None:
     real(*arguments)
 
 
-def _commit_unsynced(real: Real, batch: Any, kind: Any, error: Any, trace: Any) -> None:
-    real(batch, kind, error, trace)
-    if error is None:
-        index = batch._index
-        index.unsynced = [*getattr(index, "unsynced", ()), batch][-UNSYNCED_COMMITS:]
+def _forget_payloads(real: Real, disk: MemoryDisk, folder: Path) -> None:
+    if folder.name == "index":
+        real(disk, folder)
 
 
-def _lose_commits(real: Real, machine: Any, *arguments: Any) -> None:
-    had_power = machine.host.is_up
-    real(machine, *arguments)
-    for index in machine.indexes.values() if had_power else ():
-        unsynced = getattr(index, "unsynced", [])
-        for _ in range(machine._random.randrange(len(unsynced) + 1)):
-            unsynced.pop()._roll_back()
-        unsynced.clear()
+def _append_unsynced(real: Real, journal: Any, record: Any) -> None:
+    with Patch(MemoryBlockFile, "sync", _do_nothing).applied():
+        real(journal, record)
+
+
+def _clear_unsynced(real: Real, checkpoints: Any) -> None:
+    checkpoints._data.sync = lambda: None
+    real(checkpoints)
 
 
 # Bugs in decisions
@@ -223,12 +221,12 @@ def _drawn(is_wanted: Callable[[Mixture, Shape], bool]) -> Patch:
     return Patch(storage.simulation.run, "draw_mixture", draw)
 
 
-def _suffering(*kinds: str) -> Patch:
-    """Return a patch with which some faults happen whenever they can, and no others."""
+def _suffering(*kinds: str, rate: float = 1.0) -> Patch:
+    """Return a patch with which some faults happen at this rate, and no others."""
 
-    def happens(real: Real, faults: FaultInjector, kind: str, rate: float) -> Any:
+    def happens(real: Real, faults: FaultInjector, kind: str, _: float) -> Any:
         faults.kinds = set(kinds)
-        return real(faults, kind, 1.0)
+        return real(faults, kind, rate)
 
     return Patch(FaultInjector, "happens", happens)
 
@@ -239,6 +237,9 @@ def _draw_coded(real: Real, random: Random, nodes: int | None) -> Shape:
 
 
 _EMPTIED = _suffering("a device is emptied")
+_POWER_CUTS = _suffering("power goes out at a step", rate=0.002)
+_FREQUENT_CHECKPOINTS = Patch(Checkpoints, "prepare", lambda _, checkpoints: checkpoints.make())
+_FILES = _drawn(lambda mixture, _: len(mixture.names) > 3 and min(mixture.sizes) > 1024)
 _RACES = _drawn(lambda mixture, _: mixture.operations == RACE)
 _LISTED_RACES = _drawn(
     lambda mixture, _: (
@@ -253,27 +254,24 @@ _CODED = _drawn(lambda mixture, shape: shape.coded is None or ("coded", "a") in 
 BUGS = {
     "unsynced-payload": Bug(
         "a payload's bytes are not synced",
-        (Patch(MemoryFile, "sync", _do_nothing),),
-        seed=7,
+        (Patch(MemoryFile, "sync", _do_nothing), _FILES, _POWER_CUTS),
     ),
     "unsynced-name": Bug(
         "a payload's name is not synced",
-        (Patch(MemoryDisk, "sync_folder", _do_nothing),),
-        seed=3,
+        (Patch(MemoryDisk, "sync_folder", _forget_payloads), _FILES, _POWER_CUTS),
     ),
     "unsynced-index": Bug(
-        "the index is not synced",
-        (
-            Patch(MemoryBatch, "__exit__", _commit_unsynced),
-            Patch(Machine, "cut_power", _lose_commits),
-        ),
-        seed=20,
+        "the journal is not synced", (Patch(Journal, "append", _append_unsynced), _POWER_CUTS)
+    ),
+    "unsynced-checkpoint": Bug(
+        "the journal is cleared although the index is not synced",
+        (Patch(Checkpoints, "make", _clear_unsynced), _FREQUENT_CHECKPOINTS, _POWER_CUTS),
     ),
     "early-acknowledgement": Bug(
         "a write is acknowledged before its quorum",
         (Patch(Tally, "__init__", _one_is_enough),),
         nodes=3,
-        seed=2,
+        is_rare=True,
     ),
     "minority-read": Bug(
         "readers ask no majority",
@@ -282,7 +280,7 @@ BUGS = {
             Patch(storage.proxy.agreement.voters, "majority", _one),
         ),
         nodes=3,
-        seed=2,
+        is_rare=True,
     ),
     "unsummed-tombstones": Bug(
         "deletions of versions are not summed up",
@@ -291,7 +289,7 @@ BUGS = {
     "row-alone": Bug(
         "a row is stored although its record was refused",
         (Patch(Writer, "_apply_group", _apply_what_can_be), _LISTED_RACES),
-        seed=100,
+        is_rare=True,
     ),
     "stale-counters": Bug(
         "counters do not change with their rows", (Patch(Counters, "replace", _same),)
@@ -303,6 +301,7 @@ BUGS = {
         "a condition is judged before the write, and not with it",
         (Patch(Recorder, "store", _judge_once),),
         nodes=3,
+        is_rare=True,
     ),
     "broken-promise": Bug(
         "a device takes what it promised to a round of agreement not to take",
@@ -312,24 +311,25 @@ BUGS = {
             _suffering(),
         ),
         nodes=3,
-        seed=5,
+        is_rare=True,
     ),
     "early-vote": Bug(
         "an emptied device votes before it is filled",
         (Patch(DeviceFolder, "format", _fill_at_once), _EMPTIED),
         nodes=3,
+        is_rare=True,
     ),
     "believed-copy": Bug(
         "a device that was set back to an older copy votes",
         (Patch(CommitHistory, "learn", _doubt_nothing),),
         nodes=3,
-        seed=104,
+        is_rare=True,
     ),
     "unread-payloads": Bug(
         "the audit does not read payloads",
         (Patch(Auditor, "_audit_payload", _believe),),
         nodes=3,
-        seed=1,
+        is_rare=True,
     ),
     "overlooked-parity": Bug(
         "the ledger does not miss parity",
@@ -340,6 +340,7 @@ BUGS = {
             _EMPTIED,
         ),
         nodes=4,
+        is_rare=True,
     ),
 }
 """All bugs, by name."""

@@ -79,6 +79,9 @@ class Quiet:
             ViolationError: it has not recovered in time.
         """
         inspect_indexes(self._cluster)  # early, while there are still tombstones
+        for device in self._cluster.devices:
+            reason = self._cluster.machine_of(device).folder(device).failure()
+            expect(reason is None, f"device {device} was failed: {reason}")
         has_rotted = self._cluster.faults.counts["bits rot"] > 0
         if not has_rotted:  # the ledger does not know of damage until somebody finds it
             await self._check_ledger()  # early, while copies are still missing

@@ -14,12 +14,13 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from heapq import heappop, heappush
 from operator import attrgetter
-from random import Random
 from typing import Any
 
 import trio
 import trio._core._run
 import trio._core._traps
+
+from atoll.world import Random
 
 _core: Any = trio._core
 _run: Any = trio._core._run
@@ -45,11 +46,11 @@ class Scheduler(trio.abc.Clock):
     """Runs ready tasks in a seeded order. If none is ready, its clock jumps to the next deadline.
 
     Args:
-        seed: decides the order of the tasks.
+        random: decides the order of the tasks.
     """
 
-    def __init__(self, seed: int) -> None:
-        self._random = Random(seed)  # noqa: S311 - reproducible on purpose
+    def __init__(self, random: Random) -> None:
+        self._draw: Callable[[object], float] = lambda _: random.random()
         self._now_s = 0.0
         self._task: Any = None
         self._ready: list[Any] = []
@@ -138,10 +139,9 @@ class Scheduler(trio.abc.Clock):
         batch, self._ready = self._ready, []
         if len(batch) > 1:
             batch.sort(key=_AGE)  # trio wakes tasks in the order of their addresses
-            self._random.shuffle(batch)
+            batch.sort(key=self._draw)
         context = _run.GLOBAL_RUN_CONTEXT
-        while batch:
-            task = batch.pop()
+        for task in batch:
             if self._stopped and task.context.get(owner) in self._stopped:
                 self._stopped[task.context[owner]].append(task)
                 continue

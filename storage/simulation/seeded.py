@@ -9,6 +9,7 @@ from typing import TypeVar
 
 import trio
 
+from atoll.world.simulated import simulated_world
 from storage.simulation.scheduler import Scheduler
 
 T = TypeVar("T")
@@ -22,7 +23,7 @@ def run_seeded(seed: int, main: Callable[[], Awaitable[T]]) -> T:
         main: the program. It must end by a deadline, and its other sources of randomness must be
             seeded as well.
     """
-    scheduler = Scheduler(seed)
+    scheduler = Scheduler(simulated_world(seed).random)
     _keep_modules()
     gc.collect()
     gc.disable()  # when it runs, and what it finds, depends on earlier work of this process

@@ -6,6 +6,7 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import cast
 
+import pytest
 import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
@@ -13,6 +14,7 @@ from atoll.world import real_world
 from storage.data_folder import StorageFolder
 from storage.device.folder import LOOKS_GOOD_MIN, DeviceFolder
 from storage.device.lmdb_index import LmdbIndex
+from storage.model.index import IndexFailedError, IndexFullError
 from storage.node.local_devices import CLOSE_DELAY_S, LocalDevices
 from storage.placement.node_file import ALONE
 from storage.placement.rings import Rings
@@ -69,5 +71,30 @@ async def test_a_device_that_was_away_is_used_again(
         await trio.sleep(LOOKS_GOOD_MIN * AWAITED_S + 2 * CLOSE_DELAY_S)
         assert local.by_number[0].replica.failed is None
         assert replicas[0] is local.by_number[0].replica
+    nursery.cancel_scope.cancel()
+    local.close()
+
+
+async def test_a_device_without_space_for_its_recovery_is_awaited(
+    tmp_path: Path, nursery: trio.Nursery, autojump_clock: MockClock
+) -> None:
+    world, node = real_world(), StorageFolder(tmp_path)
+    folder = DeviceFolder(world.disk, node.device(0))
+    folder.format(world, IDENTITY.cluster_id, 0, MAP_SIZE_BYTES)
+    folder.open_index(folder.check(IDENTITY.cluster_id, 0), writable=True).close()
+
+    def open_index(path, **options):
+        if trio.current_time() < 1:
+            raise IndexFullError("No space left on device")
+        return LmdbIndex(path, **options)
+
+    past = CommitHistory(world.disk, node.past)
+    local = LocalDevices(world, node, IDENTITY, ALONE, {}, open_index, past)
+    with pytest.raises(IndexFailedError, match="no space to replay"):
+        await local.open_all(cast(Rings, SimpleNamespace(devices={0: SimpleNamespace()})), 0)
+    nursery.start_soon(local.run, INTERVAL_S, AWAITED_S)
+    with trio.fail_after(2):
+        await local.changed.wait()
+    assert list(local.by_number) == [0]
     nursery.cancel_scope.cancel()
     local.close()

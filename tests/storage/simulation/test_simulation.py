@@ -30,10 +30,10 @@ from storage.simulation.quiet import SETTLE_S
 from storage.simulation.run import Report, simulate
 
 STEPS = 100
-FIXED = range(12)
-FRESH = 4
-REPEATED = (3, 4, 5)
-PLANTED_SEEDS_MAX = 80
+FIXED = range(8)
+FRESH = 100
+REPEATED = (0, 3)
+PLANTED_SEEDS_MAX = 400
 OPERATED = SHAPES[-1]
 ROW = Row(Timestamp(bytes(12)), False)
 
@@ -56,7 +56,7 @@ def test_every_promise_is_kept(seed: int) -> None:
     check(seed)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_promises_are_kept_by_fresh_seeds() -> None:
     first = random.SystemRandom().randrange(cli.SEEDS_MAX)
     for seed in range(first, first + FRESH):
@@ -128,17 +128,12 @@ async def test_rings_may_wait_for_the_hour_that_a_clock_was_ahead(
         assert bool(waiting) == (not count)
 
 
-HIDDEN = {"row-alone": 400, "believed-copy": 400}
-"""They take many runs, should the seed that is known not find them any more; so many at most."""
-
-
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    "bug", [pytest.param(bug, marks=[pytest.mark.long] * (bug in HIDDEN)) for bug in BUGS]
-)
+@pytest.mark.parametrize("bug", BUGS)
+@pytest.mark.sample(bug=[name for name, bug in BUGS.items() if not bug.is_rare])
 def test_a_planted_bug_is_found(bug: str) -> None:
     """Within a few short runs, which the real code passes (see above)."""
-    seeds = (BUGS[bug].seed, *range(HIDDEN.get(bug, PLANTED_SEEDS_MAX)))
+    seeds = (BUGS[bug].seed, *range(PLANTED_SEEDS_MAX))
     with planted(bug):
         reports = (simulate(seed, STEPS, BUGS[bug].nodes) for seed in seeds)
         found = next((report.violation for report in reports if report.violation), "")

@@ -45,6 +45,7 @@ def test_one_seed_one_run() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", BUGS)
+@pytest.mark.sample(name=["unsynced-name", "forgotten-clone", "no-lease"])
 def test_planted_bugs_are_found(name: str) -> None:
     with BUGS[name].planted():
         first = BUGS[name].seed
