@@ -34,16 +34,16 @@ def log_of(cloud):
 
 def test_tenfold_load_is_shed_and_the_rest_is_served(cloud):
     cloud.start()
-    result = overload(cloud, MIB, 5)
+    result = overload(cloud, MIB, 10)
     outcome = result.outcome
     assert outcome.sent >= 0.9 * FACTOR * result.peak_per_s * outcome.duration_s
-    assert outcome.served_per_s >= RATIO_MIN * result.peak_per_s
     assert outcome.statuses[SHED] > 0
     assert result.errors == 0
     metrics = request(cloud.port, "GET", "/-/metrics")[2].decode().splitlines()
     (shed,) = [line for line in metrics if line.startswith("atoll_requests_shed_total")]
     assert float(shed.split()[-1]) > 0
     assert "nothing was heard" not in log_of(cloud)
+    assert outcome.served_per_s >= RATIO_MIN * result.peak_per_s
 
 
 def test_parallel_archives_on_a_busy_machine_are_stored(cloud):
