@@ -76,6 +76,7 @@ MODULES = (
     "storage.model.seal",
     "storage.model.sums",
     "storage.model.swift_times",
+    "storage.model.tiers",
     "storage.model.timestamp",
     "storage.model.tuples",
     "storage.model.version_rows",

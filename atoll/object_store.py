@@ -58,10 +58,13 @@ class Held:
 
     Attributes:
         objects: how many, without older versions.
+        bytes_by_policy: the bytes by the name of their storage policy; empty if the store has only
+            one policy.
     """
 
     objects: int
     size_bytes: int
+    bytes_by_policy: Mapping[str, int] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)

@@ -47,3 +47,11 @@ METERS: Final[Mapping[str, Mapping[str, Meter]]] = {
     },
 }
 """The meters of each built-in resource type, by metric name."""
+
+
+def parent_of(metric: str) -> str:
+    """Return the metric that one such as `storage.objects.size.cold` is a share of.
+
+    A share has the unit of its parent, and a price of its own.
+    """
+    return metric.rpartition(".")[0]

@@ -96,6 +96,10 @@ async def look_at_accounts(context: ServiceContext) -> Sequence[Usage]:
                     amounts={
                         "storage.objects": stored.objects,
                         "storage.objects.size": stored.size_bytes,
+                        **{
+                            f"storage.objects.size.{policy}": size_bytes
+                            for policy, size_bytes in stored.bytes_by_policy.items()
+                        },
                     },
                     events={"storage.api.request": requests.get(project_id, 0)},
                     about={"display_name": name},

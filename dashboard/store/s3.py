@@ -89,6 +89,13 @@ class Bucket:
         data = document(_RULES, [("Rule", one) for one in rules]) if rules else b""
         await self.set_setting("lifecycle", data)
 
+    async def storage_class(self, key: str) -> str:
+        """Return the storage class of an object."""
+        # A listing needs no key for an object that its owner encrypted, unlike HEAD.
+        answer = await self.request("GET", prefix=key, **{"max-keys": "1", "encoding-type": "url"})
+        objects = _read(answer, "ListBucketResult").all("Contents")
+        return (objects[0].value("StorageClass") or "") if objects else ""
+
     async def tags(self, key: str) -> dict[str, str]:
         """Return the tags of an object."""
         tags = _read(await self.request("GET", key, tagging=""), "Tagging").find("TagSet") or ()

@@ -17,6 +17,7 @@ from atoll.log import get_logger
 from atoll.usage import Usage
 from metering import model
 from metering.model import ResourceRow, TallyRow
+from metering.protocol import parent_of
 from metering.service import anchors, ledger, metrics, policies, resources
 from metering.service.identifiers import counted_ids
 from metering.service.ledger import HOUR_MS, Entry, Total
@@ -154,7 +155,7 @@ class Counter:
             {
                 "id": metric_id,
                 "name": name,
-                "unit": self.units.get(name),
+                "unit": self.units.get(name) or self.units.get(parent_of(name)),
                 "resource_id": resource_id,
                 "archive_policy_name": policies.USAGE,
                 "created_by_user_id": "",

@@ -43,7 +43,7 @@ def costs(
 ) -> list[Cost]:
     """Return the costs of usage totals, sorted by project and metric."""
     return [
-        _cost(total, amount, meters.get(total.metric, _UNKNOWN), prices.get(total.metric, 0.0))
+        _cost(total, amount, _meter(meters, total.metric), prices.get(total.metric, 0.0))
         for total, amount in sorted(totals.items())
         if amount
     ]
@@ -52,6 +52,10 @@ def costs(
 def total_of(items: Iterable[Cost]) -> Decimal:
     """Return the sum of costs, rounded to two decimal places."""
     return sum((cost.amount for cost in items), Decimal()).quantize(CENTS)
+
+
+def _meter(meters: Mapping[str, Meter], metric: str) -> Meter:
+    return meters.get(metric) or meters.get(parent_of(metric), _UNKNOWN)
 
 
 def _cost(total: Total, amount: int, meter: Meter, price: float) -> Cost:

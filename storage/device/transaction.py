@@ -209,10 +209,12 @@ class Transaction:
         at_s = milliseconds(timestamp) // 1000 + self._reclaim_age_s
         self.remind(at_s, kind, subject, (*names, timestamp))
 
-    def reclaim_parts(self, subject: bytes, timestamp: bytes, names: tuple[object, ...]) -> None:
-        """Schedule the removal of a deleted composite's parts for when nobody can read them."""
+    def reclaim_unread(
+        self, kind: DueKind, subject: bytes, timestamp: bytes, names: tuple[object, ...]
+    ) -> None:
+        """Schedule the removal of parts or of a tier object for when nobody can read them."""
         at_s = milliseconds(timestamp) // 1000 + PARTS_GRACE_S
-        self.remind(at_s, DueKind.RECLAIM_PARTS, subject, names)
+        self.remind(at_s, kind, subject, names)
 
     def rely_on(self, file_name: bytes) -> None:
         """Ensure that the name of a payload file becomes durable, and that the file stays.

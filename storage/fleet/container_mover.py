@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable, Mapping
 import trio
 
 from atoll.log import get_logger
+from storage.duties.leader import is_leader
 from storage.duties.worker_pool import work_off
 from storage.fleet.move_orders import Order, end_order, open_orders, tell_state
 from storage.model.container import ContainerRecord, Move, Stage
@@ -88,8 +89,7 @@ class ContainerMover:
 
     def _leads(self, order: Order) -> bool:
         voters = self._placement.container(self._store.hasher(order.account, order.container))
-        awake = [self._replicas[one] for one in voters if self._replicas[one].is_reachable]
-        return bool(awake) and awake[0].is_local
+        return is_leader(voters, self._replicas)
 
     async def _carry_out(self, order: Order) -> None:
         self._state = self._told = order.state

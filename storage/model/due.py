@@ -24,6 +24,7 @@ class DueKind(IntEnum):
     RECLAIM_PARTS = 4  # remove a deleted composite's parts, unless a manifest still names them
     LIST = 5  # check whether the names of a range are listed
     LIST_NAME = 6  # check whether one name is listed
+    RECLAIM_TIER = 7  # remove a tier object, unless a record still points to it
 
 
 class Due(NamedTuple):

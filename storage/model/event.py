@@ -24,6 +24,7 @@ _CREATIONS = {
     "CompleteMultipartUpload": "CompleteMultipartUpload",
 }
 _CHANGES = {
+    "Transition": "LifecycleTransition",
     "PutObjectTagging": "ObjectTagging:Put",
     "DeleteObjectTagging": "ObjectTagging:Delete",
     "PutObjectAcl": "ObjectAcl:Put",
@@ -84,6 +85,9 @@ class Occasion(NamedTuple):
 
 EXPIRATION = Occasion("Expiration")
 """For a deletion by a lifecycle rule, or by the object's own expiry."""
+
+TRANSITION = Occasion("Transition")
+"""For a change of the storage class by a lifecycle rule."""
 
 _UNKNOWN = Occasion()
 occasion: ContextVar[Occasion] = ContextVar("occasion", default=_UNKNOWN)

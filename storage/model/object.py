@@ -38,7 +38,9 @@ manifest."""
 FRAGMENTS = "x-atoll-fragments"
 """In system metadata of an erasure coded object: its map, see `storage.model.fragments`."""
 PAYLOAD: Final = "x-atoll-payload"
-"""In system metadata of a record from another storage policy: the id of its payload."""
+"""In system metadata: the id of the payload, if that is not the write id."""
+TIER: Final = "x-atoll-tier"
+"""In system metadata: where in another storage policy the bytes are; see `storage.model.tiers`."""
 LINEAGE: Final = "x-atoll-lineage"
 """In system metadata: what a record was judged on, see `storage.model.lineage`."""
 FORWARDED: Final = b"forwarded\0\0\0"
@@ -48,7 +50,7 @@ WRITTEN_ELSEWHERE: Final = "x-atoll-written-elsewhere"
 TIMES: Final = "x-atoll-times"
 """In system metadata of an object that was stored while timestamps were ahead of the clock: when it
 was written and last changed, in hex."""
-OF_PAYLOAD: Final = (STORED_SIZE, SEAL, PARTS, FRAGMENTS, PAYLOAD)
+OF_PAYLOAD: Final = (STORED_SIZE, SEAL, PARTS, FRAGMENTS, PAYLOAD, TIER)
 """System metadata that is needed to read a payload; amendments never change it."""
 
 
@@ -175,14 +177,18 @@ class ObjectRecord(NamedTuple):
 
     @property
     def stored_size_bytes(self) -> int:
-        """The size of the stored payload."""
+        """The size of the payload on the record's own devices."""
+        if TIER in self.system:
+            return 0
         held = self.system.get(STORED_SIZE)
         return int(held) if held is not None else self.manifest_size_bytes or self.size_bytes
 
     @property
     def counted_size_bytes(self) -> int:
-        """Bytes this record adds to its container's counter; segments count where they are."""
-        return 0 if self.parts else self.manifest_size_bytes or self.size_bytes
+        """Bytes this record adds to its container's counter; others count where they are."""
+        return (
+            0 if self.parts or TIER in self.system else self.manifest_size_bytes or self.size_bytes
+        )
 
     @property
     def is_sealed(self) -> bool:
@@ -250,6 +256,11 @@ def forwarding_mark(
     """Return the mark that a name moved to another storage policy."""
     mark = tombstone(account, container, name, container_id, timestamp)
     return mark._replace(write_id=FORWARDED, state=State.DELETE_MARKER, is_null=False)
+
+
+def is_same_payload(one: ObjectRecord, other: ObjectRecord) -> bool:
+    """Tell whether two records are of one write, and no transition came between them."""
+    return one.write_id == other.write_id and one.system.get(TIER) == other.system.get(TIER)
 
 
 def outranks(one: ObjectRecord, other: ObjectRecord) -> bool:

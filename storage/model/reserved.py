@@ -1,7 +1,7 @@
 """Names that are reserved for the system. They begin with NUL, which clients cannot use in names.
 
 Such containers are not listed in their account and not counted among its containers. Their contents
-count in the account's bytes. The parts of multipart objects count in their bucket.
+count in the account's bytes. Tier objects and the parts of multipart objects count in their bucket.
 """
 
 from __future__ import annotations
@@ -52,6 +52,9 @@ VOLUMES: Final = "volumes"
 VOLUME_SEGMENTS: Final = "volume-segments"
 """Its container of their closed segments."""
 
+TIERS: Final = "\0tier\0"
+"""The prefix of all containers of tier objects."""
+
 
 def is_reserved(name: str) -> bool:
     """Tell whether the name of an account or container is reserved."""
@@ -72,6 +75,18 @@ def bucket_of_parts(container: str) -> str:
     """Return the bucket that a container of parts belongs to; empty for any other container."""
     start = parts_of("")
     return container[len(start) :] if container.startswith(start) else ""
+
+
+def tier_of(container: str, policy: int) -> str:
+    """Return the container of a bucket's payloads in another policy; see `storage.model.tiers`."""
+    return f"{TIERS}{policy}\0{container}"
+
+
+def bucket_of_payloads(container: str) -> str:
+    """Return the bucket that a container of parts or tier objects belongs to; otherwise empty."""
+    if container.startswith(TIERS):
+        return container[len(TIERS) :].partition("\0")[2]
+    return bucket_of_parts(container)
 
 
 def configuration_of(container: str) -> str:

@@ -19,6 +19,7 @@ from storage.model.object import (
     write_digest,
 )
 from storage.model.seal import pack
+from storage.model.tiers import tier_object_of
 from storage.model.versions import (
     SUMMARY,
     directory_key,
@@ -76,6 +77,16 @@ def rewrite(txn: Transaction, prefix: bytes, held: ObjectRecord, record: ObjectR
     _remind(txn, prefix, record)
 
 
+def replace_payload(
+    txn: Transaction, prefix: bytes, old: ObjectRecord, record: ObjectRecord
+) -> None:
+    """Replace the record of a version by one that points to a new tier object."""
+    drop_payload(txn, prefix, old)
+    drop_tier_object(txn, prefix, old, record)
+    keep_payload(txn, record, b"")
+    rewrite(txn, prefix, old, record)
+
+
 def take_away(
     txn: Transaction, prefix: bytes, record: ObjectRecord, *, is_listed: bool = True
 ) -> None:
@@ -126,7 +137,17 @@ def drop_parts(txn: Transaction, prefix: bytes, old: ObjectRecord, successor: Ob
     """Schedule the removal of a composite object's parts, unless its successor uses them."""
     if old.parts and old.parts != successor.parts:
         names = (old.account, old.container, old.name, old.write_id, old.parts)
-        txn.reclaim_parts(prefix + old.write_id, successor.changed, names)
+        txn.reclaim_unread(DueKind.RECLAIM_PARTS, prefix + old.write_id, successor.changed, names)
+
+
+def drop_tier_object(
+    txn: Transaction, prefix: bytes, old: ObjectRecord, successor: ObjectRecord
+) -> None:
+    """Schedule the removal of a record's tier object, unless its successor points to it."""
+    target = tier_object_of(old)
+    if target is not None and not target.is_used_by(successor):
+        names = (old.account, successor.changed, *target)
+        txn.reclaim_unread(DueKind.RECLAIM_TIER, prefix + old.payload_id, successor.changed, names)
 
 
 def remove_file(txn: Transaction, payload_id: bytes) -> None:

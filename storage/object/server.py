@@ -33,6 +33,7 @@ from storage.model.object import (
     ObjectRecord,
     State,
     Where,
+    is_same_payload,
     object_prefix,
     outranks,
     record_digest,
@@ -51,9 +52,11 @@ from storage.model.versions import (
 from storage.object.effects import (
     drop_parts,
     drop_payload,
+    drop_tier_object,
     keep,
     keep_payload,
     remove_file,
+    replace_payload,
     rewrite,
     take_away,
 )
@@ -112,6 +115,7 @@ def put(txn: Transaction, ask: PutObject) -> Decision:
             if not keeps_payload:
                 drop_payload(txn, prefix, held)
                 drop_parts(txn, prefix, held, record)
+                drop_tier_object(txn, prefix, held, record)
             take_away(txn, prefix, held, is_listed=not place.is_plain)
         keep_payload(txn, record, ask.payload)
         is_listed = ask.null_id is not None or not place.is_plain
@@ -162,6 +166,9 @@ def _refuse(txn: Transaction, prefix: bytes, ask: PutObject, place: _Place) -> O
     is_bypassed = ask.authority == Authority.BYPASS
     if held is None or ask.authority == Authority.MAJORITY:
         return None
+    is_same_version = (ask.record.write_id, ask.record.created) == (held.write_id, held.created)
+    if is_same_version and ask.record.is_data and not is_same_payload(ask.record, held):
+        return None  # a transition removes no version
     if protects(held.system, at_s, bypass_governance=is_bypassed):
         _LOCKED.reached()
         return Outcome(Status.LOCKED)
@@ -293,7 +300,10 @@ def _accept_again(
 
 
 def amend(txn: Transaction, ask: AmendObject) -> Decision:
-    """Change the metadata of a version, if it is still in the state that the client expected."""
+    """Change the metadata of a version, if it is still in the state that the client expected.
+
+    If the new record points to another tier object, the old payload is dropped.
+    """
     prefix, record = object_prefix(ask.policy, ask.name_hash), ask.record
     standing = read_standing(txn.batch, prefix)
     head = standing.head
@@ -313,6 +323,8 @@ def amend(txn: Transaction, ask: AmendObject) -> Decision:
     if forbids(held.system, record.system, at_s, bypass_governance=is_bypassed):
         _LOCKED.reached()
         return Decision(Outcome(Status.LOCKED))
+    if not is_same_payload(held, record):
+        return Decision(ACCEPTED, lambda: replace_payload(txn, prefix, held, record))
     changed = record._replace(location=held.location)
     return Decision(ACCEPTED, lambda: rewrite(txn, prefix, held, changed))
 

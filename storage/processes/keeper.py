@@ -17,6 +17,7 @@ from storage.data_folder import StorageFolder
 from storage.device.probe import Probe, fail_deadly, probe
 from storage.duties.budget import Budget
 from storage.duties.duty import Duties
+from storage.duties.leader import is_leader
 from storage.fleet.container_mover import ContainerMover
 from storage.fleet.fence import Fence
 from storage.fleet.healer import Healer
@@ -25,8 +26,9 @@ from storage.fleet.registrar import Registrar
 from storage.fleet.reweighting import Reweighting
 from storage.ledger.ledger import Ledger
 from storage.metrics import KEEPER_ACTIONS
+from storage.model.container import ContainerRecord
 from storage.model.errors import StoreError
-from storage.model.event import EXPIRATION, occasion
+from storage.model.event import EXPIRATION, TRANSITION, occasion
 from storage.model.index import IndexFailedError
 from storage.model.policies import FORMAT_VERSION, POLICIES_FORMAT
 from storage.model.timestamp import ClockDriftError
@@ -45,6 +47,7 @@ from storage.s3.encryption.keyring import Keyring, open_keyring
 from storage.s3.events.delivery import Delivery
 from storage.s3.events.notifier import Notifier
 from storage.s3.inventory.worker import InventoryWorker
+from storage.s3.lifecycle.transitions import TransitionWorker
 from storage.s3.lifecycle.worker import Lifecycle
 from storage.s3.replication.existing import ExistingObjects
 from storage.s3.replication.replicator import Replicator
@@ -226,6 +229,7 @@ class Keeper:
         yield "reaper", self.reap
         yield "sweeper", self.sweep_parts
         yield "lifecycle", self.apply_lifecycle
+        yield "lifecycle", self.apply_transitions
         yield "messenger", self.deliver_events
         yield "mover", self.move_containers
         yield "messenger", self.replicate_existing
@@ -302,6 +306,28 @@ class Keeper:
                 self._count("lifecycle_aborted", report.aborted)
                 is_complete = report.is_complete
                 await trio.lowlevel.checkpoint()
+
+        await self._every(settings.lifecycle_interval_s, once, is_long=True)
+
+    async def apply_transitions(self) -> None:
+        """The transition worker: move objects to the storage classes that lifecycle rules name."""
+        occasion.set(TRANSITION)
+        node, settings = self._node, self._s3_settings
+
+        def is_ours(bucket: ContainerRecord) -> bool:
+            voters = node.placement.container(node.store.hasher(bucket.account, bucket.name))
+            return is_leader(voters, node.replicas)
+
+        spend = self.duties["lifecycle"].spend
+        worker = TransitionWorker(
+            self._world, node.store, node.epochs, is_ours, spend, settings.lifecycle_day_s
+        )
+
+        async def once() -> None:
+            report = await worker.run_once()
+            self._count("lifecycle_moved", report.moved)
+            self._count("lifecycle_moved_bytes", report.moved_bytes)
+            self._count("lifecycle_postponed", report.failed)
 
         await self._every(settings.lifecycle_interval_s, once, is_long=True)
 

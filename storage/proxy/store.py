@@ -13,7 +13,7 @@ from storage.model.account import AccountRecord
 from storage.model.container import ContainerRecord
 from storage.model.errors import ContainerNotEmptyError, StoreError, UnavailableError
 from storage.model.listing import Entry, Query
-from storage.model.object import NULL_VERSION, PAYLOAD, STORED_SIZE, ObjectRecord
+from storage.model.object import NULL_VERSION, PAYLOAD, STORED_SIZE, TIER, ObjectRecord
 from storage.model.path import PathHasher
 from storage.model.policies import Policies
 from storage.model.row import Counters
@@ -45,6 +45,9 @@ from storage.proxy.objects.objects import Objects
 from storage.proxy.objects.policy_migration import NameMigration
 from storage.proxy.objects.put import NewObject, Puts
 from storage.proxy.objects.stored import StoredPayloads
+from storage.proxy.objects.tier_objects import TierObjects
+from storage.proxy.objects.tier_reading import TierReader
+from storage.proxy.objects.transitions import Transitions
 from storage.proxy.payloads.sealed import NoKeys, OpenSealed, SealKeys
 from storage.proxy.policy_moves import OpenEither, change_at_home
 from storage.proxy.quotas.ledger import Ledgers
@@ -89,14 +92,19 @@ class Store:
         self.containers = Containers(records)
         self.accounts = Accounts(context, records.containers, self.containers)
         self.objects = Objects(records, self.payloads)
+        self._tier_reader = TierReader(placement, self.containers, self.objects)
         self.composites = Composites(self.containers.find, self._find_segment)
         usages = Usages(context, self.containers, self.accounts)
         self.quotas = Quotas(context, Ledgers(self), usages)  # ledgers are objects of the store
         self.migration = NameMigration(records, self.payloads)
         self.deletions = Deletions(records)
-        self.puts = Puts(records, self.payloads, self.quotas, self.migration)
+        self.tiers = TierObjects(records, self.containers, self.deletions)
+        self.puts = Puts(records, self.payloads, self.quotas, self.migration, self.tiers)
         self.grafts = Grafts(records)
         self._amendments = Amendments(records)
+        self.transitions = Transitions(
+            clock, self.objects, self._tier_reader, self.tiers, self.puts, self._amendments
+        )
         self._mass_deletion = MassDeletion(records, self.deletions)
         self._listing_repair = ListingRepair(records)
 
@@ -213,9 +221,11 @@ class Store:
         record, stored = found
         if record.manifest_size_bytes:
             return record, self.composites.open(record, stored, self.keys.unseal)
+        if self._placement.known.has_tiers or TIER in record.system:
+            stored = self._tier_reader.open(container, record, stored)
         if STORED_SIZE in record.system:
             return record, OpenSealed(record, stored, self.keys.unseal)
-        return found
+        return record, stored
 
     def open(
         self, container: ContainerRecord, record: ObjectRecord, unseal: Unseal | None = None
@@ -238,7 +248,7 @@ class Store:
         self, container: ContainerRecord, name: str
     ) -> tuple[ObjectRecord, OpenedPayload] | None:
         if not container.is_importing:
-            return await self.objects.find_with_payload(container, name)
+            return await self._tier_reader.find_with_payload(container, name)
         record = await self.object(container, name)
         return None if record is None else (record, self._open_stored(container, record))
 
@@ -248,9 +258,10 @@ class Store:
         name_hash = self.hasher(record.account, record.container, record.name)
         stored = self.payloads.open(record, container.policy, name_hash)
         if not container.is_moving:
-            return stored
+            return self._tier_reader.open(container, record, stored)
         moved = self.payloads.open(record, container.moved.policy, name_hash)
-        return OpenEither((moved, stored) if PAYLOAD in record.system else (stored, moved))
+        either = OpenEither((moved, stored) if PAYLOAD in record.system else (stored, moved))
+        return self._tier_reader.open(container, record, either)
 
     # writing objects
 

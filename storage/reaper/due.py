@@ -16,6 +16,7 @@ from storage.model.due import Due, DueKind
 from storage.model.errors import StoreError
 from storage.model.mutation import ClearDue
 from storage.model.object import POLICY_SIZE_BYTES, PREFIX_SIZE_BYTES
+from storage.model.tiers import TierObject
 from storage.model.timestamp import Timestamp
 from storage.proxy.multipart.part_reclaim import PartReclaimer
 from storage.proxy.store import Store
@@ -34,7 +35,7 @@ class DueReport:
 
     Attributes:
         expired: objects deleted.
-        reclaimed: tombstones removed, and parts of composite objects.
+        reclaimed: tombstones removed, parts of composite objects, and tier objects.
         postponed: entries that could not be settled yet and remain.
     """
 
@@ -97,6 +98,10 @@ async def _settle(due: Due, store: Store, replica: LocalReplica, report: DueRepo
         account, container_name, name, _, upload_id = due.names
         reclaimer = PartReclaimer(store)
         report.reclaimed += await reclaimer.reclaim(account, container_name, name, upload_id)
+        return True
+    if due.kind == DueKind.RECLAIM_TIER:
+        account, replaced, *fields = due.names
+        report.reclaimed += await store.tiers.reclaim(account, TierObject(*fields), replaced)
         return True
     if due.kind == DueKind.RECLAIM_OBJECT:
         account, container_name, name, version, changed = due.names

@@ -1,22 +1,26 @@
-"""The sweeper of parts: finds and removes parts that nothing refers to.
+"""The sweeper of parts: finds and removes parts and tier objects that nothing refers to.
 
 Uploads and replaced composite objects normally remove their parts themselves, at once or through
 the table `due`. A crash can prevent that. The sweeper finds what is left then: parts without an
-upload or a composite object, and everything that a deleted bucket left. A round is bounded, and the
-next one continues where it ended.
+upload or a composite object, tier objects without a record, and everything that a deleted bucket
+left. A round is bounded, and the next one continues where it ended.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Final
 
 from atoll.world import World, wall_ms
 from storage.model.container import TABLE, ContainerRecord, read_container
+from storage.model.errors import ContainerMissingError, ContainerNotEmptyError
 from storage.model.index import Index, IndexFailedError
 from storage.model.listing import Query
-from storage.model.reserved import parts_of, uploads_of
+from storage.model.reserved import TIERS, bucket_of_payloads, parts_of, uploads_of
 from storage.model.seal import DamagedError
+from storage.model.tiers import COMMIT_S_MAX, parse_tier_object
+from storage.model.timestamp import milliseconds
 from storage.placement.voters import Placement
 from storage.proxy.multipart.part_reclaim import PartReclaimer
 from storage.proxy.multipart.parts import Parts, initiated_ms, upload_of
@@ -25,6 +29,7 @@ from storage.proxy.store import Store
 
 CONTAINERS_PER_ROUND: Final = 1000
 UPLOADS_PER_ROUND: Final = 64
+TIER_OBJECTS_PER_ROUND: Final = 256
 _PARTS, _UPLOADS = parts_of(""), uploads_of("")
 
 
@@ -73,6 +78,10 @@ class PartSweeper:
         if container is None:
             return 0
         self._container = None  # if this one fails, the next call continues with another
+        if container.name.startswith(TIERS):
+            removed, is_done = await self._sweep_tier(container)
+            self._container = None if is_done else container
+            return removed
         kind = _PARTS if container.name.startswith(_PARTS) else _UPLOADS
         name = container.name.removeprefix(kind)
         bucket = await self._store.container(container.account, name)
@@ -110,6 +119,23 @@ class PartSweeper:
             self._marker = entry.name
             removed += await self._uploads.discard_foreign(container, bucket, entry.name)
         return removed, len(entries) < UPLOADS_PER_ROUND
+
+    async def _sweep_tier(self, container: ContainerRecord) -> tuple[int, bool]:
+        """Remove tier objects that no record points to, and the empty tier of a deleted bucket."""
+        account, bucket = container.account, bucket_of_payloads(container.name)
+        query = Query(TIER_OBJECTS_PER_ROUND, self._marker)
+        entries = await self._store.list_objects(container, query)
+        until_ms = wall_ms(self._world.clock) - max(self._age_ms_min, 3000 * COMMIT_S_MAX)
+        removed = 0
+        for name, row in entries:
+            self._marker = name
+            if row is not None and milliseconds(row.timestamp) <= until_ms:
+                target = parse_tier_object(bucket, container.policy, name)
+                removed += await self._store.tiers.reclaim(account, target)
+        if not entries and await self._store.container(account, bucket) is None:
+            with suppress(ContainerMissingError, ContainerNotEmptyError):
+                await self._store.delete_container(account, container.name)
+        return removed, len(entries) < TIER_OBJECTS_PER_ROUND
 
     def _is_old(self, upload_id: str) -> bool:
         now_ms = wall_ms(self._world.clock)
@@ -154,5 +180,5 @@ class PartSweeper:
         return None
 
     def _is_ours(self, number: int, key: bytes, record: ContainerRecord) -> bool:
-        is_hidden = record.alive and record.name.startswith((_PARTS, _UPLOADS))
+        is_hidden = record.alive and record.name.startswith((_PARTS, _UPLOADS, TIERS))
         return is_hidden and self._placement.container(key)[0] == number

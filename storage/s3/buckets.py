@@ -18,6 +18,7 @@ from storage.model.errors import (
 )
 from storage.model.listing import Entry, Query
 from storage.model.reserved import hidden_of
+from storage.model.tiers import tiers_of
 from storage.proxy.multipart.parts import Parts
 from storage.s3.access.authorization import Resource
 from storage.s3.access.condition_keys import LOCATION, bucket_tag_keys
@@ -255,7 +256,7 @@ class Buckets:
 
     async def _purge(self, account: str, name: str) -> None:
         """Delete the hidden containers of a bucket that was deleted, or is not created yet."""
-        for hidden in hidden_of(name):
+        for hidden in (*hidden_of(name), *tiers_of(name, self._engine.policies).values()):
             container = await self._engine.container(account, hidden)
             if container is None:
                 continue

@@ -239,7 +239,7 @@ def _write_version(entry: VersionEntry, row: Row, page: Page, owner: Fragment) -
             ("ETag", f'"{row.etag}"'),
             ("Size", row.size_bytes),
             ("Owner", owner),
-            ("StorageClass", STANDARD),  # S3's model has no other value for versions
+            ("StorageClass", _class_of(row)),
         ),
     )
 

@@ -127,8 +127,15 @@ class StoredAccount:
     async def usage(self) -> Held | None:
         """Return what the account holds."""
         with answering(), self._epochs.request():
-            found = await (await self._engine()).account(self._name)
-        return None if found is None else Held(found[1].objects, found[1].size_bytes)
+            engine = await self._engine()
+            summary = await engine.account(self._name)
+            if summary is None:
+                return None
+            record, total = summary
+            policies = engine.policies
+            by_policy = await engine.counters_by_policy(record) if policies.all[1:] else {}
+        sizes = {policies.name_of(number): one.size_bytes for number, one in by_policy.items()}
+        return Held(total.objects, total.size_bytes, sizes)
 
     async def delete(self, container: str, name: str) -> None:
         """Delete an object."""

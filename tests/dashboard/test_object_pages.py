@@ -87,7 +87,7 @@ async def test_links_end_and_buckets_are_published(small: DashboardCloud, bucket
 
 async def test_tags_lifecycle_and_policy(small: DashboardCloud, bucket: Page) -> None:
     page = await (await bucket.upload({"a": b"hello"})).follow("a")
-    await page.press("Add tag", tag="team", value="blue")
+    await page.says("Storage class", "STANDARD").press("Add tag", tag="team", value="blue")
     page = await (await page.press("Add tag", tag="year", value="2026")).press("Remove team")
     assert "blue" not in page.says("year: 2026").text
     page = await bucket.follow("Settings")

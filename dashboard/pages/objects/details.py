@@ -55,6 +55,7 @@ async def show_object(context: PageContext, link: str = "", until: str = "") -> 
             key.removeprefix(_META): one for key, one in about.items() if key.startswith(_META)
         },
         name=name,
+        storage_class=await optional(context.bucket.storage_class(name)) if about else None,
         tags=await optional(context.bucket.tags(name)) if about else None,
         text=await _beginning(context, about) if about and not medium else "",
         text_bytes_max=TEXT_BYTES_MAX,

@@ -20,7 +20,7 @@ from storage.model.blocks import BLOCK_SIZE_BYTES
 from storage.model.errors import ObjectMissingError, PayloadLostError, UnavailableError
 from storage.model.fragments import FragmentMap, Layout
 from storage.model.mutation import MarkFragmentDamaged
-from storage.model.object import ObjectRecord
+from storage.model.object import ObjectRecord, is_same_payload
 from storage.placement.voters import Placement
 from storage.proxy.agreement.name import Name
 from storage.proxy.agreement.quorum import majority
@@ -409,7 +409,7 @@ class OpenFragmented:
         except UnavailableError as error:
             return error
         held = [one for one in found.values() if one is not None and one.is_visible]
-        if sum(one.write_id == write_id for one in held) < majority(len(found)):
+        if sum(is_same_payload(one, self._record) for one in held) < majority(len(found)):
             return ObjectMissingError(self._record.name)
         if self._reader.has_failed:
             return UnavailableError(f"too few fragments of {write_id.hex()} can be read")

@@ -26,7 +26,7 @@ from storage.model.fragments import (
     map_of,
 )
 from storage.model.mutation import DropFragments, Mutation
-from storage.model.object import ObjectRecord, describe_payload, object_prefix
+from storage.model.object import TIER, ObjectRecord, describe_payload, object_prefix
 from storage.model.policies import Policy
 from storage.model.timestamp import milliseconds
 from storage.placement.epochs import Epochs
@@ -329,12 +329,16 @@ def debt_of(fragment: Fragment, device: int) -> FragmentDebt:
 
 
 def _is_past(records: Iterable[ObjectRecord], debt: FragmentDebt) -> bool:
-    """Tell whether a voter holds what came after a write: its deletion or a newer null version."""
+    """Tell whether a voter holds what came after a write.
+
+    That is its deletion, a newer null version, or its transition to another storage policy.
+    """
     if not debt.created:
         return False
     return any(
         (record.is_null and debt.is_null and record.created > debt.created)
         or (record.payload_id == debt.write_id and not record.is_visible)
+        or (record.created == debt.created and TIER in record.system)
         for record in records
     )
 

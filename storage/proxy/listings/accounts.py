@@ -26,8 +26,8 @@ from storage.model.metadata import stamp
 from storage.model.mutation import ClearOutbox, Mutation, PutAccount, PutRow, Status, WithdrawRow
 from storage.model.path import NAME_HASH_SIZE_BYTES, RESERVED_PREFIX, collection_id
 from storage.model.quotas import ACCOUNT_QUOTAS
-from storage.model.reserved import bucket_of_parts
-from storage.model.row import MODIFIED, Counters, Row
+from storage.model.reserved import bucket_of_payloads
+from storage.model.row import MODIFIED, TIER_BYTES, Counters, Row
 from storage.model.timestamp import ZERO, ClockDriftError, Timestamp, milliseconds
 from storage.proxy.agreement.coalescing import Coalescing
 from storage.proxy.agreement.container_registers import ContainerRegisters
@@ -125,7 +125,10 @@ class Accounts:
         return await list_merged(self._voters, *self._rows(record), query)
 
     async def counters_by_policy(self, record: AccountRecord) -> dict[int, Counters]:
-        """Return an account's counters by storage policy. Their digests are meaningless."""
+        """Return an account's counters by storage policy. Their digests are meaningless.
+
+        Objects count in the policy of their container, and bytes in the policy that stores them.
+        """
         found: dict[int, Counters] = {}
         marker = ""
         while True:
@@ -134,6 +137,7 @@ class Accounts:
                 if row is not None:
                     held = found.get(row.policy, Counters())
                     found[row.policy] = held.replace(name.encode(), None, row)
+                    _move_tier_bytes(found, row)
             if len(page) < LIMIT_MAX:
                 return found
             marker = page[-1].name
@@ -272,14 +276,14 @@ class Accounts:
         """Tell an account what a container holds, then clear the debts that have not changed since.
 
         The timestamp is drawn before the counters are read. So a report with a greater timestamp
-        has seen at least as much. A container of multipart parts is reported as part of its bucket.
+        has seen at least as much. Parts and tier objects are reported as part of their bucket.
 
         Returns:
             Whether any debt was cleared.
         """
         debt = debts[0][1]
         account_hash = self._hasher(debt.account)
-        name = bucket_of_parts(debt.container) or debt.container
+        name = bucket_of_payloads(debt.container) or debt.container
         container_hash = self._hasher(debt.account, name)
         for _ in range(self._settings.attempts_max):
             now = self._clock.now()
@@ -289,14 +293,17 @@ class Accounts:
                 break
             row = Row(now, deleted=True, objects=0, policy=record.policy)
             if record.alive:
-                held = await self._containers.counters(record)
+                held, tiers = await self._containers.counters_with_tiers(record)
+                extra = {
+                    f"{TIER_BYTES}{policy}": str(size) for policy, size in tiers.items() if size
+                }
                 row = Row(
                     now,
                     False,
                     held.objects,
                     held.size_bytes,
                     policy=record.policy,
-                    extra={MODIFIED: record.modified.hex()},
+                    extra={MODIFIED: record.modified.hex(), **extra},
                 )
             ask = PutRow(account_hash, account_hash, account.id, name, row)
             numbers = self._placement.account(account_hash)
@@ -335,6 +342,15 @@ class Accounts:
             self._clock.observe(timestamp)
         back = WithdrawRow(*ask[:4], Timestamp(timestamp))
         await self._voters.write({number: [back] for number in holders}, holders)
+
+
+def _move_tier_bytes(by_policy: dict[int, Counters], row: Row) -> None:
+    """Move the bytes of a container's tier objects from its own policy's counters to theirs."""
+    for key, value in (row.extra or {}).items():
+        if key.startswith(TIER_BYTES):
+            for policy, sign in ((row.policy, -1), (int(key[len(TIER_BYTES) :]), 1)):
+                change = Counters(size_bytes=sign * int(value))
+                by_policy[policy] = by_policy.get(policy, Counters()).add(change)
 
 
 def _of_clients(query: Query) -> Query:

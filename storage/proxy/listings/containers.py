@@ -17,6 +17,7 @@ from storage.model.mutation import ForgetRow
 from storage.model.path import collection_id
 from storage.model.reserved import is_reserved, parts_of
 from storage.model.row import Counters
+from storage.model.tiers import tiers_of
 from storage.model.timestamp import ZERO, Timestamp
 from storage.model.version_rows import VersionEntry, VersionQuery, versions_id
 from storage.proxy.agreement.container_registers import DELETION
@@ -76,22 +77,32 @@ class Containers:
     async def counters(self, record: ContainerRecord) -> Counters:
         """Return a container's exact counters.
 
-        The bytes include those of all versions, and of the multipart parts stored beside the
-        container.
+        The bytes include those of all versions, and of the multipart parts and tier objects stored
+        beside the container.
         """
+        return (await self.counters_with_tiers(record))[0]
+
+    async def counters_with_tiers(self, record: ContainerRecord) -> tuple[Counters, dict[int, int]]:
+        """Return what `counters` does, and how many of the bytes are tier objects, by policy."""
         own = await self._count(record, *self._rows(record))
+        tiers: dict[int, int] = {}
         if is_reserved(record.name):
-            return own
+            return own, tiers
         size_bytes = own.size_bytes + (await self.version_counters(record)).size_bytes
+        size_bytes += await self._bytes_beside(record, parts_of(record.name))
+        for policy, name in tiers_of(record.name, self._placement.known).items():
+            tiers[policy] = await self._bytes_beside(record, name)
+        return own._replace(size_bytes=size_bytes + sum(tiers.values())), tiers
+
+    async def _bytes_beside(self, record: ContainerRecord, hidden: str) -> int:
+        """Return the bytes in one of a container's hidden containers; 0 if it does not exist."""
         try:
-            beside = await self.find(record.account, parts_of(record.name))
+            beside = await self.find(record.account, hidden)
         except UnavailableError:
             if not self._reachable.allows(record):
                 raise
-            beside = None
-        if beside is not None:
-            size_bytes += (await self.counters(beside)).size_bytes
-        return own._replace(size_bytes=size_bytes)
+            return 0
+        return 0 if beside is None else (await self._count(beside, *self._rows(beside))).size_bytes
 
     async def version_counters(self, record: ContainerRecord) -> Counters:
         """Return the exact counters of a container's versions."""

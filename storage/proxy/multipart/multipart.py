@@ -25,6 +25,7 @@ from storage.model.container import ContainerRecord
 from storage.model.errors import OutcomeUnknownError, StoreError, VersionMissingError
 from storage.model.object import ObjectRecord
 from storage.model.reserved import parts_of, uploads_of
+from storage.model.row import STORAGE_CLASS
 from storage.model.timestamp import HybridClock
 from storage.proxy.engine import Attributes, Body, Condition, Engine, Versioning
 from storage.proxy.multipart.checksums import ChecksumPlan, checksum_key, etag_of_parts
@@ -191,6 +192,9 @@ class Multipart:
         for attempt in await self._parts.attempts(bucket, upload.key, upload.id, number):
             self._clock.observe(attempt.written)  # so that this attempt is newer
         name = part_name(upload.key, upload.id, number, self._world.random.randbytes(8))
+        if STORAGE_CLASS in upload.attributes.system:  # it selects the policy of the part
+            storage_class = {STORAGE_CLASS: upload.attributes.system[STORAGE_CLASS]}
+            attributes = attributes._replace(system={**attributes.system, **storage_class})
         record = await self._parts.put(bucket, name, attributes, body, size_bytes, etag)
         try:
             now = await self._unclaimed(bucket, upload.key, upload.id)

@@ -18,6 +18,8 @@ from storage.model.object import (
     ObjectRecord,
     dated,
 )
+from storage.model.row import STORAGE_CLASS
+from storage.model.timestamp import Timestamp
 from storage.proxy.agreement.ballots import Ballot
 from storage.proxy.engine import Attributes
 from storage.proxy.objects.put import of_new_write
@@ -25,9 +27,12 @@ from storage.proxy.registers.agreement import Attempts
 from storage.proxy.registers.records import Records
 from storage.proxy.registers.writes import Target
 
+Rewrite = Callable[[ObjectRecord, Timestamp], ObjectRecord]
+"""Returns the next state of a record, given the timestamp of the change."""
+
 
 class Amendments:
-    """Writes records that keep the payload of the ones before them."""
+    """Writes records that keep the content of the ones before them."""
 
     def __init__(self, records: Records) -> None:
         self._clock = records.context.clock
@@ -47,8 +52,34 @@ class Amendments:
         bypass_governance: bool = False,
     ) -> ObjectRecord:
         """Replace an object's metadata; see `storage.proxy.engine.Engine.amend_object`."""
-        target = self._writes.target(container, name)
+
+        def rewrite(record: ObjectRecord, timestamp: Timestamp) -> ObjectRecord:
+            attributes = change(record)
+            amended = record._replace(
+                changed=timestamp,
+                content_type=attributes.content_type,
+                metadata=dict(attributes.metadata),
+                system=_amended(record.system, attributes.system),
+            )
+            return dated(amended, record.written, self._clock.told(timestamp))
+
         authority = Authority.BYPASS if bypass_governance else Authority.CLIENT
+        return await self.rewrite(container, name, rewrite, version, authority)
+
+    async def rewrite(
+        self,
+        container: ContainerRecord,
+        name: str,
+        change: Rewrite,
+        version: bytes | None,
+        authority: Authority = Authority.CLIENT,
+    ) -> ObjectRecord:
+        """Replace the record of a version. `change` is called again if another change came first.
+
+        Raises:
+            ObjectMissingError: there is no such version.
+        """
+        target = self._writes.target(container, name)
         async with self._key_locks.of(target.name.hash):
             attempts = Attempts(self._agreement, target, is_judged=True)
             while await attempts.need_another():
@@ -62,28 +93,19 @@ class Amendments:
     async def _amend(
         self,
         target: Target,
-        change: Callable[[ObjectRecord], Attributes],
+        change: Rewrite,
         version: bytes | None,
         authority: Authority,
         ballot: Ballot | None,
     ) -> ObjectRecord:
         held, is_current = await self._find_to_amend(target, version, ballot)
         self._clock.observe(held.changed)
-        attributes = change(held)
         timestamp = self._clock.now() if ballot is None else ballot.timestamp
-        system = _amended(held.system, attributes.system)
+        record = change(held, timestamp)
+        system = {name: value for name, value in record.system.items() if name != LINEAGE}
         if ballot is not None:
             system[LINEAGE] = lineage_after(held, timestamp)
-        record = dated(
-            held._replace(
-                changed=timestamp,
-                content_type=attributes.content_type,
-                metadata=dict(attributes.metadata),
-                system=system,
-            ),
-            held.written,
-            self._clock.told(timestamp),
-        )
+        record = record._replace(system=system)
         where = target.name
         ask = AmendObject(
             where.policy,
@@ -95,7 +117,9 @@ class Amendments:
             b"" if ballot is None else ballot.timestamp,
         )
         rows = [target.rows.current(record, record.changed)] if is_current else []
-        if record.content_type != held.content_type and not record.is_null:
+        # A version's row may show an outdated class, so it is written even if the class stays.
+        is_listed = record.content_type != held.content_type or STORAGE_CLASS in record.system
+        if is_listed and not (record.is_null and is_current):
             rows.append(target.rows.version(record))
         asks = dict.fromkeys(where.voters, ask)
         await self._writes.send(target, asks, rows, record)

@@ -39,6 +39,7 @@ from storage.model.timestamp import ZERO
 from storage.proxy.agreement.ballots import OutvotedError
 from storage.proxy.agreement.name import Name
 from storage.proxy.agreement.quorum import Tally, Verdict, majority
+from storage.proxy.engine import Trailer
 from storage.proxy.objects.stored import StoredPayloads
 from storage.proxy.registers.forwarding import forward
 from storage.proxy.registers.records import Records
@@ -161,7 +162,9 @@ class NameMigration:
                 self._payloads.open(record, old.policy, old.hash) as payload,
                 aclosing(cast(AsyncGenerator[bytes], payload.read(0, size_bytes))) as chunks,
             ):
-                intake = await self._payloads.intakes.take(_Body(chunks, spend), spread, size_bytes)
+                intake = await self._payloads.intakes.take(
+                    StoredBody(chunks, spend), spread, size_bytes
+                )
                 inline, payload_digest, locations = intake.inline, intake.payload_digest, {}
                 if inline is None:
                     published = await spread.publish(describe_payload(new.name.prefix, copy))
@@ -211,12 +214,19 @@ class NameMigration:
             raise UnavailableError(f"{record.name}: too few devices took a copy")
 
 
-class _Body:
+class StoredBody:
     """A stored payload that is read as the body of an upload."""
 
-    def __init__(self, chunks: AsyncGenerator[bytes], spend: Spend | None) -> None:
+    def __init__(
+        self, chunks: AsyncGenerator[bytes], spend: Spend | None, trailer: Trailer | None = None
+    ) -> None:
         self._chunks = chunks
         self._spend = spend
+        self._trailer = trailer or Trailer({})
+
+    def trailer(self) -> Trailer:
+        """Return what is known of the payload besides its bytes."""
+        return self._trailer
 
     async def receive(self) -> bytes:
         """Return the next bytes; none at the end."""

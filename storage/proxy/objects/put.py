@@ -14,17 +14,30 @@ from storage.model.object import (
     PAYLOAD,
     RECORD_VERSION,
     STORED_SIZE,
+    TIER,
+    TIMES,
     Location,
     ObjectRecord,
     State,
     Where,
     describe_payload,
 )
+from storage.model.row import STORAGE_CLASS
+from storage.model.tiers import TierObject, pointing_to
 from storage.model.timestamp import ZERO, Timestamp
-from storage.proxy.engine import Attributes, Body, Condition, Shown, Versioning, trailer_of
+from storage.proxy.engine import (
+    Attributes,
+    Body,
+    BytesBody,
+    Condition,
+    Shown,
+    Versioning,
+    trailer_of,
+)
 from storage.proxy.objects.grafts import Graft, Grafts
 from storage.proxy.objects.policy_migration import NameMigration
 from storage.proxy.objects.stored import StoredPayloads
+from storage.proxy.objects.tier_objects import TierObjects
 from storage.proxy.payloads.copies import Spread
 from storage.proxy.payloads.upload import Intake
 from storage.proxy.quotas.quotas import Charge, Quotas
@@ -33,7 +46,7 @@ from storage.proxy.registers.records import Records
 from storage.proxy.registers.writes import Target
 
 _INLINE: Final = Location(Where.INLINE)
-_OF_ANOTHER_WRITE: Final = (FRAGMENTS, LINEAGE, PAYLOAD)
+_OF_ANOTHER_WRITE: Final = (FRAGMENTS, LINEAGE, PAYLOAD, TIER)
 
 
 class NewObject(NamedTuple):
@@ -59,8 +72,15 @@ class Puts:
     """Stores objects."""
 
     def __init__(
-        self, records: Records, payloads: StoredPayloads, quotas: Quotas, migration: NameMigration
+        self,
+        records: Records,
+        payloads: StoredPayloads,
+        quotas: Quotas,
+        migration: NameMigration,
+        tiers: TierObjects,
     ) -> None:
+        self._placement = records.context.placement
+        self._tiers = tiers
         self._clock = records.context.clock
         self._writes = records.writes
         self._recorder = records.recorder
@@ -69,8 +89,12 @@ class Puts:
         self._migration = migration
         self._grafts = Grafts(records)
 
-    async def put(self, new: NewObject) -> ObjectRecord:
-        """Store an object, and answer with its record once it is durable and listed."""
+    async def put(self, new: NewObject, *, is_transition: bool = False) -> ObjectRecord:
+        """Store an object, and answer with its record once it is durable and listed.
+
+        Args:
+            is_transition: whether its bytes only move within their bucket; see `Quotas.charge`.
+        """
         # Connect: find the devices, and refuse what must fail before the client sends its body.
         container = await self._home(new) if new.container.is_moving else new.container
         target = self._writes.target(container, new.name)
@@ -78,7 +102,12 @@ class Puts:
         if judge is not None:
             await self._recorder.look(target, judge)
         is_plain = new.composite is None  # the segments of a composite were charged already
-        charge = await self._quotas.charge(container, new.size_bytes if is_plain else 0)
+        if is_plain and STORAGE_CLASS in new.attributes.system:
+            tier = self._placement.known.tier_of(new.attributes.system[STORAGE_CLASS])
+            if tier is not None and tier.number != container.policy:
+                return await self._put_in_tier(new, target, judge, tier.number)
+        size_bytes = new.size_bytes if is_plain else 0
+        charge = await self._quotas.charge(container, size_bytes, is_transition=is_transition)
 
         async with charge:
             judge = charge.guard(judge)
@@ -104,6 +133,37 @@ class Puts:
                 )
             finally:
                 files.abandon()
+
+    async def _put_in_tier(
+        self, new: NewObject, target: Target, judge: Judge | None, policy: int
+    ) -> ObjectRecord:
+        """Store the payload in another policy, then a record that points to it."""
+        charge = await self._quotas.charge(target.container, 0)  # the tier object has the bytes
+        async with charge:
+            write_id, account = self._clock.now(), new.container.account
+            owner = _describe(new._replace(body=BytesBody(), etag=None), write_id, Intake())
+            if new.graft is not None:
+                owner = new.graft.apply(owner)
+            tier_id = self._clock.now().hex()
+            place = TierObject(policy, tier_id, owner.container, owner.name, owner.version_id)
+            tier = await self._tiers.container(account, place)
+            bare = Attributes("", {}, {})
+            stored = await self.put(
+                NewObject(
+                    tier, place.name, bare, new.body, new.size_bytes, new.etag, None, Versioning.OFF
+                )
+            )
+            trailer = {key: one for key, one in of_new_write(stored.system).items() if key != TIMES}
+            system = {**owner.system, **trailer}
+            owner = owner._replace(size_bytes=stored.size_bytes, etag=stored.etag, system=system)
+            async with self._tiers.committing(account, place):
+                await charge.confirm(0)
+                record = pointing_to(owner, place)
+                if new.graft is not None:
+                    return await self._grafts.store(target, record, new.graft)
+                return await self._recorder.store(
+                    target, record, charge.guard(judge), new.versioned
+                )
 
     async def _home(self, new: NewObject) -> ContainerRecord:
         """Take the name along if its container is moving; see `storage.proxy.policy_moves`."""

@@ -10,7 +10,7 @@ from atoll.branch import Branch
 from storage.device.payload import PayloadDamagedError
 from storage.model.blocks import BLOCK_SIZE_BYTES
 from storage.model.errors import ObjectMissingError, PayloadLostError, UnavailableError
-from storage.model.object import ObjectRecord, Where, object_prefix
+from storage.model.object import ObjectRecord, Where, is_same_payload, object_prefix
 from storage.proxy.agreement.voters import Voters
 from storage.proxy.payloads.copying import set_aside
 from storage.replica import reads
@@ -186,7 +186,7 @@ class _Search:
         if self._record.location.where == Where.INLINE and self._replica is not None:
             prefix = object_prefix(self._policy, self._name_hash)
             (newest, *_), whole = await self._replica.read(reads.STANDING_WITH_PAYLOAD, prefix)
-            if whole is not None and newest and newest.write_id == self._record.write_id:
+            if whole is not None and newest and is_same_payload(newest, self._record):
                 return InlinePayload(whole)  # saves a second request
         own, self._own = self._own or await self._look(), None
         if own is None or self._replica is None:
@@ -209,7 +209,7 @@ class _Search:
             return None
         prefix = object_prefix(self._policy, self._name_hash)
         own = await self._replica.read(reads.VERSION, prefix, self._record.version_id)
-        if own is not None and own.write_id == self._record.write_id and own.is_visible:
+        if own is not None and is_same_payload(own, self._record) and own.is_visible:
             return own
         self._was_replaced |= own is not None and own.changed > self._record.changed
         self._was_replaced |= own is None

@@ -37,7 +37,7 @@ from storage.model.quotas import (
     account_limit,
     container_limit,
 )
-from storage.model.reserved import bucket_of_parts, is_reserved
+from storage.model.reserved import bucket_of_payloads, is_reserved
 from storage.model.timestamp import ClockDriftError
 from storage.proxy.agreement.context import EngineContext
 from storage.proxy.engine import Body
@@ -94,9 +94,12 @@ class _Limited:
 class Charge:
     """What a write takes from its quotas. Enter its context as soon as you have it."""
 
-    __slots__ = ("_began_s", "_container", "_is_sent", "_limited", "_quotas")
+    __slots__ = ("_began_s", "_container", "_is_sent", "_is_transition", "_limited", "_quotas")
 
-    def __init__(self, quotas: Quotas, container: ContainerRecord, began_s: float) -> None:
+    def __init__(
+        self, quotas: Quotas, container: ContainerRecord, began_s: float, is_transition: bool
+    ) -> None:
+        self._is_transition = is_transition
         self._quotas = quotas
         self._container = container
         self._began_s = began_s
@@ -110,7 +113,7 @@ class Charge:
             QuotaExceededError: too little is left.
             UnavailableError: too few replicas answer.
         """
-        self._limited = await self._quotas.find(self._container)
+        self._limited = await self._quotas.find(self._container, self._is_transition)
         try:
             await self._cover(size_bytes)
         except BaseException:
@@ -158,7 +161,7 @@ class Charge:
         """Apply quotas that were set since the write began."""
         container = await self._quotas.current(self._container)
         held = {one.scope for one in self._limited}
-        for one in await self._quotas.find(container):
+        for one in await self._quotas.find(container, self._is_transition):
             if one.scope in held:
                 one.lease.users -= 1
             else:
@@ -200,17 +203,21 @@ class Quotas:
         self._deadline_s = context.settings.request_deadline_s
         self._leases: dict[Scope, QuotaLease] = {}
 
-    async def charge(self, container: ContainerRecord, size_bytes: int | None) -> Charge:
+    async def charge(
+        self, container: ContainerRecord, size_bytes: int | None, *, is_transition: bool = False
+    ) -> Charge:
         """Begin a write and return its charge. Enter the charge's context immediately.
 
         Args:
             size_bytes: the size of the object, if known.
+            is_transition: whether the bytes only move between policies, so that only the quota of
+                the new policy applies. A full bucket can still move its objects.
 
         Raises:
             QuotaExceededError: too little is left.
             UnavailableError: too few replicas answer.
         """
-        charge = Charge(self, container, self.now_s())
+        charge = Charge(self, container, self.now_s(), is_transition)
         await charge.begin(size_bytes or 0)
         return charge
 
@@ -223,11 +230,12 @@ class Quotas:
         found = await self._usages.container(container.account, container.name)
         return found or container
 
-    async def find(self, container: ContainerRecord) -> list[_Limited]:
+    async def find(self, container: ContainerRecord, is_transition: bool = False) -> list[_Limited]:
         """Return the quotas that apply to a write to a container.
 
         What the system itself stores in an account counts towards the account's bytes. Parts of
-        multipart objects also count towards their bucket. Account quotas do not apply to resellers.
+        multipart objects and tier objects also count towards their bucket. Account quotas do not
+        apply to resellers.
         """
         if is_reserved(container.account):
             return []
@@ -235,16 +243,20 @@ class Quotas:
         counts_objects = not is_reserved(container.name)
         bucket: ContainerRecord | None = container
         if not counts_objects:
-            name = bucket_of_parts(container.name)
+            name = bucket_of_payloads(container.name)
             bucket = await self._usages.container(container.account, name) if name else None
-        if bucket is not None and not _OF_CONTAINER.isdisjoint(bucket.metadata):
+        if (
+            bucket is not None
+            and not is_transition
+            and not _OF_CONTAINER.isdisjoint(bucket.metadata)
+        ):
             scope = Scope(bucket.account, bucket.name)
             self._add(found, scope, container_limit(bucket.values), counts_objects)
         account = await self._usages.account(container.account)
         if account is None or occasion_now().is_reseller:
             return found
         if any(name.startswith(ACCOUNT_QUOTAS) for name in account.metadata):
-            for policy in (None, container.policy):
+            for policy in (container.policy,) if is_transition else (None, container.policy):
                 scope = Scope(container.account, policy=policy)
                 limit = account_limit(account.values, policy)
                 self._add(found, scope, limit, counts_objects)

@@ -17,6 +17,7 @@ from storage.model.quotas import (
 )
 from storage.model.reserved import parts_of
 from storage.model.row import Counters
+from storage.model.tiers import tiers_of
 from storage.proxy.agreement.context import EngineContext
 from storage.proxy.listings.accounts import Accounts
 from storage.proxy.listings.containers import Containers
@@ -85,7 +86,8 @@ class Usages:
     async def is_settled(self, scope: Scope) -> bool:
         """Tell whether all replicas answer and agree, so that no write is on only some of them."""
         if scope.container:
-            for name in (scope.container, parts_of(scope.container)):
+            tiers = tiers_of(scope.container, self._placement.known)
+            for name in (scope.container, parts_of(scope.container), *tiers.values()):
                 container = await self._containers.find(scope.account, name)
                 numbers = self._placement.container(self._hasher(scope.account, name))
                 if container is not None and not await self._are_alike(numbers, container.id):

@@ -19,7 +19,15 @@ from storage.model.due import owed_row_key
 from storage.model.errors import StoreError, UnavailableError
 from storage.model.lineage import reissued
 from storage.model.mutation import Authority, Mutation, OweRow, PutObject, Status, WithdrawObject
-from storage.model.object import Location, ObjectRecord, State, Where, object_prefix, outranks
+from storage.model.object import (
+    Location,
+    ObjectRecord,
+    State,
+    Where,
+    is_same_payload,
+    object_prefix,
+    outranks,
+)
 from storage.model.timestamp import ZERO
 from storage.model.versions import Standing
 from storage.proxy.agreement.ballots import Ballot, OutvotedError
@@ -324,6 +332,9 @@ def richest(found: Found, record: ObjectRecord) -> ObjectRecord:
     If even that device has lost the payload, the version must not replace one with an intact
     payload.
     """
-    write = (record.write_id, record.state)
-    held = [one.location for one in found.values() if one and (one.write_id, one.state) == write]
+    held = [
+        one.location
+        for one in found.values()
+        if one and one.state == record.state and is_same_payload(one, record)
+    ]
     return record._replace(location=min(held, key=lambda one: _PREFERENCE[one.where]))

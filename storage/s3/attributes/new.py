@@ -33,7 +33,7 @@ STORAGE_CLASSES = frozenset(
         "GLACIER_IR",
     )
 )
-"""The known storage classes. They are stored and shown, but have no effect."""
+"""The known storage classes. One that no storage policy is mapped to is only stored and shown."""
 
 CONTENT_HEADERS = (
     "cache-control",

@@ -8,15 +8,21 @@ from atoll.aws.xml import Element, content_of, document
 from storage.s3.attributes.retention import parse_date
 from storage.s3.documents import allow_only, boolean, integer, only, parse_document
 from storage.s3.errors import S3Error
-from storage.s3.lifecycle.rules import Filter, Rule
+from storage.s3.lifecycle.rules import CLASSES_BY_COLDNESS, Filter, Rule, Transition
+from storage.s3.lifecycle.transition_checks import check_transitions
 
 ROOT = "LifecycleConfiguration"
 RULES_MAX = 1000
 ID_LENGTH_MAX = 255
 NONCURRENT_KEPT_MAX = 100
 _RULE = ("ID", "Prefix", "Filter", "Status")
-_ACTIONS = ("Expiration", "NoncurrentVersionExpiration", "AbortIncompleteMultipartUpload")
-_TRANSITIONS = ("Transition", "NoncurrentVersionTransition")
+_ACTIONS = (
+    "Expiration",
+    "NoncurrentVersionExpiration",
+    "AbortIncompleteMultipartUpload",
+    "Transition",
+    "NoncurrentVersionTransition",
+)
 _CONDITIONS = ("Prefix", "Tag", "ObjectSizeGreaterThan", "ObjectSizeLessThan")
 _DAY_S = 86_400
 
@@ -25,8 +31,7 @@ def parse_lifecycle(data: bytes) -> tuple[Rule, ...]:
     """Return the rules in a document LifecycleConfiguration.
 
     Raises:
-        S3Error: MalformedXML, InvalidArgument, InvalidRequest; NotImplemented for transitions:
-            there is only one storage class.
+        S3Error: MalformedXML, InvalidArgument or InvalidRequest.
     """
     return _rules(parse_document(data, ROOT))
 
@@ -65,8 +70,6 @@ def _rules(root: Element) -> tuple[Rule, ...]:
 
 
 def _rule(element: Element) -> Rule:
-    if any(child.name in _TRANSITIONS for child in element):
-        raise S3Error("NotImplemented", "There is one storage class, and nothing to move to.")
     allow_only(element, *_RULE, *_ACTIONS)
     name, status = only(element, "ID") or "", only(element, "Status")
     if len(name) > ID_LENGTH_MAX:
@@ -77,7 +80,14 @@ def _rule(element: Element) -> Rule:
     if all(element.find(action) is None for action in _ACTIONS):
         raise S3Error("InvalidRequest", "At least one action needs to be specified in a rule")
     rule = Rule(name, status == "Enabled", _filter_of(element))
-    return _abort(_noncurrent(_expiration(rule, element), element), element)
+    rule = _abort(_noncurrent(_expiration(rule, element), element), element)._replace(
+        transitions=tuple(map(_transition, element.all("Transition"))),
+        noncurrent_transitions=tuple(
+            map(_noncurrent_transition, element.all("NoncurrentVersionTransition"))
+        ),
+    )
+    check_transitions(rule)
+    return rule
 
 
 def _filter_of(element: Element) -> Filter:
@@ -156,16 +166,58 @@ def _noncurrent(rule: Rule, element: Element) -> Rule:
     found = _the_one(element, action, "NoncurrentDays", "NewerNoncurrentVersions")
     if found is None:
         return rule
-    days, kept = only(found, "NoncurrentDays"), only(found, "NewerNoncurrentVersions")
+    days = only(found, "NoncurrentDays")
     if days is None:
         raise S3Error("MalformedXML")
+    kept = _noncurrent_kept(found, action)
+    return rule._replace(
+        noncurrent_days=_positive(days, "NoncurrentDays", action), noncurrent_kept=kept
+    )
+
+
+def _noncurrent_kept(element: Element, action: str) -> int:
+    kept = only(element, "NewerNoncurrentVersions")
     number = 0 if kept is None else _positive(kept, "NewerNoncurrentVersions", action)
     if number > NONCURRENT_KEPT_MAX:
         message = f"'NewerNoncurrentVersions' must be at most {NONCURRENT_KEPT_MAX}"
         raise S3Error("InvalidArgument", message)
-    return rule._replace(
-        noncurrent_days=_positive(days, "NoncurrentDays", action), noncurrent_kept=number
+    return number
+
+
+def _transition(element: Element) -> Transition:
+    allow_only(element, "Days", "Date", "StorageClass")
+    days, date = only(element, "Days"), only(element, "Date")
+    if days is not None and date is None:
+        return Transition(_target(element), _not_negative(days, "Days", element.name))
+    if date is not None and days is None:
+        return Transition(_target(element), at_s=_midnight(date))
+    raise S3Error("MalformedXML")
+
+
+def _noncurrent_transition(element: Element) -> Transition:
+    allow_only(element, "NoncurrentDays", "NewerNoncurrentVersions", "StorageClass")
+    days = only(element, "NoncurrentDays")
+    if days is None:
+        raise S3Error("MalformedXML")
+    return Transition(
+        _target(element),
+        _not_negative(days, "NoncurrentDays", element.name),
+        noncurrent_kept=_noncurrent_kept(element, element.name),
     )
+
+
+def _target(element: Element) -> str:
+    storage_class = only(element, "StorageClass")
+    if storage_class is None or storage_class not in CLASSES_BY_COLDNESS:
+        raise S3Error("MalformedXML")
+    return storage_class
+
+
+def _not_negative(text: str, name: str, action: str) -> int:
+    number = integer(text)
+    if number < 0:
+        raise S3Error("InvalidArgument", f"'{name}' in {action} action must be nonnegative")
+    return number
 
 
 def _abort(rule: Rule, element: Element) -> Rule:
@@ -173,7 +225,7 @@ def _abort(rule: Rule, element: Element) -> Rule:
     found = _the_one(element, action, "DaysAfterInitiation")
     if found is None:
         return rule
-    if rule.filter.tags or rule.filter.size_over >= 0 or rule.filter.size_under is not None:
+    if rule.filter.tags or rule.filter.has_size:
         message = f"{action} cannot be specified with Tags or sizes."
         raise S3Error("InvalidRequest", message)
     days = only(found, "DaysAfterInitiation") or ""

@@ -7,8 +7,26 @@ seconds since 1970. An action after some days is due at the first midnight (UTC)
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Mapping
-from typing import NamedTuple
+from collections.abc import Collection, Iterable, Mapping
+from typing import Final, NamedTuple
+
+CLASSES_BY_COLDNESS: Final = (
+    "STANDARD_IA",
+    "INTELLIGENT_TIERING",
+    "ONEZONE_IA",
+    "GLACIER_IR",
+    "GLACIER",
+    "DEEP_ARCHIVE",
+)
+"""The targets of transitions. An object moves only to a later one; other classes come first."""
+MINIMUM: Final = "x-s3-lifecycle-minimum"
+"""Key in a bucket's metadata: which objects are too small for transitions."""
+MINIMUMS: Final = ("all_storage_classes_128K", "varies_by_storage_class")
+"""Its values, the default first. With the second, objects of any size move to the archives."""
+TRANSITION_SIZE_BYTES_MIN: Final = 128 * 1024
+_ARCHIVES: Final = ("GLACIER", "DEEP_ARCHIVE")
+_UNSUPPORTED: Final = ("ONEZONE_IA", "GLACIER_IR")
+"""The only pair of a warmer and a colder class between which S3 moves no objects."""
 
 
 class Filter(NamedTuple):
@@ -26,6 +44,11 @@ class Filter(NamedTuple):
     size_over: int = -1
     size_under: int | None = None
 
+    @property
+    def has_size(self) -> bool:
+        """Whether it selects by size."""
+        return self.size_over >= 0 or self.size_under is not None
+
     def admits(self, name: str, size_bytes: int) -> bool:
         """Tell whether an object matches by name and size."""
         return (
@@ -37,6 +60,21 @@ class Filter(NamedTuple):
     def admits_tags(self, tags: Mapping[str, str]) -> bool:
         """Tell whether an object matches by its tags."""
         return all(tags.get(key) == value for key, value in self.tags)
+
+
+class Transition(NamedTuple):
+    """A move to another storage class.
+
+    Attributes:
+        days: so many days after the version was written or, if it is noncurrent, replaced.
+        at_s: on this date instead, whatever the version's age.
+        noncurrent_kept: so many of the newest noncurrent versions are not moved.
+    """
+
+    storage_class: str
+    days: int = 0
+    at_s: int | None = None
+    noncurrent_kept: int = 0
 
 
 class Rule(NamedTuple):
@@ -52,6 +90,8 @@ class Rule(NamedTuple):
         noncurrent_days: a noncurrent version is removed so many days after it was replaced.
         noncurrent_kept: so many of the newest noncurrent versions are always kept.
         abort_days: an incomplete upload is aborted after so many days.
+        transitions: of the current version.
+        noncurrent_transitions: of noncurrent versions.
     """
 
     id: str
@@ -63,6 +103,8 @@ class Rule(NamedTuple):
     noncurrent_days: int | None = None
     noncurrent_kept: int = 0
     abort_days: int | None = None
+    transitions: tuple[Transition, ...] = ()
+    noncurrent_transitions: tuple[Transition, ...] = ()
 
     def expires_s(self, created_s: float, day_s: float) -> float | None:
         """Return when a current version expires, given its creation time; None for never."""
@@ -93,6 +135,7 @@ class Version(NamedTuple):
     newer_noncurrent: int = 0
     is_alone: bool = True
     tags: Mapping[str, str] | None = None
+    storage_class: str = "STANDARD"
 
 
 class Calendar(NamedTuple):
@@ -124,6 +167,52 @@ def rule_that_ends(rules: Iterable[Rule], version: Version, calendar: Calendar) 
     return None
 
 
+def due_class(
+    rules: Iterable[Rule],
+    version: Version,
+    calendar: Calendar,
+    classes: Collection[str],
+    minimum: str,
+) -> str | None:
+    """Return the coldest storage class that a version must move to now, or None.
+
+    Args:
+        classes: the classes that have a storage policy; transitions to others are ignored.
+        minimum: one of `MINIMUMS`. It applies to rules that do not select by size themselves.
+    """
+    is_current, is_small = (
+        version.replaced_s is None,
+        version.size_bytes < TRANSITION_SIZE_BYTES_MIN,
+    )
+    for_small = () if minimum == MINIMUMS[0] else _ARCHIVES
+    due = [
+        one.storage_class
+        for rule in rules
+        if rule.is_enabled and not version.is_marker and _is_meant(rule.filter, version)
+        for one in (rule.transitions if is_current else rule.noncurrent_transitions)
+        if one.storage_class in classes
+        and _coldness(one.storage_class) > _coldness(version.storage_class)
+        and (version.storage_class, one.storage_class) != _UNSUPPORTED
+        and (not is_small or rule.filter.has_size or one.storage_class in for_small)
+        and _is_due(one, version, calendar)
+    ]
+    return max(due, key=_coldness, default=None)
+
+
+def _coldness(storage_class: str) -> int:
+    return CLASSES_BY_COLDNESS.index(storage_class) if storage_class in CLASSES_BY_COLDNESS else -1
+
+
+def _is_due(transition: Transition, version: Version, calendar: Calendar) -> bool:
+    if transition.at_s is not None:
+        return transition.at_s <= calendar.now_s
+    since_s = version.created_s if version.replaced_s is None else version.replaced_s
+    return (
+        version.newer_noncurrent >= transition.noncurrent_kept
+        and due_s(since_s, transition.days, calendar.day_s) <= calendar.now_s
+    )
+
+
 def rules_on_tags(rules: Iterable[Rule], version: Version) -> list[Rule]:
     """Return the rules that depend on the tags of a version, which are not known yet."""
     return [
@@ -149,7 +238,7 @@ def expiry_of(rules: Iterable[Rule], version: Version, day_s: float) -> tuple[fl
 
 def _is_meant(filter_: Filter, version: Version) -> bool:
     if version.is_marker:  # markers have no size and no tags
-        has_more = filter_.tags or filter_.size_over >= 0 or filter_.size_under is not None
+        has_more = filter_.tags or filter_.has_size
         return not has_more and version.name.startswith(filter_.prefix)
     if not filter_.admits(version.name, version.size_bytes):
         return False

@@ -1,4 +1,4 @@
-"""The lifecycle worker: performs the actions that are due by the rules of all buckets.
+"""The lifecycle worker: deletes what is due by the rules of all buckets.
 
 It is a reconciler. It goes through all buckets with rules, one page of versions at a time. The
 store records its progress, so a restarted keeper continues where the last one stopped. Every
@@ -8,7 +8,6 @@ kept. The engine enforces object lock, so locked versions are kept, too.
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from dataclasses import dataclass
 from typing import NamedTuple
@@ -23,8 +22,7 @@ from storage.model.errors import (
 )
 from storage.model.object import ObjectRecord
 from storage.model.reserved import SYSTEM_ACCOUNT
-from storage.model.timestamp import milliseconds
-from storage.model.version_rows import VersionEntry, VersionQuery
+from storage.model.version_rows import VersionEntry
 from storage.proxy.engine import Attributes, BytesBody, Engine
 from storage.proxy.multipart.errors import NoSuchUploadError
 from storage.proxy.multipart.multipart import Multipart
@@ -44,6 +42,7 @@ from storage.s3.lifecycle.rules import (
     rule_that_ends,
     rules_on_tags,
 )
+from storage.s3.lifecycle.versions import walk_versions
 
 PAGE = 1000
 VERSIONS_A_ROUND_MAX = 10_000
@@ -142,36 +141,16 @@ class Lifecycle:
         rules = await self._configurations.get(bucket, LIFECYCLE, parse_lifecycle) or ()
         if not start:
             await self._abort_uploads(bucket, rules, calendar, report)
-        place = _Place()
-        async with aclosing(self._versions(bucket, start)) as entries:
-            async for entry, is_alone in entries:
-                if report.versions >= versions_max and entry.name != place.name:
-                    return place.name or start
+        name = start
+        async with aclosing(walk_versions(self._engine, bucket, start)) as versions:
+            async for entry, version in versions:
+                if report.versions >= versions_max and entry.name != name:
+                    return name
+                name = entry.name
                 report.versions += 1
-                version = place.take(entry, is_alone=is_alone)
                 if await self._is_to_go(bucket, rules, entry, version, calendar):
                     await self._remove(bucket, entry, version, report)
         return None
-
-    async def _versions(
-        self, bucket: ContainerRecord, start: str
-    ) -> AsyncGenerator[tuple[VersionEntry, bool], None]:
-        """Yield the versions after a name, each with whether it is the only one of its name."""
-        query = VersionQuery(limit=PAGE, key_marker=start)
-        held: VersionEntry | None = None
-        before = ""
-        while True:
-            page = await self._engine.list_versions(bucket, query)
-            for entry in page:
-                if held is not None:
-                    yield held, before != held.name != entry.name
-                    before = held.name
-                held = entry
-            if len(page) < PAGE:
-                break
-            query = query._replace(key_marker=page[-1].name, version_marker=page[-1].version)
-        if held is not None:
-            yield held, before != held.name
 
     async def _is_to_go(
         self,
@@ -260,31 +239,3 @@ class Lifecycle:
         container = await ensure_container(self._engine, SYSTEM_ACCOUNT, _PROGRESS)
         attributes = Attributes("", {}, progress._asdict())
         await self._engine.put_object(container, _PROGRESS, attributes, BytesBody(), size_bytes=0)
-
-
-class _Place:
-    """The position within the versions of a name, the newest first."""
-
-    def __init__(self) -> None:
-        self.name = ""
-        self._newer_s: float | None = None
-        self._noncurrent = -1
-
-    def take(self, entry: VersionEntry, *, is_alone: bool) -> Version:
-        """Return the next version in the form that rules use."""
-        if entry.name != self.name:
-            self.name, self._newer_s, self._noncurrent = entry.name, None, -1
-        row = entry.row
-        created_s = 0.0 if row is None else milliseconds(row.created) / _MS_PER_S
-        version = Version(
-            entry.name,
-            created_s,
-            0 if row is None else row.size_bytes,
-            entry.is_delete_marker,
-            self._newer_s,
-            max(self._noncurrent, 0),
-            is_alone,
-        )
-        self._newer_s = created_s
-        self._noncurrent += 1
-        return version

@@ -10,6 +10,8 @@ from storage.s3.documents import read_body
 from storage.s3.errors import S3Error
 from storage.s3.lifecycle.document import parse_lifecycle, with_ids
 from storage.s3.lifecycle.expiration import LIFECYCLE
+from storage.s3.lifecycle.rules import MINIMUM, MINIMUMS
+from storage.s3.lifecycle.transition_checks import check_mapped
 from storage.s3.request import Request
 from storage.s3.response import Response
 from storage.s3.routes import Handler
@@ -23,15 +25,7 @@ KIND = DocumentKind(
     "BucketLifecycleConfiguration",
 )
 ID_BYTES = 36
-MINIMUM: Final = "x-s3-lifecycle-minimum"
-"""Key in a bucket's metadata: the smallest size of objects that transitions apply to."""
-
 _HEADER: Final = b"x-amz-transition-default-minimum-object-size"
-_MINIMUMS: Final = ("all_storage_classes_128K", "varies_by_storage_class")
-"""AWS's values, the default first.
-
-Objects are never moved here, so the value is only returned as set.
-"""
 
 
 class Lifecycles:
@@ -59,19 +53,20 @@ class Lifecycles:
     async def get(self, request: Request) -> Response:
         """GetBucketLifecycleConfiguration."""
         found = await self._documents.get(request)
-        minimum = request.existing.values.get(MINIMUM) or _MINIMUMS[0]
+        minimum = request.existing.values.get(MINIMUM) or MINIMUMS[0]
         return found._replace(headers=[*found.headers, (_HEADER, minimum.encode("ascii"))])
 
     async def put(self, request: Request) -> Response:
         """PutBucketLifecycleConfiguration. Rules without an id get one."""
         data = with_ids(await read_body(request, self._size_bytes_max), self._draw_id)
-        minimum = request.header(_HEADER) or _MINIMUMS[0]
-        if minimum not in _MINIMUMS:
+        check_mapped(parse_lifecycle(data), self._engine.policies)
+        minimum = request.header(_HEADER) or MINIMUMS[0]
+        if minimum not in MINIMUMS:
             name = _HEADER.decode()
             raise S3Error("InvalidArgument", ArgumentName=name, ArgumentValue=minimum)
         bucket = request.existing
         await self._configurations.put(bucket, LIFECYCLE, data)
-        if minimum != (bucket.values.get(MINIMUM) or _MINIMUMS[0]):
+        if minimum != (bucket.values.get(MINIMUM) or MINIMUMS[0]):
             await self._engine.update_container(bucket.account, bucket.name, {MINIMUM: minimum})
         return Response(200, [(_HEADER, minimum.encode("ascii"))])
 

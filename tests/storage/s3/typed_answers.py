@@ -13,6 +13,8 @@ from xml.etree import ElementTree
 
 from botocore.model import ListShape, MapShape, OperationModel, Shape, StructureShape
 
+from storage.s3.attributes.new import STORAGE_CLASSES
+
 TIME_FORMATS = {
     "iso8601": re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d{3})?Z"),
     "rfc822": re.compile(r"[A-Z][a-z]{2}, \d\d [A-Z][a-z]{2} \d{4} \d\d:\d\d:\d\d GMT"),
@@ -173,6 +175,8 @@ def _of_value(
     if pattern is not None and not pattern.fullmatch(value):
         yield f"{path} is no {shape.type_name}: {value!r}"
     allowed = shape.metadata.get("enum")
+    if shape.name == "ObjectVersionStorageClass":  # the model has only STANDARD; S3 shows all
+        allowed = STORAGE_CLASSES
     if allowed and value and value not in UNMODELLED_VALUES.union(allowed):
         yield f"{path} is none of its values: {value!r}"
 

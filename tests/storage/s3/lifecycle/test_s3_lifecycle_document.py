@@ -142,7 +142,7 @@ ABORT = "<DaysAfterInitiation>1</DaysAfterInitiation>"
         (document(Filter="<Tag><Key>k</Key></Tag>"), "MalformedXML"),
         (document(Filter="<ObjectSizeLessThan>0</ObjectSizeLessThan>"), "InvalidRequest"),
         (document(AbortIncompleteMultipartUpload=ABORT, Filter=TAG), "InvalidRequest"),
-        (document(Transition="<Days>1</Days>"), "NotImplemented"),
+        (document(Transition="<Days>1</Days>"), "MalformedXML"),
     ],
 )
 def test_documents_that_are_refused(data: bytes, code: str) -> None:

@@ -1,0 +1,129 @@
+"""Creates the containers of tier objects, and deletes the tier objects that no record points to.
+
+`storage.model.tiers` explains what they are. An unused one is deleted by its writer if the record
+was refused, through the table `due` if the record was replaced, and otherwise by the sweeper.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+
+import trio
+
+from atoll.branch import Branch
+from storage.model.container import ContainerRecord
+from storage.model.errors import (
+    ContainerMissingError,
+    ObjectMissingError,
+    OutcomeUnknownError,
+    StoreError,
+    UnavailableError,
+)
+from storage.model.tiers import COMMIT_S_MAX, TierObject
+from storage.proxy.listings.containers import Containers
+from storage.proxy.objects.deletions import Deletions
+from storage.proxy.registers.records import Records
+from storage.replica import reads
+
+_RECLAIMED = Branch("tier: an object that no record points to was deleted")
+
+
+class TierObjects:
+    """The tier objects of a store."""
+
+    def __init__(self, records: Records, containers: Containers, deletions: Deletions) -> None:
+        self._hasher = records.context.hasher
+        self._voters = records.context.voters
+        self._container_registers = records.containers
+        self._registers = records.registers
+        self._writes = records.writes
+        self._containers = containers
+        self._deletions = deletions
+
+    async def container(self, account: str, target: TierObject) -> ContainerRecord:
+        """Return the container of a tier object; create it on first use.
+
+        Raises:
+            UnavailableError: the container vanished right after it was created.
+        """
+        container = await self._containers.find(account, target.container)
+        if container is None:
+            await self._containers.create(account, target.container, {}, target.policy)
+            container = await self._containers.find(account, target.container)
+        if container is None:
+            raise UnavailableError(f"{target.container!r} of {account!r} vanished")
+        return container
+
+    @asynccontextmanager
+    async def committing(self, account: str, target: TierObject) -> AsyncIterator[None]:
+        """Limit the time to store a record that points to a new tier object; clean up if it fails.
+
+        Raises:
+            OutcomeUnknownError: the time has passed.
+        """
+        with trio.move_on_after(COMMIT_S_MAX):
+            try:
+                yield
+            except (OutcomeUnknownError, ExceptionGroup):
+                raise
+            except Exception:  # not if cancelled: the record may have been sent
+                with suppress(StoreError):  # the sweeper tries again
+                    await self.reclaim(account, target)
+                raise
+            return
+        raise OutcomeUnknownError(f"the record was not confirmed within {COMMIT_S_MAX:g} s")
+
+    async def reclaim(self, account: str, target: TierObject, replaced: bytes = b"") -> bool:
+        """Delete a tier object unless a record points to it; return whether it was deleted.
+
+        Its writer must have finished, or be past `COMMIT_S_MAX`.
+
+        Args:
+            replaced: timestamp of the record that replaced the one that pointed to it, if known.
+
+        Raises:
+            UnavailableError: too few replicas answer to be sure.
+        """
+        owner = await self._owner(account, target)
+        if owner is not None and await self._may_be_used(owner, target, replaced):
+            return False
+        container = await self._containers.find(account, target.container)
+        if container is None:
+            return False
+        try:
+            await self._deletions.delete(container, target.name, None)
+        except (ObjectMissingError, ContainerMissingError):
+            return False
+        _RECLAIMED.reached()
+        return True
+
+    async def _owner(self, account: str, target: TierObject) -> ContainerRecord | None:
+        """Return the container of the record as a majority has it, whatever its policy allows."""
+        name_hash = self._hasher(account, target.owner_container)
+        owner: ContainerRecord | None = await self._container_registers.newest(name_hash)
+        return owner if owner is not None and owner.alive else None
+
+    async def _may_be_used(
+        self, owner: ContainerRecord, target: TierObject, replaced: bytes
+    ) -> bool:
+        """Tell whether a record that points to a tier object exists, if only on one device.
+
+        A reader may still bring such a record to a majority, unless the majority has a newer one.
+        """
+        if owner.is_moving:
+            raise UnavailableError(f"{owner.name} is moving to another storage policy")
+        name, version = self._writes.name(owner, target.owner_name), target.owner_version
+        agreed = await self._registers.version(name, version)
+        if target.is_used_by(agreed):
+            return True
+        prefix = name.prefix
+        records = await self._voters.read(
+            name.voters, lambda replica: replica.read(reads.VERSION, prefix, version), everyone=True
+        )
+        if any(map(target.is_used_by, records.values())):
+            return True
+        is_superseded = agreed is not None and b"" < replaced <= agreed.changed
+        if len(records) < len(name.voters) and not is_superseded:
+            raise UnavailableError(f"{target.owner_name}: a device that may hold it is down")
+        return False

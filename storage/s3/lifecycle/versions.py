@@ -1,0 +1,78 @@
+"""Walks the versions of a bucket, in the form that lifecycle rules use."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator
+from contextlib import aclosing
+
+from storage.model.container import ContainerRecord
+from storage.model.row import STORAGE_CLASS
+from storage.model.timestamp import milliseconds
+from storage.model.version_rows import VersionEntry, VersionQuery
+from storage.proxy.engine import Engine
+from storage.s3.attributes.new import STANDARD
+from storage.s3.lifecycle.rules import Version
+
+PAGE = 1000
+_MS_PER_S = 1000
+
+
+async def walk_versions(
+    engine: Engine, bucket: ContainerRecord, start: str
+) -> AsyncGenerator[tuple[VersionEntry, Version], None]:
+    """Yield the versions after a name: by name, the newest of each name first."""
+    position = _Position()
+    async with aclosing(_entries(engine, bucket, start)) as entries:
+        async for entry, is_alone in entries:
+            yield entry, position.take(entry, is_alone=is_alone)
+
+
+async def _entries(
+    engine: Engine, bucket: ContainerRecord, start: str
+) -> AsyncGenerator[tuple[VersionEntry, bool], None]:
+    """Yield the versions after a name, each with whether it is the only one of its name."""
+    query = VersionQuery(limit=PAGE, key_marker=start)
+    previous: VersionEntry | None = None
+    before = ""
+    while True:
+        page = await engine.list_versions(bucket, query)
+        for entry in page:
+            if previous is not None:
+                yield previous, before != previous.name != entry.name
+                before = previous.name
+            previous = entry
+        if len(page) < PAGE:
+            break
+        query = query._replace(key_marker=page[-1].name, version_marker=page[-1].version)
+    if previous is not None:
+        yield previous, before != previous.name
+
+
+class _Position:
+    """The position within the versions of a name, the newest first."""
+
+    def __init__(self) -> None:
+        self._name = ""
+        self._newer_s: float | None = None
+        self._noncurrent = -1
+
+    def take(self, entry: VersionEntry, *, is_alone: bool) -> Version:
+        """Return the next version in the form that rules use."""
+        if entry.name != self._name:
+            self._name, self._newer_s, self._noncurrent = entry.name, None, -1
+        row = entry.row
+        created_s = 0.0 if row is None else milliseconds(row.created) / _MS_PER_S
+        extra = {} if row is None else row.extra or {}
+        version = Version(
+            entry.name,
+            created_s,
+            0 if row is None else row.size_bytes,
+            entry.is_delete_marker,
+            self._newer_s,
+            max(self._noncurrent, 0),
+            is_alone,
+            storage_class=extra.get(STORAGE_CLASS, STANDARD),
+        )
+        self._newer_s = created_s
+        self._noncurrent += 1
+        return version
