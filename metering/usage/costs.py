@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from decimal import Decimal
 from typing import Final
 
+from metering.protocol import parent_of
 from metering.service.ledger import HOUR_MS, Total
 from metering.sources import Meter
 

@@ -28,6 +28,7 @@ from storage.simulation.process import Process
 
 RING_POWER = 4
 REPLICATED, CODED = 0, 1
+COLD_CLASS = "GLACIER"
 IDENTITY = Identity("c0" * 16, "5a" * 32, "7e" * 32, ("e5" * 32,))
 RECLAIM_AGE_S = 100
 HOUR_S = 3600
@@ -63,6 +64,7 @@ class Shape:
         replicas: number of copies of everything.
         workers: number of processes of each node that serve clients.
         coded: data and parity fragments of the erasure coded policy; None if there is none.
+        has_tiers: whether a further policy stores a storage class, and objects have transitions.
     """
 
     nodes: int
@@ -70,6 +72,7 @@ class Shape:
     replicas: int
     workers: int
     coded: tuple[int, int] | None = None
+    has_tiers: bool = False
 
     @property
     def devices_of_all(self) -> int:
@@ -82,6 +85,8 @@ class Shape:
         texts = [f"replicated:{self.replicas}"]
         if self.coded is not None:
             texts.append("coded=ec:{}+{}".format(*self.coded))
+        if self.has_tiers:
+            texts.append(f"cold={self.replicas},class={COLD_CLASS}")
         return first_policies(texts)
 
     @property

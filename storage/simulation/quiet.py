@@ -105,11 +105,12 @@ class Quiet:
             await trio.sleep(1)
         raise ViolationError(f"nobody makes it whole: {dict(found.damages)}, {found.stock}")
 
-    async def check(self, *, may_rot: bool) -> None:
+    async def check(self, *, may_rot: bool, check_tiers: Callable[[], Awaitable[None]]) -> None:
         """Read everything, and check it.
 
         Args:
             may_rot: whether bits were flipped.
+            check_tiers: removes unused tier objects, which count in their container until then.
 
         Raises:
             ViolationError: a promise was broken.
@@ -123,6 +124,7 @@ class Quiet:
                 if outcome not in ("done", "missing"):
                     raise ViolationError(f"{name} cannot be read when all is quiet: {outcome}")
         await self._check_versions()
+        await check_tiers()
         for container in self._cluster.shape.containers:
             await self._check_listing(container)
         await self._check_account()
@@ -251,7 +253,7 @@ class Quiet:
                 if (row := entry.row) is not None
             }
             expect(own == current, f"objects listed are {own}, current versions {current}")
-            sizes = [one.row.size_bytes for one in entries if one.row is not None]
+            sizes = [one.row.counted_size_bytes for one in entries if one.row is not None]
             counters = await store.version_counters(container)
             expect(
                 (counters.rows, counters.size_bytes) == (len(entries), sum(sizes)),

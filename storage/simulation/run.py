@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import traceback
 from collections import Counter
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 import trio
 from blake3 import blake3
@@ -22,9 +22,12 @@ from storage.simulation.faults import FaultInjector
 from storage.simulation.operators import Operators
 from storage.simulation.quiet import Quiet
 from storage.simulation.seeded import run_seeded
+from storage.simulation.transitions import Transitions
 from storage.simulation.workload import Client, count_clients, draw_mixture
 
 DAYS = 2
+TIERS_EVERY = 5
+"""One of so many seeds has storage classes and transitions."""
 RUN_S_MAX = 3600.0
 STEP_S_MAX = 30.0
 FRAMES = 8
@@ -68,7 +71,9 @@ def simulate(seed: int, steps: int, nodes: int | None = None, day_s: float = mat
         day_s: the maximum length of each of the two days.
     """
     random = simulated_world(seed).random
-    report = Report(seed, draw_shape(random, nodes))
+    report = Report(
+        seed, replace(draw_shape(random, nodes), has_tiers=seed % TIERS_EVERY == TIERS_EVERY - 1)
+    )
     run = _Run(report, random, steps, day_s)
     try:
         run_seeded(seed, run.main)
@@ -115,6 +120,7 @@ class _Run:
         self._cluster = Cluster(shape, random, self._faults)
         self._disasters = Disasters(self._cluster, random)
         self._operators = Operators(self._cluster, random)
+        self._transitions = Transitions(self._cluster, random, self._note)
         mixture = draw_mixture(random, shape)
         self._clients = [
             Client(number, self._cluster, self._checker, random, mixture, self._note)
@@ -135,10 +141,12 @@ class _Run:
                 for day in range(DAYS):
                     await self._live_a_day(self._steps * (day + 1) // DAYS)
                     await self._rest()
-                await self._quiet.check(may_rot=self._faults.counts["bits rot"] > 0)
+                may_rot = self._faults.counts["bits rot"] > 0
+                await self._quiet.check(may_rot=may_rot, check_tiers=self._transitions.check)
                 nursery.cancel_scope.cancel()
         self._report.seconds = trio.current_time() - started
         self._report.undecided = self._checker.undecided
+        self._report.outcomes += self._transitions.outcomes
         for client in self._clients:
             self._report.outcomes += client.outcomes
 
@@ -161,6 +169,8 @@ class _Run:
             troubles.start_soon(self._faults.trouble)
             troubles.start_soon(self._disasters.run)
             troubles.start_soon(self._operators.run)
+            if self._report.shape.has_tiers:
+                troubles.start_soon(self._transitions.run)
             ends_at = trio.current_time() + self._day_s
             async with trio.open_nursery() as clients:
                 for client in self._clients:

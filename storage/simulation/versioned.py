@@ -15,10 +15,12 @@ from storage.model.errors import (
     VersionMissingError,
 )
 from storage.model.object import ObjectRecord, State
+from storage.model.row import STORAGE_CLASS
 from storage.model.version_rows import VersionQuery
 from storage.proxy.engine import Attributes, Body, Deletion, Versioning
 from storage.proxy.store import Store
 from storage.simulation.checker import VERSIONED, Checker, Name, ViolationError, payload_bytes
+from storage.simulation.cluster import COLD_CLASS
 from storage.simulation.doors.exchange import ACCOUNT
 from storage.simulation.linearizability import Operation
 from storage.simulation.models import MARK, Value
@@ -85,11 +87,13 @@ class VersionedWork:
         self._count += 1
         size = SIZES[self._random.randrange(len(SIZES))]
         payload = f"{self._label}.{self._count}-{size}"
+        is_cold = self._count % 3 == 0
         operation = self._checker.begin(name, "add", Value(payload, ""))
 
         async def put(store: Store) -> ObjectRecord:
             body = self._make_body(payload_bytes(payload))
-            attributes = Attributes("text/plain", {}, {})
+            system = {STORAGE_CLASS: COLD_CLASS} if is_cold and store.policies.has_tiers else {}
+            attributes = Attributes("text/plain", {}, system)
             container = await _container(store)
             return await store.put_object(
                 container, name[1], attributes, body, versioned=Versioning.ENABLED

@@ -25,10 +25,11 @@ from storage.model.errors import (
 )
 from storage.model.listing import Query
 from storage.model.object import ObjectRecord
+from storage.model.row import STORAGE_CLASS
 from storage.proxy.engine import Attributes, Deletion
 from storage.proxy.store import Store
 from storage.simulation.checker import EMPTY, SPARE, Checker, Name, etag_of, payload_bytes
-from storage.simulation.cluster import Cluster, Shape
+from storage.simulation.cluster import COLD_CLASS, Cluster, Shape
 from storage.simulation.doors.exchange import ACCOUNT, Match
 from storage.simulation.linearizability import Operation
 from storage.simulation.machine import ENGINE, S3, SWIFT
@@ -271,13 +272,15 @@ class Client:
             is_deletion = self._random.random() < 0.2
             argument = Swap(self._last_seen.get(name), None if is_deletion else value)
         condition = _condition(kind, argument)
+        is_cold = self._cluster.shape.has_tiers and self._puts % 3 == 0
+        system = {STORAGE_CLASS: COLD_CLASS} if is_cold else {}
 
         async def write(store: Store) -> None:
             container = await _container(store, name[0])
             if isinstance(argument, Swap) and argument.value is None:
                 await store.delete_object(container, name[1], condition)
                 return
-            attributes = Attributes("text/plain", {NOTE: value.note}, {})
+            attributes = Attributes("text/plain", {NOTE: value.note}, system)
             await store.put_object(container, name[1], attributes, body, condition=condition)
 
         operation = self._checker.begin(name, kind, argument)

@@ -145,7 +145,8 @@ def test_a_crash_at_any_step_loses_nothing_and_leaks_nothing(groups):
     run(groups, 1, work, policies=POLICIES)
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.sample(seed=[0, 1, 2, 3, 4, 5])
+@pytest.mark.parametrize("seed", range(60))
 def test_a_transition_never_undoes_a_concurrent_write(seed):
     survivor = NEW if seed % 2 else None
 
