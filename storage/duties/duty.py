@@ -32,7 +32,7 @@ DUTIES: Mapping[str, str] = {
     "reaper": "removes what a deleted account left",
     "reconstructor": "makes missing fragments again",
     "replicator": "brings devices what they lack, and makes damaged copies whole",
-    "sweeper": "removes parts of uploads that nothing names",
+    "sweeper": "removes parts of uploads, and payloads in other policies, that nothing names",
     "updater": "tells accounts what their containers hold",
 }
 WATCH_INTERVAL_S = 0.3

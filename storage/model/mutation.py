@@ -41,7 +41,7 @@ class PutObject(NamedTuple):
         payload: the bytes, if the location is inline.
         expected: if given, the `changed` of the version that the writer judged; `ZERO` if it saw
             none. For a tombstone, that is the version to delete; otherwise the current version.
-        null_id: write id of the null version that the writer saw; empty for none. The writer
+        null_id: `null_id_of` the null version that the writer saw; empty for none. The writer
             updates that version's row among the versions. None if the writer updates no such rows;
             then the device refuses the write if the name may have some.
         leaves: only with a tombstone, if given: the `changed` of the version that becomes current.

@@ -263,6 +263,16 @@ def is_same_payload(one: ObjectRecord, other: ObjectRecord) -> bool:
     return one.write_id == other.write_id and one.system.get(TIER) == other.system.get(TIER)
 
 
+def null_id_of(null: ObjectRecord | None) -> bytes:
+    """Return what identifies a name's null version to a writer that lists it; empty for none.
+
+    It changes with a transition, because the version's row then counts other bytes.
+    """
+    if null is None or not null.is_visible:
+        return b""
+    return null.write_id + null.system.get(TIER, "").encode()
+
+
 def outranks(one: ObjectRecord, other: ObjectRecord) -> bool:
     """Tell whether a replica keeps the first of two records of one version. Order does not matter.
 

@@ -34,6 +34,7 @@ from storage.model.object import (
     State,
     Where,
     is_same_payload,
+    null_id_of,
     object_prefix,
     outranks,
     record_digest,
@@ -213,7 +214,8 @@ def _refuse_client(
 ) -> Outcome | None:
     """Return why a client's record must be refused: it is too old, or its condition fails."""
     record, (head, _, _), held = ask.record, place.standing, place.held
-    floor = place.standing.floor
+    # An older version may have been amended after the newest one was written, along with its row.
+    floor = max(place.standing.floor, _changed(held))
     if record.changed <= floor:
         return _outdated(txn, prefix, ask, floor)
     if ask.null_id is None and not (place.is_plain and record.is_null):
@@ -225,7 +227,7 @@ def _refuse_client(
     if ask.null_id is None:
         return None
     null = held if record.is_null else find_behind(txn.batch, prefix, head, NULL_VERSION)
-    if ask.null_id != (null.write_id if null is not None and null.is_visible else b""):
+    if ask.null_id != null_id_of(null):
         return Outcome(Status.CONFLICT, floor)
     if _leaves_another(txn, prefix, ask, place):
         return Outcome(Status.CONFLICT, floor)

@@ -123,6 +123,8 @@ class PartSweeper:
     async def _sweep_tier(self, container: ContainerRecord) -> tuple[int, bool]:
         """Remove tier objects that no record points to, and the empty tier of a deleted bucket."""
         account, bucket = container.account, bucket_of_payloads(container.name)
+        if await self._store.container(account, container.name) is None:
+            return 0, True  # a crash left its record on a minority, or it was deleted
         query = Query(TIER_OBJECTS_PER_ROUND, self._marker)
         entries = await self._store.list_objects(container, query)
         until_ms = wall_ms(self._world.clock) - max(self._age_ms_min, 3000 * COMMIT_S_MAX)

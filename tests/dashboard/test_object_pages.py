@@ -7,9 +7,10 @@ from urllib.parse import urlencode
 
 import pytest
 
+from atoll.aws.xml import Element, parse
 from atoll.web import HttpError
 from dashboard.pages.objects.details import as_text
-from dashboard.store.s3 import checksum_of
+from dashboard.store.s3 import Bucket, checksum_of
 from tests.chassis.asgi_client import ask
 from tests.dashboard.dashboard_cloud import DashboardCloud
 from tests.dashboard.text_browser import Page
@@ -202,3 +203,17 @@ async def test_odd_names_are_listed_once_and_deleted_alone(
 def test_text_is_previewed_in_its_encoding(encoding: str) -> None:
     assert as_text("Grüße\r\nü".encode(encoding)[:-1]) == "Grüße\r\n"
     assert as_text(b"\x89PNG\0\0") == ""
+
+
+async def test_a_transition_is_not_shown_as_a_deletion(
+    bucket: Page, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    rule = b"""<Rule><ID>a</ID><Status>Enabled</Status><Expiration><Days>90</Days></Expiration>
+        <Transition><Days>0</Days><StorageClass>GLACIER</StorageClass></Transition></Rule>"""
+
+    async def rules(_: Bucket) -> list[Element]:
+        return [parse(rule, "Rule")]
+
+    monkeypatch.setattr(Bucket, "rules", rules)
+    page = await bucket.follow("Settings")
+    page.says("Objects move to GLACIER after 0 days.", "Objects are deleted after 90 days.")

@@ -8,7 +8,7 @@ from urllib.parse import unquote, unquote_plus
 
 from starlette.responses import Response
 
-from atoll.aws.xml import Content, content_of
+from atoll.aws.xml import Content, Element, content_of
 from atoll.web import HttpError
 from dashboard.confirmations import confirm
 from dashboard.page_context import PageContext, View
@@ -68,10 +68,22 @@ async def show_settings(context: PageContext) -> View:
         is_public=ANYBODY in _readers(about),
         others=[one for one in _readers(about) if one != ANYBODY],
         policy=(await bucket.setting("policy")).decode(errors="replace") if has_s3 else "",
-        rules=[leaves(one) for one in await bucket.rules()] if has_s3 else (),
+        rules=[_describe_rule(one) for one in await bucket.rules()] if has_s3 else (),
         uploads=[{**one, "name": unquote_plus(one["Key"])} for one in uploads],
         url=context.objects.url(bucket.name),
     )
+
+
+def _describe_rule(rule: Element) -> dict[str, object]:
+    """Return the fields of a lifecycle rule; those of its transitions have the same names."""
+    fields: dict[str, object] = {}
+    transitions = []
+    for child in rule:
+        if child.name.endswith("Transition"):
+            transitions.append(leaves(child))
+        else:
+            fields |= leaves(child) if child.children else {child.name: child.text}
+    return {**fields, "transitions": transitions}
 
 
 def _readers(about: Mapping[str, str]) -> list[str]:

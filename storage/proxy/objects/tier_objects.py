@@ -112,7 +112,7 @@ class TierObjects:
         A reader may still bring such a record to a majority, unless the majority has a newer one.
         """
         if owner.is_moving:
-            raise UnavailableError(f"{owner.name} is moving to another storage policy")
+            return True  # its records may be in either policy; the sweeper looks again later
         name, version = self._writes.name(owner, target.owner_name), target.owner_version
         agreed = await self._registers.version(name, version)
         if target.is_used_by(agreed):

@@ -18,7 +18,15 @@ from atoll.world import wall_s
 from storage.model.container import ContainerRecord
 from storage.model.lineage import lineage_after
 from storage.model.mutation import Mutation, PutObject, PutRow
-from storage.model.object import LINEAGE, NULL_VERSION, Location, ObjectRecord, State, dated
+from storage.model.object import (
+    LINEAGE,
+    NULL_VERSION,
+    Location,
+    ObjectRecord,
+    State,
+    dated,
+    null_id_of,
+)
 from storage.model.timestamp import ZERO, HybridClock
 from storage.model.versions import Sight, Standing
 from storage.proxy.agreement.ballots import Ballot, OutvotedError
@@ -235,9 +243,8 @@ def placed(
 
 
 def null_id(sight: Sight) -> bytes:
-    """Return the write id of the visible null version; empty if there is none."""
-    null = sight.null
-    return null.write_id if null is not None and null.is_visible else b""
+    """Return the id of the visible null version; see `null_id_of`."""
+    return null_id_of(sight.null)
 
 
 def rows_of_current(target: Target, record: ObjectRecord, sight: Sight | None) -> list[PutRow]:

@@ -14,7 +14,10 @@ from storage.model.object import TIER
 from storage.model.reserved import tier_of
 from storage.model.row import STORAGE_CLASS
 from storage.model.tiers import tier_object_of
+from storage.model.version_rows import VersionQuery
 from storage.proxy.engine import Attributes, Versioning
+from storage.proxy.settings import EngineSettings
+from storage.proxy.store import Store
 from storage.reaper.due import settle_due
 from storage.reaper.parts import PartSweeper
 from tests.storage.memory_store import BytesBody, memory_store
@@ -174,3 +177,46 @@ def test_a_transition_never_undoes_a_concurrent_write(seed):
         assert await tier_names(memory.store, container) == []
 
     run(seed, 3, work, policies=POLICIES)
+
+
+@pytest.fixture
+async def alone():
+    """One replica, whose writes take no rounds of agreement."""
+    async with memory_store(policies=("1", "cold=1,class=GLACIER")) as memory:
+        await memory.store.create_container(ACCOUNT, CONTAINER, {})
+        yield Moving(memory)
+
+
+async def test_a_deletion_that_a_transition_overtook_removes_the_row(alone, monkeypatch):
+    store, container = alone.store, await alone.container()
+    older = await alone.put("k", OLD, Versioning.ENABLED)
+    newer = await alone.put("k", NEW, Versioning.ENABLED)
+    send, memory = store.records.writes.send, alone.memory
+    keeper = Store(
+        memory.world, memory.clock, memory.hasher, memory.placement, memory.voters, EngineSettings()
+    )
+
+    async def overtaken(*arguments, **options):
+        monkeypatch.undo()
+        await keeper.transitions.move(container, older, "GLACIER", COLD)
+        await send(*arguments, **options)
+
+    monkeypatch.setattr(store.records.writes, "send", overtaken)
+    await store.delete_version(container, "k", older.version_id)
+    listed = await store.list_versions(container, VersionQuery())
+    assert [one.version for one in listed] == [newer.version_id]
+
+
+async def test_a_null_version_that_moves_while_it_is_hidden_counts_once(alone, monkeypatch):
+    store, container, null = alone.store, await alone.container(), await alone.put("k", OLD)
+    see = store.records.recorder.see
+
+    async def outdated(*arguments):
+        monkeypatch.undo()
+        sight = await see(*arguments)
+        await store.transitions.move(container, null, "GLACIER", COLD)
+        return sight
+
+    monkeypatch.setattr(store.records.recorder, "see", outdated)
+    await alone.put("k", NEW, Versioning.ENABLED)
+    assert (await store.counters(container)).size_bytes == len(OLD) + len(NEW)

@@ -8,10 +8,11 @@ import trio
 
 from atoll.config import Config
 from atoll.failures import InvalidError, NotFoundError, TooLargeError, UnavailableError
-from atoll.object_store import Account
+from atoll.object_store import Account, Held
 from atoll.world import real_world
 from storage.model.listing import Query
-from storage.proxy.engine import Engine
+from storage.model.row import STORAGE_CLASS
+from storage.proxy.engine import Attributes, BytesBody, Engine
 from storage.proxy.settings import EngineSettings
 from storage.services.account import StoredAccount
 from storage.services.opening import open_store
@@ -116,3 +117,18 @@ async def test_without_a_running_store_each_request_says_so(tmp_path: Path) -> N
         for _ in range(2):
             with pytest.raises(UnavailableError, match="no cloud runs"):
                 await store.project("p").delete_all()
+
+
+async def test_usage_has_the_bytes_of_each_storage_policy() -> None:
+    async with memory_store(policies=("hot=1", "cold=1,class=GLACIER")) as opened:
+
+        async def open_engine() -> Engine:
+            return opened.store
+
+        account = StoredAccount("AUTH_a", open_engine)
+        await account.write("photos", "hot", pieces(b"abc"))
+        container = await opened.store.container("AUTH_a", "photos")
+        assert container is not None
+        archived = Attributes("", {}, {STORAGE_CLASS: "GLACIER"})
+        await opened.store.put_object(container, "cold", archived, BytesBody(b"defgh"))
+        assert await account.usage() == Held(2, 8, {"hot": 3, "cold": 5})
