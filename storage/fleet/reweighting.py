@@ -1,32 +1,29 @@
 """The keeper's duty for weights: they follow the sizes of devices, and a nearly full one gets less.
 
-It acts only while every device reports, and only on the node with the lowest address. If another
-change of the rings comes first, the store rejects this one.
+It acts only while every device reports, and only on the node that leads ring changes. A running
+change is superseded if it would wait for ever for a device that is too small.
 """
 
 from __future__ import annotations
 
 import math
 from collections.abc import Collection, Mapping
-from dataclasses import replace
 from typing import TYPE_CHECKING
-
-import trio
 
 from atoll.errors import OperatorError, RefusedError
 from atoll.log import get_logger
 from atoll.ticking import rest
-from atoll.world import DiskError, World
+from atoll.world import World
 from ring import Device, RingInputError
 from storage.device.space import DeviceSpace
+from storage.fleet.mover import PASSING, install_rings, leads
 from storage.fleet.space import find_overfull
-from storage.model.errors import StoreError
-from storage.model.timestamp import ClockDriftError
+from storage.model.index import IndexFailedError
+from storage.node.change import find_late, step_back
 from storage.node.decisions import Decisions
 from storage.node.node import Node
-from storage.node.report import Ask, ask_nodes, spaces_of
-from storage.placement.node_file import rpc_address
-from storage.placement.rings import ACCOUNTS, Rings, open_rings
+from storage.node.report import Ask, ask_nodes, facts_of_all, spaces_of
+from storage.placement.rings import Rings
 from storage.placement.rings_file import Stage
 from storage.placement.weights import (
     OVERLOAD,
@@ -52,10 +49,7 @@ RELIEF_FACTORS = (0.75, 0.5, 0.25)
 """Tried in order: a device that has every partition keeps them until its weight is much lower."""
 RELIEF_RATIO_MIN = 1 / 8
 """Of the weight for its size. If a device is still nearly full then, other files fill its disk."""
-_TRANSIENT = (
-    OperatorError, RefusedError, RingInputError, StoreError, ClockDriftError, DiskError,
-    ConnectionError, trio.TooSlowError,
-)  # fmt: skip
+_TRANSIENT = (*PASSING, OperatorError, RefusedError, RingInputError, IndexFailedError)
 log = get_logger()
 
 
@@ -79,24 +73,17 @@ def relief_weights(
 def plan_weights(
     rings: Rings, cluster_id: str, weights: Mapping[int, Weight], now_hours: float
 ) -> Plan:
-    """Plan new weights. While devices are being filled, that corrects the change under way.
-
-    Nobody votes by the new rings in that stage, so they can still be replaced.
-    """
+    """Plan new weights, which supersede those of a running change."""
     from storage.node.planning import plan_change
 
     def edit(builder: Builder) -> None:
         set_weights(builder, weights)
         builder.set_overload(OVERLOAD)
 
-    if rings.file.stage is not Stage.FILLING:
-        return plan_change(rings, cluster_id, edit, now_hours)
-    target = replace(rings.file, stage=Stage.REST, rings=rings.file.other, other={})
-    plan = plan_change(open_rings(target, "new rings"), cluster_id, edit, now_hours)
-    return replace(plan, file=replace(plan.file, rings=rings.file.rings))
+    return plan_change(rings, cluster_id, edit, now_hours, supersedes=True)
 
 
-def relieves(rings: Rings, plan: Plan, numbers: Collection[int]) -> bool:
+def takes_partitions_off(rings: Rings, plan: Plan, numbers: Collection[int]) -> bool:
     """Tell whether a plan takes partitions off some devices."""
     from ring.builder import Builder
 
@@ -104,7 +91,7 @@ def relieves(rings: Rings, plan: Plan, numbers: Collection[int]) -> bool:
         tables = [Builder.load(one).table for one in files.values()]
         return sum(int((table == number).sum()) for table in tables for number in numbers)
 
-    return count(plan.file.other) < count(rings.file.rings)
+    return count(plan.file.other) < count({name: ring.data for name, ring in rings.target.items()})
 
 
 class Reweighting:
@@ -123,7 +110,7 @@ class Reweighting:
         self._node = node
         self._ask = ask
         self._relief_interval_s = relief_interval_s
-        self._retry_at = self._relieve_at = -math.inf
+        self._retry_at = self._relieve_at = self._changed_at = -math.inf
         self.obstacle = ""
 
     async def run(self) -> None:
@@ -140,31 +127,33 @@ class Reweighting:
         """Start a change of the weights if one is due. On cancel: it may have started."""
         node, rings = self._node, self._node.follower.rings
         now_s, stage = self._world.clock.monotonic_s(), rings.file.stage
+        devices = [one for one in rings.intended.values() if one.weight]
         if stage is not Stage.REST:  # the last change frees its space only afterwards
             self._relieve_at = max(self._relieve_at, now_s + RETRY_S)
-        target = rings.other if stage is Stage.FILLING else rings.by_name
-        devices = [one for one in target[ACCOUNTS].devices if one and one.weight]
-        is_leader = node.identity.owns(min(devices, key=rpc_address))
-        if not is_leader or len(devices) == 1 or stage not in (Stage.REST, Stage.FILLING):
+        is_replaceable = stage in (Stage.REST, Stage.FILLING) or step_back(rings.file)
+        if not leads(node) or len(devices) == 1 or not is_replaceable:
             self.obstacle = ""
             return
-        reported = spaces_of(
-            (await ask_nodes(node.identity, rings, node.peers, self._ask)).values()
-        )
+        reports = await ask_nodes(node.identity, rings, node.peers, self._ask)
+        reported = spaces_of(reports.values())
         spaces = {one.id: reported[one.id] for one in devices if one.id in reported}
-        weights = size_weights(devices, spaces)
-        is_resized = is_skewed(devices, weights)
-        needs_relief = self._relief_interval_s and any(
-            one.is_nearly_full for one in spaces.values()
-        )
-        if len(spaces) < len(devices) or not (is_resized or needs_relief):
+        # Older nodes report no floor, and could not follow a change that replaces another.
+        if sum(one.floor_bytes > 0 for one in spaces.values()) < len(devices):
             self.obstacle = ""
-        elif now_s >= self._retry_at:
-            self._retry_at = now_s + RETRY_S
-            if is_resized:
-                self.obstacle = await self._start(await self._plan(rings, weights), weights, spaces)
-            elif now_s >= self._relieve_at:
+            return
+        is_stuck = any(spaces[one].is_full for one in node.placement.joining & spaces.keys())
+        weights = size_weights(devices, spaces)
+        resizes = is_skewed(devices, weights) and (is_stuck or stage in (Stage.REST, Stage.FILLING))
+        relieves = self._relief_interval_s and any(one.is_nearly_full for one in spaces.values())
+        is_late = find_late(rings, node.placement, facts_of_all(reports))
+        if not (resizes or relieves):
+            self.obstacle = ""
+        elif now_s >= self._retry_at and not is_late:
+            if resizes:
+                self.obstacle = await self._start(rings, weights, spaces)
+            elif now_s >= (self._changed_at + RETRY_S if is_stuck else self._relieve_at):
                 self.obstacle = await self._relieve(rings, devices, spaces)
+            self._retry_at = now_s + RETRY_S * bool(self.obstacle)
 
     async def _relieve(
         self, rings: Rings, devices: Collection[Device], spaces: Mapping[int, DeviceSpace]
@@ -177,8 +166,8 @@ class Reweighting:
         for factor in RELIEF_FACTORS:
             if weights := relief_weights(devices, spaces, factor):
                 plan = await self._plan(rings, weights)
-                if await self._world.threads.run(relieves, rings, plan, weights):
-                    return await self._start(plan, weights, spaces)
+                if await self._world.threads.run(takes_partitions_off, rings, plan, weights):
+                    return await self._start(rings, weights, spaces)
                 reason = "no other device in a separate failure domain can take its copies"
         return f"data stays on nearly full device {full[0]}: {reason}"
 
@@ -187,17 +176,26 @@ class Reweighting:
         return await self._world.threads.run(plan_weights, rings, cluster_id, weights, now_hours)
 
     async def _start(
-        self, plan: Plan, weights: Mapping[int, Weight], spaces: Mapping[int, DeviceSpace]
+        self, rings: Rings, weights: Mapping[int, Weight], spaces: Mapping[int, DeviceSpace]
     ) -> str:
         """Start a change; return why not, if its receivers lack the space."""
         from storage.fleet.devices import incoming_bytes
 
-        if reason := find_overfull(await incoming_bytes(self._node, plan), spaces):
+        node, plan, before = self._node, await self._plan(rings, weights), rings.intended
+        incoming = await incoming_bytes(node, plan)
+        for number, weight in weights.items():
+            if weight.value < before[number].weight:  # it receives less than it would otherwise
+                del incoming[number]
+        if reason := find_overfull(incoming, spaces):
             return f"weights are not adjusted, because {reason}"
-        with self._node.epochs.request():
-            if await Decisions(self._node.store).decide(plan.file):
-                values = {str(number): one.value for number, one in weights.items()}
-                log.warning("weights are adjusted to the space of devices", weights=values)
-                self._retry_at = -math.inf
-                self._relieve_at = self._world.clock.monotonic_s() + self._relief_interval_s
+        back = step_back(rings.file)  # newcomers lose their vote first; the next round goes on
+        with node.epochs.request():
+            is_chosen = await Decisions(node.store).decide(back or plan.file)
+        if is_chosen:
+            install_rings(self._world, node, node.folder.rings, back or plan.file)
+        if is_chosen and not back:
+            values = {str(number): one.value for number, one in weights.items()}
+            log.warning("weights are adjusted to the space of devices", weights=values)
+            self._changed_at = self._world.clock.monotonic_s()
+            self._relieve_at = self._changed_at + self._relief_interval_s
         return ""

@@ -6,9 +6,6 @@ from collections import Counter
 from collections.abc import Mapping
 
 from storage.device.space import DeviceSpace
-from storage.node.report import spaces_of
-
-__all__ = ["find_overfull", "spaces_of"]
 
 
 def find_overfull(incoming: Mapping[int, int], spaces: Mapping[int, DeviceSpace]) -> str:

@@ -210,3 +210,26 @@ def test_a_trim_gives_space_back_to_objects(cloud: RunningCloud) -> None:
         fill_then_free("first", lambda: run(*trim))
         fill_then_free("second", lambda: volume(cloud, "delete", "deleted"))
     qemu_io(uri, "read -P 7 0 1M", "read -P 0 1M 99M")
+
+
+@pytest.mark.long
+@pytest.mark.sandbox
+@pytest.mark.parametrize("devices", [3, 4])
+def test_a_full_device_gets_less_or_health_says_why_not(cloud: RunningCloud, devices: int) -> None:
+    small = cloud.storage.device(0)
+    small.mkdir(parents=True)
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=160m", "tmpfs", small], check=True)
+    cloud.start(
+        "--workers", "1", "--services", "storage", "--devices", str(devices), "--replicas", "3"
+    )
+    weight = cloud.fleet()["devices"][0]["weight"]
+    assert weight < 20
+    (small / "filler").write_bytes(bytes(80 * MIB))
+    if devices == 4:
+        wait_for(lambda: cloud.fleet()["devices"][0]["weight"] < weight, 60)
+        return
+    wait_for(lambda: cloud.fleet()["weights_obstacle"], 60)
+    health = cloud.atoll("health").stdout
+    assert "device 0 is full" in health
+    assert "no other device in a separate failure domain" in health
+    assert "GiB (full)" in cloud.atoll("device", "list").stdout

@@ -7,7 +7,7 @@ import pytest
 
 from ring.builder import Builder
 from storage.device.space import DeviceSpace
-from storage.fleet.reweighting import plan_weights, relief_weights, relieves
+from storage.fleet.reweighting import plan_weights, relief_weights, takes_partitions_off
 from storage.node.joining import parse_space
 from storage.placement.rings import ACCOUNTS, Rings, open_rings
 from storage.placement.rings_file import Stage
@@ -113,7 +113,7 @@ def test_a_nearly_full_device_gets_less_if_another_can_take_its_copies() -> None
         weights = relief_weights(devices(rings), spaces, 0.75)
         assert weights == {0: Weight(0.2909)}
         plan = plan_weights(rings, CLUSTER_ID, weights, NOW_HOURS)
-        assert relieves(rings, plan, weights) == (count == 4)
+        assert takes_partitions_off(rings, plan, weights) == (count == 4)
 
 
 def test_relief_goes_in_steps_and_ends() -> None:
@@ -129,7 +129,6 @@ def test_a_device_that_is_too_small_to_be_filled_is_corrected_meanwhile() -> Non
     rings = begin(first_rings(3), lambda builder: add(builder, 3))
     file = plan_weights(rings, CLUSTER_ID, {3: Weight(0.3, AUTO)}, NOW_HOURS).file
     assert (file.stage, file.epoch) == (Stage.FILLING, rings.file.epoch + 1)
-    assert file.rings == rings.file.rings
     assert (Builder.load(open_rings(file, "test").other["objects-0"].data).table == 3).sum() <= 1
 
 
