@@ -181,7 +181,7 @@ COMMANDS: Mapping[str, tuple[str, str]] = MappingProxyType(
             "Let nodes join a cluster, leave it, or start at boot.",
         ),
         "device": (
-            "storage.fleet.device_cli:device_group",
+            "storage.salvage_cli:device_group",
             "List, add, drain, replace and reweight devices of a running cluster.",
         ),
         "container": (

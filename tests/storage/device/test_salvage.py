@@ -13,13 +13,13 @@ from atoll.world import real_world
 from storage.auditor.range_audit import read_range
 from storage.device.comparison import range_of
 from storage.device.folder import DeviceFolder
-from storage.fleet.device_cli import device_group
 from storage.model.index import lookup
 from storage.model.object import object_prefix
 from storage.model.versions import newest
 from storage.node.running import read_config
 from storage.processes.bootstrap import prepare
 from storage.salvage import salvage
+from storage.salvage_cli import device_group
 from storage.writer.writer import Writer
 from tests.storage.storage_samples import CONTAINER_ID, Samples
 
