@@ -191,8 +191,7 @@ class Change:
             if rings.file.epoch > self.plan.file.epoch:
                 if rings.target is rings.by_name and rings.file.rings == self.plan.file.rings:
                     raise OperatorError("the change was cancelled")
-                is_leaving = any(one.leaving for one in rings.devices.values())
-                if rings.file.stage is Stage.REST and not is_leaving:
+                if rings.file.stage is Stage.REST and not rings.is_unfinished:
                     return
             if rings.file.epoch >= self.plan.file.epoch:
                 reports = await ask_nodes(node.identity, rings, node.peers, ask)
@@ -215,7 +214,7 @@ async def change_policies(running: Running, edit: Callable[[Policies], Policies]
     rings = node.follower.rings
     policies = edit(rings.policies)
     ask = ask_supervisor(world, DataFolder(running.data))
-    check_upgraded(await ask_nodes(node.identity, rings, node.peers, ask))
+    check_upgraded(facts_of_all(await ask_nodes(node.identity, rings, node.peers, ask)))
     lineage, now_hours = world.random.randbytes(16).hex(), world.clock.wall_ns() / NS_PER_HOUR
     return Change(running, lambda _: None, with_policies(rings, policies, lineage, now_hours))
 

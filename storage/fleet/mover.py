@@ -86,7 +86,7 @@ class Mover:
         elif rings.file.stage is Stage.REST:
             self.waiting = ""
             self._heard_s.clear()
-            if any(one.leaving for one in rings.devices.values()) and leads(self._node):
+            if leads(self._node) and rings.is_unfinished:
                 await self._continue(rings)
         elif leads(self._node):
             identity, peers = self._node.identity, self._node.peers
@@ -104,7 +104,7 @@ class Mover:
             install_rings(self._world, self._node, self._folder, file)
 
     async def _continue(self, rings: Rings) -> None:
-        """Start the next change for leaving devices: one change moves one copy of a partition."""
+        """Start the next change that empties devices: one change moves one copy of a partition."""
         from storage.node.planning import NS_PER_HOUR, plan_change  # it loads numpy
 
         node = self._node

@@ -29,8 +29,6 @@ from atoll.world import Disk
 from native.interface import FRAGMENTS_MAX
 
 FORMAT_VERSION: Final = 2
-POLICIES_FORMAT: Final = "policies_format"
-"""In a keeper's status: the newest format of the file that its node can read."""
 FILE_NAME: Final = "policies.json"
 COPIES_MAX: Final = 64
 POLICIES_MAX: Final = 64

@@ -38,7 +38,8 @@ from storage.placement.voters import Placement, Way
 from storage.proxy.agreement.quorum import majority
 
 HEALING = "healing"
-FEATURES: tuple[str, ...] = (HEALING,)
+TIERS = "tiers"
+FEATURES: tuple[str, ...] = (HEALING, TIERS)
 """What this release can do that older ones cannot; each keeper reports it."""
 
 

@@ -96,13 +96,12 @@ def plan_change(
         builder = _with_intended_devices(rings, name)
         before = builder.table.copy()
         edit(builder)
-        excluded: list[int] = []
         if name in policies and rings.policies.has_tiers:
-            excluded = restrict(builder, policies[name], unrestricted.devices)
+            restrict(builder, policies[name], unrestricted.devices)
         builder.evacuate(dead, file.epoch, now_hours)
         if not dead or _moves_live_data(rings, name, builder, dead):
             _want_copies(builder, name, rings.policies)
-            _rebalance(builder, before, excluded, file.epoch, now_hours)
+            _rebalance(builder, before, file.epoch, now_hours)
         other[name] = builder.dump()
         after = builder.table
         came = (after != NO_DEVICE) & (after != with_rows(before, len(after)))
@@ -153,17 +152,12 @@ def _moves_live_data(rings: Rings, name: str, edited: Builder, dead: Collection[
     )
 
 
-def _rebalance(
-    builder: Builder, before: Table, excluded: list[int], seed: int, now_hours: float
-) -> None:
-    """Rebalance the partitions that have not changed yet, and empty the excluded devices."""
+def _rebalance(builder: Builder, before: Table, seed: int, now_hours: float) -> None:
+    """Rebalance the partitions that have not changed yet."""
     # The minimum number of hours between two moves of a partition protects clusters that do not
     # wait for the first move to end. Here the rings do wait.
     unchanged = np.logical_and.reduce(builder.table == before, axis=0)
     builder.rebalance(seed, now_hours, ignore_min_part_hours=True, only=unchanged)
-    for _ in range(len(builder.table)):  # a rebalance moves one replica of each partition
-        if np.isin(builder.table, excluded).any():
-            builder.rebalance(seed, now_hours, ignore_min_part_hours=True)
 
 
 def edit_devices(edits: Mapping[int, Callable[[Device], Device]]) -> Edit:
@@ -182,15 +176,12 @@ def remove_devices(numbers: Collection[int]) -> Edit:
     return edit_devices(dict.fromkeys(numbers, lambda one: replace(one, weight=0.0, leaving=True)))
 
 
-def restrict(builder: Builder, policy: Policy, devices: Iterable[Device | None]) -> list[int]:
+def restrict(builder: Builder, policy: Policy, devices: Iterable[Device | None]) -> None:
     """Give the devices that a policy admits their weight in its ring, and all others weight 0.
 
     Args:
         builder: the policy's ring.
         devices: all devices, with their classes and the weights that the operator set.
-
-    Returns:
-        The devices that the policy does not admit.
 
     Raises:
         RingInputError: fewer devices are left than a partition has copies or fragments.
@@ -205,7 +196,6 @@ def restrict(builder: Builder, policy: Policy, devices: Iterable[Device | None])
     needed, present = math.ceil(builder.replicas), _count_usable(builder)
     if present < needed and (policy.device_class or not builder.is_placed):
         raise RingInputError(shortage(policy, needed, present))
-    return excluded
 
 
 def _count_usable(builder: Builder) -> int:

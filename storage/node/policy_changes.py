@@ -7,9 +7,9 @@ from dataclasses import replace
 
 from atoll.errors import OperatorError
 from ring.builder import Builder
-from storage.model.policies import FORMAT_VERSION, POLICIES_FORMAT, Policies, Policy
+from storage.model.policies import Policies, Policy
+from storage.node.change import TIERS, NodeFacts
 from storage.node.planning import restrict
-from storage.node.report import Report
 from storage.placement.rings import ACCOUNTS, Rings, open_rings
 
 
@@ -54,17 +54,16 @@ def _first_ring(rings: Rings, policy: Policy, lineage: str, now_hours: float) ->
     return builder.dump()
 
 
-def check_upgraded(reports: Mapping[str, Report | None]) -> None:
+def check_upgraded(nodes: Mapping[str, NodeFacts | None]) -> None:
     """Check that all nodes know device classes, and objects outside their bucket's policy.
 
     Raises:
         OperatorError: a node does not, or does not respond.
     """
-    for address, report in sorted(reports.items()):
-        if report is None:
+    for address, facts in sorted(nodes.items()):
+        if facts is None:
             raise OperatorError(f"node {address} does not respond; all nodes must be running")
-        formats = (one["status"].get(POLICIES_FORMAT, 1) for one in report["roles"])
-        if max(formats, default=1) < FORMAT_VERSION:
+        if TIERS not in (facts.features or ()):
             raise OperatorError(
                 f"node {address} runs an older version, or is still starting; upgrade all nodes "
                 "before you change storage policies"

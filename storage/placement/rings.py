@@ -12,6 +12,7 @@ from ring import Device, Ring, RingFileError
 from storage.model.policies import FILE_NAME as POLICIES_NAME
 from storage.model.policies import Policies, first_policies, read_policies
 from storage.model.sums import RANGE_BITS
+from storage.placement.device_classes import admits, class_of
 from storage.placement.node_file import rpc_address
 from storage.placement.out_marks import is_out
 from storage.placement.rings_file import FILE_NAME, RingsFile, Stage, read_rings_file
@@ -73,6 +74,16 @@ class Rings:
         before = (self.other if is_copied else self.by_name).get(ACCOUNTS)
         weighted = {one.id for one in (before.devices if before else ()) if one and one.weight}
         return self.out & weighted
+
+    @property
+    def is_unfinished(self) -> bool:
+        """Whether devices that leave, or that a policy does not admit, still have partitions."""
+        for policy in self.policies.all:
+            ring = self.by_name[policy.ring_name]
+            excluded = {one.id for one in ring.devices if one and not admits(policy, class_of(one))}
+            if excluded and not all(map(excluded.isdisjoint, ring.rows)):
+                return True
+        return any(one.leaving for one in self.devices.values())
 
     @property
     def members(self) -> set[str]:

@@ -30,7 +30,6 @@ from storage.model.container import ContainerRecord
 from storage.model.errors import StoreError
 from storage.model.event import EXPIRATION, TRANSITION, occasion
 from storage.model.index import IndexFailedError
-from storage.model.policies import FORMAT_VERSION, POLICIES_FORMAT
 from storage.model.timestamp import ClockDriftError
 from storage.node.change import FEATURES
 from storage.node.node import KEEPER_SLOT, Node, open_node
@@ -194,7 +193,6 @@ class Keeper:
         return {
             **actions,
             **rings,
-            POLICIES_FORMAT: FORMAT_VERSION,
             "durability": self._durability,
             "duties": self.duties.facts(),
             **self._facts,

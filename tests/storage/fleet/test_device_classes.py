@@ -10,12 +10,15 @@ from atoll.errors import OperatorError, RefusedError
 from atoll.world.media import is_rotational
 from ring import RingInputError
 from storage.model.policies import Policies, PolicyError, first_policies, parse_policy
+from storage.node.change import NodeFacts
+from storage.node.planning import edit_devices, plan_change
 from storage.node.policy_changes import check_upgraded, with_policies
 from storage.placement.device_classes import choose_classes, class_of, meta_with
 from storage.placement.first_rings import check_classes
+from storage.placement.out_marks import mark_out
 from storage.placement.rings import open_rings
 from storage.placement.rings_file import Stage
-from tests.storage.fleet.fleet_samples import NOW_HOURS, add, begin, first_rings
+from tests.storage.fleet.fleet_samples import CLUSTER_ID, NOW_HOURS, add, begin, first_rings
 
 
 def changed(rings, edit=lambda _: None):
@@ -70,12 +73,38 @@ def test_every_change_respects_the_class(rings, edit, expected):
     assert holders(changed(rings, edit), "objects-1") == expected
 
 
-def test_restricting_a_policy_moves_all_copies_in_one_change_and_can_be_undone(rings):
+def test_restricting_a_policy_moves_one_copy_in_each_change_and_can_be_undone(rings):
     first = rings.policies[0]
-    rings = with_policy(rings, rings.policies.replacing(replace(first, device_class="ssd")))
+    rings = with_policies(
+        rings, rings.policies.replacing(replace(first, device_class="ssd")), "", NOW_HOURS
+    )
+    for _ in range(3):
+        before, rings = rings.by_name["objects-0"], changed(rings)
+        after = rings.by_name["objects-0"]
+        for part in range(16):
+            assert (
+                len(
+                    {one.id for one in after.primaries(part)}
+                    - {one.id for one in before.primaries(part)}
+                )
+                <= 1
+            )
+        assert rings.is_unfinished == (holders(rings, "objects-0") != {0, 1, 2})
     assert holders(rings, "objects-0") == {0, 1, 2}
     rings = with_policy(rings, rings.policies.replacing(first))
     assert holders(rings, "objects-0") == set(range(6))
+
+
+def test_automatic_repair_uses_only_devices_of_the_class(rings):
+    def repair(*dead):
+        edit = edit_devices(dict.fromkeys(dead, mark_out))
+        plan = plan_change(rings, CLUSTER_ID, edit, NOW_HOURS, dead=dead)
+        return {one.device for one in plan.arrivals if one.ring == "objects-1"}
+
+    assert repair(3) == {4, 5}
+    assert repair(0) == set()
+    with pytest.raises(RingInputError, match="needs 2 devices of class hdd; there are 1"):
+        repair(3, 4)
 
 
 def test_too_few_devices_of_the_class_are_refused(rings):
@@ -100,7 +129,8 @@ def test_the_file_keeps_format_1_until_a_class_is_used():
 
 
 def test_policies_change_only_if_all_nodes_are_upgraded():
-    new, old = ({"roles": [{"status": status}]} for status in ({"policies_format": 2}, {}))
+    new = NodeFacts(epoch=0, complete={}, held={})
+    old = replace(new, features=())
     check_upgraded({"a:1": new})
     with pytest.raises(OperatorError, match="node b:1 runs an older version"):
         check_upgraded({"a:1": new, "b:1": old})
