@@ -15,7 +15,7 @@ from atoll.log import get_logger
 from atoll.world import wall_s
 from native.volume import BLOCK_BYTES
 from storage.volume.catalog.register import PASSING, Copy, Phase, Ref, Register
-from storage.volume.cluster import Site
+from storage.volume.cluster import NO_DEVICE, Site
 from storage.volume.errors import ERRORS, FailedError, MissingError
 from storage.volume.segments.audit import Audit
 from storage.volume.segments.layout import FileName
@@ -115,8 +115,10 @@ class Upkeep:
 
     async def _settle(self, register: Register) -> None:
         up, volumes = self._cluster.nodes(), self._volumes
-        holders = [copy.site.node for one in register.log for copy in one.copies]
-        steward = next((one for one in holders if one in up), None)
+        holders = [copy.site for one in register.log for copy in one.copies]
+        # A node does not see the copy on its dead device, so it would never take its turn.
+        holders.sort(key=lambda one: one.device != NO_DEVICE and not self._cluster.is_sound(one))
+        steward = next((one.node for one in holders if one.node in up), None)
         if steward != self._cluster.node or register.id in volumes.owner.open:
             return
         if register.owner not in up:
