@@ -109,6 +109,8 @@ class Healer:
             return
         rings = node.follower.rings
         reports = await ask_nodes(node.identity, rings, node.peers, self._ask)
+        if node.follower.rings is not rings:
+            return  # the placement no longer belongs to them
         up, now_s = devices_up(reports.values()), self._world.clock.monotonic_s()
         self._uptimes.observe(rings.devices, up, now_s)
         intended = sorted(rings.intended.items())

@@ -1,4 +1,4 @@
-"""The commands of ``atoll node`` that take nodes out, name them, and put them in maintenance."""
+"""The commands of ``atoll node`` that remove, rename and readdress nodes, and for maintenance."""
 
 from __future__ import annotations
 
@@ -75,6 +75,28 @@ def rename(data: Path, name: str, new_name: str) -> None:
     """Give the node with this NAME or address another name."""
     _edit(data, name, lambda roster, address: roster.rename(address, new_name))
     click.echo(f"node {name} is now named {new_name}")
+
+
+@click.command()
+@data_option
+@click.argument("new_address", metavar="HOST:PORT")
+def address(data: Path, new_address: str) -> None:
+    """Change the address at which other nodes reach the node in DIR, which must be stopped.
+
+    The node informs the cluster at its next start. Change one node at a time.
+    """
+    from atoll.data_folder import DataFolder
+    from atoll.errors import OperatorError
+    from atoll.world import real_world
+    from storage.node.addresses import set_address
+    from storage.node.stopped import keep_stopped
+
+    disk, data = real_world().disk, data.absolute()
+    if DataFolder(data.parent).nodes.exists():
+        raise OperatorError(f"{data}: the addresses of the nodes of atoll up --nodes are fixed")
+    with keep_stopped(disk, data):
+        set_address(disk, data, new_address)
+    click.echo(f"the node has the address {new_address} from its next start on")
 
 
 async def _find(running: Running, name: str | None) -> tuple[str, str]:

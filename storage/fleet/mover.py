@@ -19,6 +19,7 @@ from atoll.world import DiskError, World
 from ring import RingFileError, RingInputError
 from storage.model.errors import StoreError
 from storage.model.timestamp import ClockDriftError
+from storage.node.addresses import is_moving, with_new_address
 from storage.node.change import NodeFacts, next_step
 from storage.node.decisions import Decisions
 from storage.node.node import Node
@@ -83,6 +84,9 @@ class Mover:
         newer = await self._find_newer(rings.file.epoch)
         if newer is not None:
             install_rings(self._world, self._node, self._folder, newer)
+        elif is_moving(self._node.identity, rings):
+            threads = self._world.threads
+            await self._take(await threads.run(with_new_address, rings, self._node.identity))
         elif rings.file.stage is Stage.REST:
             self.waiting = ""
             self._heard_s.clear()

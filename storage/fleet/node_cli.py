@@ -13,6 +13,7 @@ from atoll.commands import data_option
 from atoll.config.settings import DEVICE_CLASSES, DeviceSettings
 from storage.fleet.host_cli import host
 from storage.fleet.keys_cli import backup_keys, restore_keys
+from storage.fleet.membership_cli import address as change_address
 from storage.fleet.membership_cli import leave, maintenance, remove, rename
 
 UNIT = """\
@@ -60,6 +61,9 @@ SLICE = "/sys/fs/cgroup/atoll.slice"
 _address_option = click.option(
     "--address", required=True, metavar="HOST:PORT", help="Where other nodes reach this one."
 )
+_name_option = click.option(
+    "--name", default="", help="Name of the node; by default the host name."
+)
 _listen_option = click.option(
     "--listen", default="0.0.0.0:8080", show_default=True, help="Address of the front doors."
 )
@@ -94,6 +98,7 @@ cluster_group.add_command(restore_keys)
 @cluster_group.command()
 @data_option
 @_address_option
+@_name_option
 @_listen_option
 @_devices_option
 @_classes_option
@@ -102,6 +107,7 @@ cluster_group.add_command(restore_keys)
 def init(
     data: Path,
     address: str,
+    name: str,
     listen: str,
     devices: int,
     classes: tuple[str, ...],
@@ -112,16 +118,18 @@ def init(
     from atoll.world import real_world
     from storage.data_folder import StorageFolder
     from storage.node.founding import NewNode, found_cluster, join_token
+    from storage.node.roster import check_name
     from storage.node.running import read_config
     from storage.placement.device_classes import choose_classes
 
+    name = name and check_name(name)
     os.umask(0o077)
     config = read_config(data.absolute())
     folder, devices = StorageFolder(data.absolute()), max(1, devices)
     folders = [folder.device(number) for number in range(devices)]
     classes = choose_classes(classes or config[DeviceSettings].classes, folders)
     node = NewNode(address=address, listen=listen, devices=devices, zone=zone, classes=classes)
-    cluster = found_cluster(real_world(), folder, config, node, policies)
+    cluster = found_cluster(real_world(), folder, config, node, policies, name)
     click.echo(f"start it  atoll up --data {data} --listen {listen}")
     click.echo(f"others    atoll node join {address} --token {join_token(cluster)}")
 
@@ -153,6 +161,7 @@ def node_group() -> None:
     "--token", required=True, envvar="ATOLL_TOKEN", help="The output of atoll cluster token."
 )
 @_address_option
+@_name_option
 @_listen_option
 @_devices_option
 @_classes_option
@@ -165,6 +174,7 @@ def join(
     data: Path,
     token: str,
     address: str,
+    name: str,
     listen: str,
     devices: int,
     classes: tuple[str, ...],
@@ -180,9 +190,11 @@ def join(
     from storage.device.space import measure_new_folder
     from storage.node.founding import NewNode, read_token, refuse_used_folder, settle_in
     from storage.node.joining import ask_to_join
+    from storage.node.roster import check_name
     from storage.node.running import keep_quiet, read_config
     from storage.placement.device_classes import choose_classes
 
+    name = name and check_name(name)
     os.umask(0o077)
     world, folder = real_world(), StorageFolder(data.absolute())
     keep_quiet(world)
@@ -196,12 +208,12 @@ def join(
     tls = config[NodesSettings].client(world.clock)
     identity, welcome = trio.run(ask_to_join, world, cluster, seed, node, click.echo, tls, space)
     rings, users, numbers = welcome.rings, welcome.users, welcome.devices
-    settle_in(world, folder, config, cluster, identity, rings, users, numbers)
+    settle_in(world, folder, config, cluster, replace(identity, name=name), rings, users, numbers)
     click.echo(f"node {identity.number} has joined; its devices are filled once it runs")
     click.echo(f"start it  atoll up --data {data} --listen {listen}")
 
 
-for _command in (host, leave, maintenance, remove, rename):
+for _command in (change_address, host, leave, maintenance, remove, rename):
     node_group.add_command(_command)
 
 

@@ -25,9 +25,16 @@ async def current_roster(node: Node, host_name: str) -> Roster:
         StoreError: the store does not answer.
     """
     name, address = node.identity.name or host_name, own_address(node)
+    members, former = node.follower.rings.members, node.identity.former_address
+
+    def enter(roster: Roster) -> Roster:
+        if former and former not in members and address not in roster.names:
+            roster = roster.move(former, address)
+        return roster.register(address, name)
+
     with node.epochs.request():
-        if node.identity.address and address in node.follower.rings.members:
-            return await change_roster(node.store, lambda roster: roster.register(address, name))
+        if node.identity.address and address in members:
+            return await change_roster(node.store, enter)
         roster = await read_roster(node.store)
     return roster if node.identity.address else roster.register(address, name)
 

@@ -44,7 +44,7 @@ def fleet_status(
     worst: Mapping[str, Any] = max(told, key=lambda one: int(one["short"]), default={})
     return {
         "cluster": rings.file.cluster_id,
-        "rings": _rings(rings, reports),
+        "rings": _rings(rings, reports, roster),
         "nodes": [
             _node(at, one, clocks.get(at))
             | {"name": roster.name(at), "is_in_maintenance": at in roster.maintenance}
@@ -74,7 +74,7 @@ def _durability(report: Report | None) -> Mapping[str, Any]:
     return found
 
 
-def _rings(rings: Rings, reports: Mapping[str, Report | None]) -> dict[str, Any]:
+def _rings(rings: Rings, reports: Mapping[str, Report | None], roster: Roster) -> dict[str, Any]:
     waits = [
         one["status"]["rings_wait"]
         for report in reports.values()
@@ -85,7 +85,7 @@ def _rings(rings: Rings, reports: Mapping[str, Report | None]) -> dict[str, Any]
     return {
         "epoch": rings.file.epoch,
         "stage": rings.file.stage.name.lower(),
-        "waiting": waits[0] if waits else "",
+        "waiting": " ".join(map(roster.name, waits[0].split())) if waits else "",
         "files": {
             name: {"version": ring.version, "lineage": ring.lineage, "checksum": ring.checksum}
             for name, ring in rings.by_name.items()

@@ -25,7 +25,7 @@ class NewNode:
     """A node as its operator wants it.
 
     Attributes:
-        address: "host:port" at which the other nodes reach it; never changes.
+        address: "host:port" at which the other nodes reach it.
         listen: "host:port" of its front doors.
         devices: how many devices it has.
         weight: of each device, unless the node reports its space when it joins.
@@ -63,7 +63,12 @@ def refuse_used_folder(world: World, folder: StorageFolder) -> None:
 
 
 def found_cluster(
-    world: World, folder: StorageFolder, config: Config, node: NewNode, policies: tuple[str, ...]
+    world: World,
+    folder: StorageFolder,
+    config: Config,
+    node: NewNode,
+    policies: tuple[str, ...],
+    name: str = "",
 ) -> Cluster:
     """Create the first node of a cluster.
 
@@ -88,15 +93,17 @@ def found_cluster(
             )
         widths[policy.ring_name] = min(policy.width, present)
     cluster = create_cluster(world)
-    make_folder(world, folder, config, cluster, NodeIdentity(_node_id(world), 0, node.address))
+    make_folder(
+        world, folder, config, cluster, NodeIdentity(_node_id(world), 0, node.address, name)
+    )
     format_devices(world, folder, config, cluster, list(numbers))
     zone = node.zone or 1
     places = [RingPlace(one, zone, node.front, node.address, node.class_of(one)) for one in numbers]
     places = weigh(world, places, [folder.device(one) for one in numbers])
     write_policies(world.disk, folder.rings, wanted)
     by_ring = {one.ring_name: one for one in wanted.all}
-    for name, width in widths.items():
-        make_ring(world, folder.rings, name, places, width, by_ring.get(name))
+    for ring, width in widths.items():
+        make_ring(world, folder.rings, ring, places, width, by_ring.get(ring))
     file = read_rings(world.disk, folder.rings).file
     file = replace(file, cluster_id=cluster.cluster_id, nodes={node.address: 0})
     write_rings(world.disk, folder.rings, file)

@@ -88,6 +88,11 @@ class Roster:
         name = next(one for one in choices if one not in taken)
         return replace(self, names={**self.names, address: name})
 
+    def move(self, former: str, address: str) -> Roster:
+        """Return the roster in which a node has another address."""
+        names = {address if at == former else at: name for at, name in self.names.items()}
+        return Roster(names, frozenset(address if at == former else at for at in self.maintenance))
+
     def rename(self, address: str, name: str) -> Roster:
         """Return the roster in which a node has another name.
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
 from atoll.errors import RefusedError
@@ -26,16 +26,21 @@ class NodeIdentity:
         address: "host:port" where the other nodes reach it, as in the rings' entries for its
             devices; empty if the node is the only one, which then owns all devices.
         name: the name with which it registers in the roster; empty for the host name.
+        former_address: its address before the last change, which the rings may still have.
+        moved_devices: the devices that it had then. Another node may get the former address.
     """
 
     node_id: str
     number: int = 0
     address: str = ""
     name: str = ""
+    former_address: str = ""
+    moved_devices: tuple[int, ...] = ()
 
     def owns(self, device: Device) -> bool:
         """Tell whether a device of the rings belongs to this node."""
-        return not self.address or rpc_address(device) == self.address
+        is_here = rpc_address(device) == self.address
+        return not self.address or is_here or device.id in self.moved_devices
 
 
 ALONE = NodeIdentity("0" * 32)
@@ -49,7 +54,8 @@ def rpc_address(device: Device) -> str:
 
 def write_node(disk: Disk, data: Path, node: NodeIdentity) -> None:
     """Store which node a data folder belongs to."""
-    disk.replace(data / FILE_NAME, json.dumps(asdict(node), indent=2).encode() + b"\n")
+    fields = {name: value for name, value in asdict(node).items() if value not in ("", ())}
+    disk.replace(data / FILE_NAME, json.dumps(fields, indent=2).encode() + b"\n")
 
 
 def read_node(disk: Disk, data: Path) -> NodeIdentity:
@@ -67,6 +73,7 @@ def read_node(disk: Disk, data: Path) -> NodeIdentity:
         raise RefusedError(f"{path}: damaged: {error}") from error
     try:
         node = NodeIdentity(**json.loads(text))
+        node = replace(node, moved_devices=tuple(node.moved_devices))
         sound = len(bytes.fromhex(node.node_id)) == 16 and 0 <= node.number < NODES_MAX
     except (ValueError, TypeError) as error:
         raise RefusedError(f"{path}: damaged: {error}") from error

@@ -166,7 +166,7 @@ def _prepare_node(config: Config, data: Path, world: World, index: int) -> None:
     was_complete = folder.root.name in disk.entries(of_all.made_nodes)
     if not is_there or "node.json" not in disk.entries(folder.root):
         node_id = world.random.randbytes(16).hex()
-        write_node(disk, folder.root, NodeIdentity(node_id, index, node.rpc))
+        write_node(disk, folder.root, NodeIdentity(node_id, index, node.rpc, folder.root.name))
     identity = read_node(disk, folder.root)
     if identity.address != node.rpc:
         raise RefusedError(

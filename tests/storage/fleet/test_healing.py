@@ -2,19 +2,24 @@
 
 from dataclasses import replace
 from itertools import combinations
+from pathlib import Path
 
 import pytest
 import trio
 
 from atoll.errors import OperatorError
+from atoll.world.simulated import MemoryDisk
 from ring import RingInputError
+from storage.data_folder import StorageFolder
 from storage.fleet.healing import Guard, Uptimes, hold_for_devices, hold_for_nodes
 from storage.model.sums import RANGES
+from storage.node.addresses import is_moving, set_address, with_new_address
 from storage.node.change import NodeFacts, cancel, next_step
 from storage.node.planning import edit_devices, plan_change, remove_devices
 from storage.node.roster import Roster, change_roster, read_roster
+from storage.placement.node_file import NodeIdentity, read_node, write_node
 from storage.placement.out_marks import is_out, mark_out, take_back
-from storage.placement.rings import open_rings
+from storage.placement.rings import open_rings, write_rings
 from storage.placement.rings_file import Stage
 from storage.proxy.agreement.quorum import majority
 from tests.storage.fleet.fleet_samples import (
@@ -75,6 +80,33 @@ def test_only_the_partitions_of_a_dead_device_move():
     back = plan(after, edit_devices({3: take_back}), ())
     assert back.intended[3] == before.devices[3]
     assert 3 in back.placement().joining
+
+
+def test_a_node_moves_to_another_address_with_its_devices_and_its_name():
+    disk, folder = MemoryDisk(1 << 20), StorageFolder(Path("/data"))
+    disk.make_folder(folder.rings)
+    first = replace(first_rings(7).file, nodes={address(one): one for one in range(7)})
+    rings = begin(open_rings(first, "test"), remove_devices([0]))
+    write_rings(disk, folder.rings, rings.file)
+    write_node(disk, folder.root, NodeIdentity("ab" * 16, 2, address(2)))
+    for bad, reason in ((address(3), "another node"), ("host", "host:port"), ("h:0", "port")):
+        with pytest.raises(OperatorError, match=reason):
+            set_address(disk, folder.root, bad)
+    for new in ("mistake:1", "new:1"):
+        set_address(disk, folder.root, new)
+    identity = read_node(disk, folder.root)
+    assert is_moving(identity, rings)
+    moved = open_rings(with_new_address(rings, identity), "test")
+    assert not is_moving(identity, moved)
+    assert moved.members == rings.members - {address(2)} | {"new:1"}
+    assert voters(moved) == voters(rings)
+    for one in (rings, moved):
+        assert [number for number, device in one.devices.items() if identity.owns(device)] == [2]
+    assert Roster({"a": "x"}, frozenset("a")).move("a", "b") == Roster({"b": "x"}, frozenset("b"))
+    disk.make_folder(folder.device(2) / "open")
+    disk.replace(folder.device(2) / "open" / "segment", b"")
+    with pytest.raises(OperatorError, match="recent writes to volumes"):
+        set_address(disk, folder.root, "newer:1")
 
 
 def test_the_mark_keeps_other_notes():

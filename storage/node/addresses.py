@@ -1,0 +1,85 @@
+"""Changes the address of a node.
+
+The operator changes it in the folder of the stopped node. When the node runs again, it still
+reaches the others, and its own devices vote, so it can decide on rings that have the new address.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+from atoll.config.settings import address_error
+from atoll.errors import OperatorError
+from atoll.world import Disk
+from storage.data_folder import StorageFolder
+from storage.placement.node_file import NodeIdentity, read_node, rpc_address, write_node
+from storage.placement.rings import Rings, read_rings
+from storage.placement.rings_file import RingsFile
+
+OPEN_SEGMENTS = "open"
+"""The folder of a device that holds the open segments of volumes."""
+
+
+def set_address(disk: Disk, data: Path, address: str) -> None:
+    """Give the stopped node in a folder another address.
+
+    Raises:
+        OperatorError: the address is invalid or taken, or the node cannot change it now.
+    """
+    if complaint := address_error(address):
+        raise OperatorError(f"the address {complaint}")
+    if not int(address.rpartition(":")[2]):
+        raise OperatorError("the address needs a port other than 0")
+    identity, folder = read_node(disk, data), StorageFolder(data)
+    if not identity.address:
+        raise OperatorError(
+            f"{data}: not a node that atoll cluster init or atoll node join created"
+        )
+    rings = read_rings(disk, folder.rings)
+    former = identity.former_address if is_moving(identity, rings) else identity.address
+    if former not in rings.members:
+        raise OperatorError("this node was removed from the cluster; let it join again")
+    if address != former and address in rings.members:
+        raise OperatorError(f"another node has the address {address}")
+    devices = tuple(sorted(number for number, one in rings.devices.items() if identity.owns(one)))
+    # Volumes find the copies of their open segments by the address of the node.
+    roots = (folder.volumes, *map(folder.device, devices))
+    if any(disk.entries(root / OPEN_SEGMENTS) for root in roots):
+        raise OperatorError(
+            "this node holds recent writes to volumes; start it, detach the volumes, and stop it "
+            "once its metric atoll_volume_open_segments is 0"
+        )
+    moved = replace(identity, address=address, former_address=former, moved_devices=devices)
+    write_node(disk, data, moved)
+
+
+def is_moving(identity: NodeIdentity, rings: Rings) -> bool:
+    """Tell whether the rings still have a node's former address."""
+    is_listed = rings.file.nodes.get(identity.former_address) == identity.number
+    return is_listed and identity.address not in rings.members
+
+
+def with_new_address(rings: Rings, identity: NodeIdentity) -> RingsFile:
+    """Return the next rings, in which a moving node has its new address. No voter changes."""
+    from ring.builder import Builder  # it loads numpy
+
+    host, _, port = identity.address.rpartition(":")
+
+    def moved(data: bytes) -> bytes:
+        builder = Builder.load(data)
+        for one in builder.devices:
+            if one is not None and rpc_address(one) == identity.former_address:
+                # `node` stays: it names a failure domain, and so decides which devices vote.
+                builder.put_device(replace(one, replication_node=host, replication_port=int(port)))
+        return builder.dump()
+
+    file = rings.file
+    nodes = {at: number for at, number in file.nodes.items() if at != identity.former_address}
+    return replace(
+        file,
+        epoch=file.epoch + 1,
+        rings={name: moved(data) for name, data in file.rings.items()},
+        other={name: moved(data) for name, data in file.other.items()},
+        nodes={**nodes, identity.address: identity.number},
+    )
