@@ -114,6 +114,14 @@ groups:
           summary: "Background work on {{ $labels.instance }} is paused."
           runbook: docs/how-to/troubleshoot.md#atollkeeperpaused
 
+      - alert: AtollRepairHeld
+        expr: atoll_repair_held == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Automatic repair is held back by the guard {{ $labels.guard }}."
+          runbook: docs/how-to/troubleshoot.md#atollrepairheld
+
       - alert: AtollRingChangeStuck
         expr: atoll_rings_changing == 1
         for: 6h

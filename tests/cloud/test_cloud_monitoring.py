@@ -140,6 +140,7 @@ def test_a_real_prometheus_fires_alerts_and_runs_the_dashboard_queries(cloud, pr
 
     fail_device(cloud, 1)
     wait_for(lambda: {"AtollDeviceDown", "AtollCopiesMissing", "AtollProcessDown"} <= firing())
+    wait_for(lambda: "AtollRepairHeld" in firing())
     assert "AtollLastCopy" not in firing()
     fail_device(cloud, 2)
     wait_for(lambda: "AtollLastCopy" in firing())
