@@ -12,7 +12,7 @@ from functools import lru_cache
 from json.encoder import encode_basestring_ascii as quoted
 from typing import Any, Final
 
-from atoll.log import Sink, timestamp
+from atoll.log import Sink, access_output, timestamp
 from atoll.ticking import rest
 from atoll.world import Clock
 
@@ -163,3 +163,9 @@ class AccessLog:
                 self.flush()
         finally:
             self.flush()
+
+
+def open_access_log(clock: Clock, process: str) -> AccessLog:
+    """Return this process's access log, at the configured destination."""
+    sink, as_json = access_output()
+    return AccessLog(sink, clock, process, as_json=as_json)

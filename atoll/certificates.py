@@ -116,7 +116,7 @@ def _plain(path: Path) -> Iterator[str]:
 
 
 def _refuse_password() -> NoReturn:
-    raise ValueError("the private key wants a password; nobody is there to type it")
+    raise ValueError("the private key is protected by a password; remove it with openssl pkey")
 
 
 def trust_in(certificate: Path | None) -> ssl.SSLContext | None:
@@ -126,7 +126,8 @@ def trust_in(certificate: Path | None) -> ssl.SSLContext | None:
     """
     if certificate is None:
         return None
-    context = ssl.create_default_context(cafile=certificate)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    load_authority(context, certificate)
     context.check_hostname = False
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     return context

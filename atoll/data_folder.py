@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from pathlib import Path
 
+DEFAULT_FOLDER = Path("atoll-data")
+
 
 @dataclass(frozen=True, slots=True)
 class DataFolder:
@@ -58,8 +60,44 @@ class DataFolder:
 
     @property
     def log(self) -> Path:
-        """The file for standard output and error of a detached cloud."""
+        """The log of all processes; also the standard output and error of a detached cloud."""
         return self.root / "log" / "atoll.log"
+
+    @property
+    def access_log(self) -> Path:
+        """The log with one line for each request."""
+        return self.root / "log" / "access.log"
+
+    @property
+    def top(self) -> DataFolder:
+        """The folder that `atoll up` was given: this one, or the one that holds several nodes."""
+        parent = DataFolder(self.root.parent)
+        return parent if self.root.name.startswith("node-") and parent.nodes.exists() else self
+
+    @property
+    def last_start(self) -> Path:
+        """The record of the flags with which the cloud was last started."""
+        return self.root / "last-start.json"
+
+    @property
+    def tls(self) -> Path:
+        """The folder of the certificates that `atoll up --tls` creates."""
+        return self.root / "tls"
+
+    @property
+    def tls_authority(self) -> Path:
+        """The certificate that clients must trust."""
+        return self.tls / "authority.pem"
+
+    @property
+    def tls_authority_key(self) -> Path:
+        """The authority's certificate and private key."""
+        return self.tls / "authority-key.pem"
+
+    @property
+    def tls_server(self) -> Path:
+        """The cloud's certificate and private key."""
+        return self.tls / "server.pem"
 
     @property
     def nodes(self) -> Path:

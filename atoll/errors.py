@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 
 class OperatorError(Exception):
     """The message says in one line what the operator must change.
@@ -21,6 +23,18 @@ def explain(error: Exception) -> str | None:
     if isinstance(error, OSError) and error.filename is not None:
         return f"{error.filename}: {error.strerror}"
     return None
+
+
+class NotRunningError(OperatorError):
+    """A command needs a running cloud, and the data folder has none."""
+
+    def __init__(self, data: Path) -> None:
+        super().__init__(f"{self.describe(data)}; start one with: atoll up")
+
+    @staticmethod
+    def describe(data: Path) -> str:
+        """Return the statement without the remedy."""
+        return f"no cloud is running in {data.absolute()}"
 
 
 class ConfigError(OperatorError):

@@ -1,5 +1,7 @@
 """Structured logs: one line per event with its facts, on standard error, as JSON or as text.
 
+The processes of a cloud also write to its log file, which `atoll logs` reads.
+
 It uses no logging library, because importing one would take longer than the rest of a process's
 start, and every process of a cloud logs from its first moment. A line that cannot be written (a
 full disk, a closed terminal) is counted and dropped, so that logging never raises an error in its
@@ -16,8 +18,11 @@ from collections.abc import Callable, Mapping
 from contextvars import ContextVar
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
+from io import FileIO
+from pathlib import Path
 
 from atoll.config import LogSettings
+from atoll.data_folder import DataFolder
 from atoll.world import Clock
 
 LEVELS = {"debug": 10, "info": 20, "warning": 30, "error": 40}
@@ -62,9 +67,30 @@ class Sink:
         return os.isatty(self._fd)
 
 
+class FileSink(Sink):
+    """A log file to which all processes of a cloud append."""
+
+    def __init__(self, path: Path) -> None:
+        """Open or create the file; raises OSError."""
+        self._path = path
+        self._file = FileIO(path, "ab")
+        super().__init__(self._file.fileno())
+
+    def reopen(self) -> None:
+        """Open the file by its name again, after a tool has renamed it; raises OSError."""
+        with FileIO(self._path, "ab") as fresh:
+            os.dup2(fresh.fileno(), self._fd, inheritable=False)
+
+
 @dataclass(frozen=True, slots=True)
 class _Output:
-    """The destination and format of log lines."""
+    """The destination and format of log lines.
+
+    Attributes:
+        file: receives each line as JSON, besides the sink.
+        sink_level: the least level that the sink gets too, if there is a file.
+        access_file: receives the access log in place of the sink.
+    """
 
     sink: Sink
     level: int
@@ -72,6 +98,9 @@ class _Output:
     colors: bool
     process: str
     wall_ns: Callable[[], int] | None
+    file: FileSink | None = None
+    sink_level: int = 0
+    access_file: FileSink | None = None
 
 
 _output = _Output(Sink(), LEVELS["info"], False, False, "", None)
@@ -93,6 +122,44 @@ def configure(settings: LogSettings, process: str, clock: Clock, sink: Sink | No
     _output = _Output(sink, LEVELS[settings.level], as_json, terminal, process, clock.wall_ns)
 
 
+def use_files(settings: LogSettings, folder: DataFolder) -> None:
+    """Also log to the files of a data folder. Without space for them, nothing changes.
+
+    A terminal then gets only warnings and errors, unless a format or the level debug is set, so
+    that the start screen stays in view.
+    """
+    global _output
+    folder = folder.top
+    try:
+        if folder.root.stat().st_uid != os.geteuid():  # root must not follow a user's links
+            return
+        folder.log.parent.mkdir(mode=0o700, exist_ok=True)
+        if settings.access and settings.access_file and _output.access_file is None:
+            _output = replace(_output, access_file=FileSink(folder.access_log))
+        is_sink = folder.log.exists() and os.path.samestat(
+            folder.log.stat(), os.fstat(STANDARD_ERROR)
+        )
+        if not is_sink and _output.file is None:
+            is_quiet = _output.colors and (settings.format, settings.level) == ("auto", "info")
+            sink_level = LEVELS["warning"] if is_quiet else 0
+            _output = replace(_output, file=FileSink(folder.log), sink_level=sink_level)
+    except OSError as error:
+        get_logger().warning("cannot open the log files", reason=str(error))
+
+
+def reopen_files() -> None:
+    """Open the files of `use_files` by their names again; raises OSError."""
+    for file in filter(None, (_output.file, _output.access_file)):
+        file.reopen()
+
+
+def access_output() -> tuple[Sink, bool]:
+    """Return where the access log goes, and whether its lines are JSON."""
+    if _output.access_file is not None:
+        return _output.access_file, True
+    return Sink(), _output.as_json
+
+
 def silence() -> None:
     """Log nothing more in this process, because its user reads something else on the terminal."""
     global _output
@@ -105,11 +172,6 @@ def log_level(new: str = "") -> str:
     if new:
         _output = replace(_output, level=LEVELS[new])
     return next((name for name, level in LEVELS.items() if level >= _output.level), "error")
-
-
-def logs_json() -> bool:
-    """Return whether this process logs JSON."""
-    return _output.as_json
 
 
 class Logger:
@@ -162,6 +224,10 @@ class Logger:
             line["request_id"] = request
         for name, value in (*self._facts.items(), *facts.items()):
             line[name] = HIDDEN if is_secret(name) else value
+        if output.file is not None:
+            output.file.write(_as_json(line, False))
+        if LEVELS[level] < output.sink_level:
+            return
         render = _as_json if output.as_json else _as_text
         output.sink.write(render(line, output.colors))
 

@@ -39,6 +39,12 @@ BOOTSTRAP: Sequence[str] = (
 )
 """Called in this order by `atoll up`: ``def prepare(config, data, world) -> Bootstrap``."""
 
+SIGN_IN_LINK = "dashboard.bootstrap:sign_in_link"
+"""Creates a single-use link to the dashboard: ``def link(url, data, world) -> str``."""
+
+LAYOUT_CONFLICTS = "storage.processes.planning:layout_conflicts"
+"""Compares flags such as `--replicas` with a folder: ``def conflicts(config, data, world)``."""
+
 BEFORE_DOWN: Sequence[str] = ("compute.teardown:shut_down_first",)
 """Context managers, given ``data`` and ``world``, within which `atoll down` stops the cloud."""
 
@@ -161,8 +167,9 @@ CONFIG_SECTIONS: Mapping[str, str] = MappingProxyType(
 
 COMMANDS: Mapping[str, tuple[str, str]] = MappingProxyType(
     {
-        "up": ("atoll.commands:up", "Start a cloud and supervise it."),
+        "up": ("atoll.up.cli:up", "Start a cloud and supervise it."),
         "down": ("atoll.commands:down", "Finish the requests under way, and stop the cloud."),
+        "dashboard": ("atoll.up.cli:dashboard", "Print a link that signs in to the dashboard."),
         "reload": (
             "atoll.commands:reload",
             "Reread users, keys and rules, and reopen the log files.",
@@ -171,6 +178,7 @@ COMMANDS: Mapping[str, tuple[str, str]] = MappingProxyType(
             "storage.fleet.status_cli:status",
             "Show all nodes, and the processes of one.",
         ),
+        "logs": ("atoll.logs.cli:logs", "Show or follow the log of all processes of this node."),
         "health": ("storage.health_cli:health", "Print one verdict on the cluster, with reasons."),
         "cluster": (
             "storage.fleet.node_cli:cluster_group",

@@ -105,6 +105,7 @@ def main(arguments: list[str]) -> int:
         config = Config.parse(text, where="the supervisor", sections=registry.CONFIG_SECTIONS)
         config = settle(config, world.disk, spec.data)
         logging.configure(config[LogSettings], spec.name, world.clock)
+        logging.use_files(config[LogSettings], folder)
         sys.setswitchinterval(config[ProcessSettings].gil_switch_interval_s)
         gc.set_threshold(config[ProcessSettings].collect_after_objects)
         keep_freed_memory()
@@ -218,8 +219,10 @@ class RoleProcess:
         while True:
             if ready.is_set() and not reported_ready:
                 reported_ready = True
+                await channel.send({"status": self._status()})  # for the start screen
                 await channel.send({"ready": True})
-            await channel.send({"status": self._status()})
+            else:
+                await channel.send({"status": self._status()})
             if reported_ready:
                 await rest(STATUS_INTERVAL_S)
             else:

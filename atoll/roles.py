@@ -6,6 +6,7 @@ import socket
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import NamedTuple
 
 import trio
 
@@ -50,6 +51,23 @@ class RoleInstance:
     may_be_late: bool = False
 
 
+class ScreenLine(NamedTuple):
+    """A line of the start screen.
+
+    Attributes:
+        label: the left column.
+        text: an address or a command. `{atoll}`, `{data}` and `{folder}` stand for the program, the
+            flag `--data` if it is needed, and the data folder.
+        probe: a URL that must answer before the line is printed.
+        is_dashboard: whether a sign-in link replaces the address on a terminal.
+    """
+
+    label: str
+    text: str
+    probe: str = ""
+    is_dashboard: bool = False
+
+
 @dataclass(frozen=True, slots=True)
 class Bootstrap:
     """The processes that one layer needs, once its data has been created or found.
@@ -61,7 +79,7 @@ class Bootstrap:
     """
 
     instances: tuple[RoleInstance, ...] = ()
-    screen: tuple[str, ...] = ()
+    screen: tuple[ScreenLine | str, ...] = ()
     problems: tuple[str, ...] = ()
 
 

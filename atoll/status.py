@@ -7,6 +7,8 @@ from typing import Any
 
 DUTIES = "duties"
 """Key in a role's status: the duties under way or told to pause, by name."""
+NOTES = "notes"
+"""Key in a role's status: sentences about this machine's limits, for the start screen."""
 
 
 def status_lines(answer: Mapping[str, Any]) -> list[str]:

@@ -15,7 +15,18 @@ from atoll.web import Problem, Service, ServiceContext
 from dashboard import extensions
 from dashboard.menu import MENU
 from dashboard.page_context import Dashboard
-from dashboard.pages import access, files, images, overview, search, sign_in, stacks, usage, volumes
+from dashboard.pages import (
+    access,
+    files,
+    images,
+    overview,
+    search,
+    sign_in,
+    sign_in_link,
+    stacks,
+    usage,
+    volumes,
+)
 from dashboard.pages.networks import addresses, balancers, networks, reach, rules
 from dashboard.pages.objects import buckets, details, folders, transfers
 from dashboard.pages.operator import audit, hosts, nodes, users
@@ -31,7 +42,7 @@ if TYPE_CHECKING:
     from compute.facade import ConsoleService
 
 _SUBJECTS = (
-    *(sign_in, overview, search, files, extensions),
+    *(sign_in, sign_in_link, overview, search, files, extensions),
     *(listing, new, tabs, consoles, volumes, images),
     *(reach, networks, addresses, rules, balancers),
     *(buckets, folders, details, transfers),

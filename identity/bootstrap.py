@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import shlex
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -11,16 +10,21 @@ from blake3 import blake3
 
 from atoll.cluster import secret_of as secret_of
 from atoll.config import Config
-from atoll.control.addresses import enabled_services, url_of_administrators
+from atoll.control.addresses import (
+    DASHBOARD,
+    enabled_services,
+    own_authority,
+    url_of_administrators,
+)
 from atoll.errors import ConfigError
 from atoll.registry import SERVICES
-from atoll.roles import Bootstrap, RoleInstance
+from atoll.roles import Bootstrap, RoleInstance, ScreenLine
 from atoll.world import World
+from identity.credentials.sign_in_codes import SignInCodes
 from identity.defaults import ADMIN, DEFAULT_DOMAIN_ID, DEMO, NAME, Passwords
 from identity.roster.address import auth_url
 from identity.roster.folder import IdentityFolder
 from identity.settings import IdentitySettings
-from storage.data_folder import StorageFolder
 from storage.processes.bootstrap import write_if_changed
 from storage.s3.settings import S3Settings
 
@@ -53,7 +57,7 @@ def clouds_file(data: Path) -> Path:
 
 
 def prepare(config: Config, data: Path, world: World) -> Bootstrap:
-    """Write `clouds.yaml`; return the lines of the start screen about OpenStack's clients."""
+    """Write `clouds.yaml`; without a dashboard, show identity on the start screen."""
     environment = variables(config, data, world)
     if not environment:
         return Bootstrap()
@@ -69,18 +73,25 @@ def prepare(config: Config, data: Path, world: World) -> Bootstrap:
     }
     if "OS_INTERFACE" in environment:
         clouds["atoll"]["interface"] = environment["OS_INTERFACE"]
+    if authority := own_authority(config, data):
+        for cloud in clouds.values():
+            cloud["cacert"] = str(authority)
     text = json.dumps({"clouds": clouds}, indent=2) + "\n"  # JSON is also valid YAML
     write_if_changed(world, clouds_file(data), text.encode())
-    credentials = shlex.quote(str(StorageFolder(data).credentials))
+    screen = []
+    if NAME in (names := enabled_services(config, SERVICES)):
+        world.disk.make_folder(IdentityFolder(data).sign_in_codes)  # now, so that it is ours
+        if DASHBOARD not in names:
+            screen.append(ScreenLine("OpenStack", auth_url(config), probe=auth_url(config)))
     return Bootstrap(
         instances=(RoleInstance("follower", "follower", may_be_late=True),) if is_elsewhere else (),
-        screen=(
-            "Or       pip install python-openstackclient",
-            f"         . {credentials}",
-            "         openstack token issue && openstack project create work",
-            "         openstack container create photos && openstack container list",
-        ),
+        screen=tuple(screen),
     )
+
+
+def create_sign_in_code(data: Path, world: World) -> str:
+    """Return a code that signs in the first administrator once; raises DiskError."""
+    return SignInCodes(data, world).create()
 
 
 def variables(config: Config, data: Path, world: World) -> dict[str, str]:

@@ -13,6 +13,7 @@ from atoll.saga import Sagas
 from atoll.sql import Database, DatabaseSettings, open_database
 from atoll.world import World
 from identity.credentials.fixed_users import FixedUsers
+from identity.credentials.sign_in_codes import SignInCodes
 from identity.driver.loader import Directories
 from identity.model import SCHEMA
 from identity.protocol import AccessKey, Delegation
@@ -231,6 +232,7 @@ async def open_identity(
         roster.free_readers()
         users = FixedUsers(StorageFolder(data).users, world)
         identity = Identity(database, roster, secret, settings, world, directories, sagas, users)
+        identity.sign_in_codes = SignInCodes(data, world)
         await identity.publish()
         yield identity
     finally:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from math import inf
 from typing import Any
 
 import trio
@@ -20,6 +21,7 @@ from atoll.log import get_logger
 from atoll.world import DiskError, Stream, World
 from atoll.world.tls import TlsContext, secure
 
+WARN_AFTER_S = 60.0
 RECONNECT_S_MIN = 0.05
 RECONNECT_S_MAX = 2.0
 LEAVE_S_MAX = 5.0
@@ -114,8 +116,13 @@ class _Link:
         return conversation
 
     async def run(self) -> None:
-        """Keep connecting, for ever. A reason why connecting fails is logged once."""
+        """Keep connecting, for ever.
+
+        A reason why connecting fails is logged once. It becomes a warning only when it lasts,
+        because agents normally start before the control process, and see it restart.
+        """
         delay_s = RECONNECT_S_MIN
+        warn_at_s = trio.current_time() + WARN_AFTER_S
         while True:
             reason = ""
             try:
@@ -124,12 +131,16 @@ class _Link:
                     delay_s = RECONNECT_S_MIN
                     reason = await self._converse(wire)
                 finally:
+                    warn_at_s = trio.current_time() + WARN_AFTER_S
                     with trio.CancelScope(shield=True):
                         await stream.aclose()
             except (OSError, DiskError, ValueError) as error:
                 reason = str(error) or type(error).__name__
-            if reason != self.trouble:
+            if trio.current_time() >= warn_at_s:
                 log.warning("no connection to the bus", address=self.home.address, reason=reason)
+                warn_at_s = inf
+            elif reason != self.trouble:
+                log.info("waiting for the bus", address=self.home.address, reason=reason)
             self.trouble = reason
             await trio.sleep(delay_s * (0.5 + self._world.random.random()))
             delay_s = min(2 * delay_s, RECONNECT_S_MAX)

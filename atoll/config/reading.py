@@ -120,6 +120,19 @@ class Config:
         changed._changed_by = self._changed_by | {name.partition(".")[0]: where for name in values}
         return changed
 
+    def value(self, dotted: str) -> Any:
+        """Return the value of "section.setting"; raises ConfigError if it cannot be used."""
+        section, _, name = dotted.partition(".")
+        return getattr(self[load(self._sections[section])], name)
+
+    def explicit(self) -> dict[str, Any]:
+        """Return the values that were set explicitly, as given, by "section.setting"."""
+        return {
+            f"{section}.{name}": value
+            for section, table in self._tables.items()
+            for name, value in table.items()
+        }
+
     def dump(self) -> bytes:
         """Return the settings that were set explicitly, as JSON that `Config.parse` reads."""
         return json.dumps(self._tables, default=str).encode()

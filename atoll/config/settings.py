@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 from ipaddress import ip_network
 from pathlib import Path
@@ -47,6 +48,17 @@ def address_error(address: str) -> str | None:
     return None
 
 
+def _name_error(name: str) -> str | None:
+    label = r"[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
+    if name and not (len(name) <= 253 and re.fullmatch(rf"{label}(\.{label})*", name)):
+        return 'must be an ASCII host name such as "cloud.example", without scheme or port'
+    return None
+
+
+def _url_error(url: str) -> str | None:
+    return None if re.fullmatch(r"(https?://[!-~]+)?", url) else "must be an http or https URL"
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ServerSettings:
     """Where clients reach this node."""
@@ -55,6 +67,17 @@ class ServerSettings:
         "127.0.0.1:8080",
         "Address of the S3 and Swift front doors, as host:port; port 0 takes a free one.",
         check=address_error,
+    )
+    name: str = setting(
+        "",
+        "Host name in the addresses that clients get: in the catalog, `credentials.env` and a "
+        "created certificate. Empty is the host of `listen`.",
+        check=_name_error,
+    )
+    dashboard_url: str = setting(
+        "",
+        "Where a browser that asks the store for `/` is sent. Empty is this cloud's dashboard.",
+        check=_url_error,
     )
     workers: int = setting(
         0, "Worker processes that serve clients; 0 is one per core.", low=0, high=1024
@@ -68,6 +91,9 @@ class ServerSettings:
     )
     backlog: int = setting(
         1024, "Connections that may wait on each worker's listening socket.", low=1, high=65535
+    )
+    tls: bool = setting(
+        False, "Whether to serve HTTPS with a certificate in DIR/tls if `tls_certificate` is unset."
     )
     tls_certificate: Path | None = setting(
         None, "PEM file with the certificate chain; clients must then speak TLS."
@@ -85,6 +111,11 @@ class ServerSettings:
         """
         if (self.tls_certificate is None) != (self.tls_key is None):
             raise ValueError("tls_certificate and tls_key must be set together")
+
+    @property
+    def uses_tls(self) -> bool:
+        """Whether clients must speak TLS."""
+        return self.tls or self.tls_certificate is not None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -151,21 +182,23 @@ class PlacementSettings:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LogSettings:
-    """What is logged and how. Logs go to standard error; `--detach` sends it to DIR/log."""
+    """What is logged and how. Logs go to DIR/log, and in the foreground to standard error."""
 
     level: str = setting(
         "info", "Least level that is logged.", choices=("debug", "info", "warning", "error")
     )
     format: str = setting(
         "auto",
-        "Form of a line; auto is text on a terminal, else json.",
+        "Form of a line on standard error; auto is text on a terminal, else json.",
         choices=("auto", "json", "text"),
     )
     access: bool = setting(True, "Whether each request is logged.")
+    access_file: bool = setting(
+        True, "Whether requests are logged to DIR/log/access.log, rather than to standard error."
+    )
     file_size_bytes_max: int = setting(
         64 * MIB,
-        "Size at which the log of a detached cloud is moved to DIR/log/atoll.log.1, replacing "
-        "the one before.",
+        "Size at which a file in DIR/log is moved to `NAME.1`, replacing the one before.",
         low=MIB,
         high=2**40,
     )

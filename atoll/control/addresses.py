@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from pathlib import Path
 
 from atoll.bus.settings import BusSettings
 from atoll.config import Config, ServerSettings
 from atoll.control.settings import ControlSettings
+from atoll.data_folder import DataFolder
 from atoll.errors import ConfigError
+from atoll.registry import SERVICES
 from atoll.world.own_address import reachable
 
+DASHBOARD = "dashboard"
 STORE = "storage"
 """The object store, which always runs; with `--services storage` nothing else does."""
 
@@ -53,7 +57,7 @@ def url_for_clients(config: Config, services: Mapping[str, tuple[int, str]], nam
     if name not in names:
         return ""
     (listen,) = listening(config, services, names)
-    return f"{scheme_of(config)}://{reachable(listen)}/{name}"
+    return f"{origin_of(config, listen)}/{name}"
 
 
 def for_administrators(config: Config) -> tuple[str, ...]:
@@ -68,13 +72,45 @@ def for_agents(config: Config) -> tuple[str, ...]:
 
 def url_of_services(config: Config, port: int) -> str:
     """Return the base URL at which clients reach all services."""
-    listen = reachable(config[ControlSettings].listen or config[ServerSettings].listen)
-    return f"{scheme_of(config)}://{listen.rpartition(':')[0]}:{port}"
+    listen = config[ControlSettings].listen or config[ServerSettings].listen
+    return origin_of(config, f"{listen.rpartition(':')[0]}:{port}")
+
+
+def origin_of(config: Config, listen: str) -> str:
+    """Return "scheme://host:port" for the clients of a listening address."""
+    name = config[ServerSettings].name
+    address = f"{name}:{listen.rpartition(':')[2]}" if name else reachable(listen)
+    return f"{scheme_of(config)}://{address}"
+
+
+def hosts_for_clients(config: Config) -> list[str]:
+    """Return the hosts by which clients may reach the cloud; the store's own comes first."""
+    server, control = config[ServerSettings], config[ControlSettings]
+    addresses = filter(None, (server.listen, control.listen, control.admin_listen))
+    hosts = [reachable(one).rpartition(":")[0].strip("[]") for one in addresses]
+    return [server.name, *hosts] if server.name else hosts
+
+
+def url_of_dashboard(config: Config) -> str:
+    """Return where browsers find the dashboard; empty if this node knows of none."""
+    if config[ServerSettings].dashboard_url:
+        return config[ServerSettings].dashboard_url
+    if home := config.value("identity.home"):  # the services run on another node
+        return f"{home.rstrip('/').removesuffix('/identity')}/{DASHBOARD}/"
+    own, public = url_for_clients(config, SERVICES, DASHBOARD), config[ControlSettings].public_url
+    return own and (f"{public}/{DASHBOARD}/" if public else f"{own}/")
+
+
+def own_authority(config: Config, data: Path) -> Path | None:
+    """Return the certificate that clients must trust, if the cloud created its own."""
+    folder = DataFolder(data)
+    is_own = config[ServerSettings].tls_certificate == folder.tls_server
+    return folder.tls_authority if is_own else None
 
 
 def scheme_of(config: Config) -> str:
     """Return the URL scheme that clients use: http or https."""
-    return "http" if config[ServerSettings].tls_certificate is None else "https"
+    return "https" if config[ServerSettings].uses_tls else "http"
 
 
 def url_of_administrators(config: Config) -> str:

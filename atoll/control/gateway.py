@@ -7,6 +7,9 @@ from collections.abc import Mapping
 from starlette.responses import JSONResponse
 from starlette.types import ASGIApp, Receive, Scope, Send
 
+from atoll.browsers import is_visit, send_redirect
+from atoll.control.addresses import DASHBOARD
+
 
 class Gateway:
     """Passes each request to the service that it is for."""
@@ -40,6 +43,9 @@ class Gateway:
             "service": name,
             "knows_administrators": self._knows_administrators,
         }
+        if scope["path"] == "/" and DASHBOARD in self._apps and is_visit(scope):
+            await send_redirect(send, f"{DASHBOARD}/")
+            return
         await self._apps.get(name, _nothing)(scope, receive, send)
 
 

@@ -7,10 +7,9 @@ from typing import Any
 
 from starlette.types import Scope
 
-from atoll.access_log import AccessLog
+from atoll.access_log import open_access_log
 from atoll.agent import census
 from atoll.config import LogSettings
-from atoll.log import Sink, logs_json
 from atoll.metrics import Metrics
 from atoll.metrics.table import (
     AGENTS_DOWN,
@@ -53,7 +52,7 @@ class Observer:
         self._requests = context.metrics.counter(CONTROL_REQUESTS)
         self._seconds = context.metrics.histogram(CONTROL_REQUEST_SECONDS)
         self._is_logging = context.config[LogSettings].access
-        self._access_log = AccessLog(Sink(), context.world.clock, context.name, as_json=logs_json())
+        self._access_log = open_access_log(context.world.clock, context.name)
 
     async def run(self) -> None:
         """Write the access log, for ever. On cancel: all lines have been written."""

@@ -14,7 +14,7 @@ from atoll.catalog import Place
 from atoll.config import Config, ServerSettings
 from atoll.control.addresses import (
     STORE,
-    scheme_of,
+    origin_of,
     url_of_administrators,
     url_of_services,
 )
@@ -31,7 +31,6 @@ from atoll.supervisor.nodes import read_nodes
 from atoll.web import Service, ServiceContext
 from atoll.web.app import ServiceApp
 from atoll.web.operations import Operations
-from atoll.world.own_address import reachable
 
 
 @asynccontextmanager
@@ -165,7 +164,7 @@ def _urls(context: RoleContext, port: int, names: Iterable[str]) -> dict[str, st
     store = nodes[0].listen if nodes else context.config[ServerSettings].listen
     url = url_of_services(context.config, port)
     return {
-        STORE: f"{scheme_of(context.config)}://{reachable(store)}",
+        STORE: origin_of(context.config, store),
         **{name: f"{url}/{name}" for name in names},
     }
 

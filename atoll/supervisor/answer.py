@@ -5,11 +5,14 @@ from __future__ import annotations
 import json
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 import trio
 
+from atoll.data_folder import DataFolder
+from atoll.errors import NotRunningError, OperatorError
 from atoll.log import get_logger
+from atoll.supervisor.lock import holder
 from atoll.world import Listener, Network, Stream
 
 QUESTION_SIZE_BYTES_MAX = 64 * 1024
@@ -20,6 +23,7 @@ ASKERS_MAX = 64
 log = get_logger()
 
 Answer = dict[str, Any]
+T = TypeVar("T")
 
 
 class Answerer:
@@ -91,6 +95,22 @@ async def ask(network: Network, path: Path, question: str) -> Answer:
         raise ConnectionAbortedError("the supervisor broke off its answer") from error
     finally:
         await _close(stream)
+
+
+def ask_running(folder: DataFolder, questions: Callable[[], Awaitable[T]]) -> T:
+    """Run a command's questions to a supervisor, and return their result.
+
+    Raises:
+        OperatorError: the supervisor does not answer.
+    """
+    try:
+        return trio.run(questions)
+    except BrokenPipeError:  # the reader of the command's output is gone, not the supervisor
+        raise
+    except ConnectionError as error:
+        if holder(folder.lock) is None:
+            raise NotRunningError(folder.root) from error
+        raise OperatorError(f"the cloud in {folder.root} is starting or stopping") from error
 
 
 async def _close(thing: Stream | Listener) -> None:

@@ -1,4 +1,4 @@
-"""Detaches from the terminal: the parent waits for one message and exits, the child goes on."""
+"""Detaches from the terminal: the parent waits for one message, and the child goes on."""
 
 from __future__ import annotations
 
@@ -6,8 +6,9 @@ import json
 import os
 import signal
 import sys
-from collections.abc import Sequence
 from pathlib import Path
+
+import trio
 
 EXIT_DIED = 1
 
@@ -19,9 +20,9 @@ class Parent:
         """Take over the writing end of the pipe to the parent."""
         self._fd = fd
 
-    def show(self, screen: Sequence[str]) -> None:
-        """Have the parent print these lines and exit with success."""
-        self._report({"screen": list(screen)})
+    def succeed(self) -> None:
+        """Tell the parent that the cloud is up."""
+        self._report({"error": "", "exit_code": 0})
 
     def fail(self, line: str, exit_code: int) -> None:
         """Have the parent print one line on standard error, and exit."""
@@ -39,10 +40,34 @@ class Parent:
             self._fd = -1
 
 
-def detach(log: Path) -> Parent:
-    """Fork, and return only in the child, with the standard streams redirected to the log file.
+class Detached:
+    """The detached process, as seen from the parent.
 
-    The parent prints the child's message and exits. Call this before any thread is started.
+    Attributes:
+        exit_code: 0 once the cloud is up; otherwise the status with which the parent should exit.
+        error: why it is not up.
+    """
+
+    def __init__(self, fd: int, log: Path) -> None:
+        """Take over the reading end of the pipe from the child."""
+        self._fd = fd
+        self.exit_code = EXIT_DIED
+        self.error = f"died while starting; see {log}"
+
+    async def wait(self) -> None:
+        """Wait for the child's message. On cancel: it can be called again."""
+        await trio.lowlevel.wait_readable(self._fd)
+        with os.fdopen(self._fd, "rb") as pipe:
+            data = pipe.read()
+        if data:
+            message = json.loads(data)
+            self.exit_code, self.error = message["exit_code"], message["error"]
+
+
+def detach(log: Path) -> Parent | Detached:
+    """Fork, and return each process's view of the other one.
+
+    The child's standard streams go to the log file. Call this before any thread is started.
 
     Args:
         log: receives standard output and error; its folder is created.
@@ -55,7 +80,8 @@ def detach(log: Path) -> Parent:
     reader, writer = os.pipe()
     if os.fork():
         os.close(writer)
-        sys.exit(_wait(reader, log))
+        output.close()
+        return Detached(reader, log)
     os.close(reader)
     signal.signal(signal.SIGHUP, signal.SIG_IGN)  # until the supervisor handles it
     os.setsid()
@@ -66,18 +92,3 @@ def detach(log: Path) -> Parent:
     os.dup2(output.fileno(), 2)
     output.close()
     return Parent(writer)
-
-
-def _wait(reader: int, log: Path) -> int:
-    """Print the child's message; return the exit code."""
-    with os.fdopen(reader, "rb") as pipe:
-        data = pipe.read()
-    if not data:
-        sys.stderr.write(f"atoll: died while starting; see {log}\n")
-        return EXIT_DIED
-    message = json.loads(data)
-    if "error" in message:
-        sys.stderr.write(f"atoll: {message['error']}\n")
-        return int(message["exit_code"])
-    sys.stdout.write("".join(f"{line}\n" for line in message["screen"]))
-    return 0

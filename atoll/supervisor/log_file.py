@@ -8,7 +8,7 @@ import stat
 from collections.abc import Mapping
 from pathlib import Path
 
-from atoll.log import get_logger
+from atoll.log import get_logger, reopen_files
 
 STANDARD_STREAMS = (1, 2)
 
@@ -51,9 +51,10 @@ def open_again(files: Mapping[str, str]) -> None:
     Args:
         files: as `log_files` returned them, before a tool renamed them.
     """
-    for descriptor, path in files.items():
-        try:
+    try:
+        for descriptor, path in files.items():
             with Path(path).open("ab") as fresh:
                 os.dup2(fresh.fileno(), int(descriptor))
-        except OSError as error:
-            log.error("the log file cannot be opened again", error)
+        reopen_files()
+    except OSError as error:
+        log.error("the log file cannot be opened again", error)

@@ -14,6 +14,7 @@ from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
 from atoll.config import Config, ServerSettings
+from atoll.control.addresses import url_of_dashboard
 from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError
 from atoll.registry import REGISTRY_MODULE
@@ -89,7 +90,7 @@ def assign(config: Config, known: Sequence[NodeAddresses]) -> list[NodeAddresses
     try:
         for index in range(server.nodes or 1):
             wanted = f"{host}:{int(port) + index if int(port) else 0}"
-            held.append(ListeningAddress(wanted, server.backlog))
+            held.append(ListeningAddress(wanted, server.backlog, "--listen "))
             listen = held[-1].address
             if index < len(known):
                 nodes.append(replace(known[index], listen=listen))
@@ -125,6 +126,7 @@ async def supervise_node(context: RoleContext) -> None:
         "server.nodes": None,
         "server.listen": addresses.listen,
         "server.workers": server.workers or max(1, cores // (server.nodes or 1)),
+        "server.dashboard_url": url_of_dashboard(context.config),
         "control.services": [],  # the services run once, beside the nodes
     }
     config = context.config.replace(context.name, settings)
@@ -134,7 +136,7 @@ async def supervise_node(context: RoleContext) -> None:
         folder,
         context.world,
         registry=REGISTRY_MODULE,
-        announce=lambda _: context.ready(),
+        announce=context.ready,
         stopping=context.stopping,
         reloads=context.reloads,
         forks=of_all.forks,

@@ -20,7 +20,7 @@ class ListeningAddress:
         port: the real port, even if 0 was requested.
     """
 
-    def __init__(self, address: str, backlog: int) -> None:
+    def __init__(self, address: str, backlog: int, flag: str = "") -> None:
         """Reserve the address.
 
         The first socket is bound without SO_REUSEPORT, because otherwise the address of another
@@ -29,6 +29,7 @@ class ListeningAddress:
         Args:
             address: "host:port"; port 0 selects a free port.
             backlog: connections that may wait on each socket.
+            flag: what to write before another address on the command line, for the error.
 
         Raises:
             OperatorError: it is in use, or is not an address of this machine.
@@ -46,7 +47,8 @@ class ListeningAddress:
                 self._target = probe.getsockname()
             self._reservation = self._bound(shared=True)
         except OSError as error:
-            raise OperatorError(f"cannot listen on {address}: {error.strerror}") from error
+            remedy = f"; choose another address with {flag}HOST:PORT" if flag else ""
+            raise OperatorError(f"cannot listen on {address}: {error.strerror}{remedy}") from error
         self.port = int(self._target[1])
 
     @property

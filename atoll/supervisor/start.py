@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import resource
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from contextlib import nullcontext
 from functools import partial
 from pathlib import Path
@@ -12,11 +12,12 @@ from pathlib import Path
 import trio
 
 from atoll import metrics
-from atoll.config import Config, ProcessSettings, ServerSettings
+from atoll.config import Config, LogSettings, ProcessSettings, ServerSettings
 from atoll.control.location import settle
 from atoll.control.settings import ControlSettings
 from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError
+from atoll.log import use_files
 from atoll.registry import load, load_registry
 from atoll.roles import Bootstrap, Prepare, ReadAgain
 from atoll.supervisor.forks import forking
@@ -26,7 +27,7 @@ from atoll.supervisor.supervise import Supervisor
 from atoll.ticking import share_ticks
 from atoll.world import World
 
-Announce = Callable[[Sequence[str]], None]
+_CONTROL_FLAG = "--set control.listen="
 
 
 class AlreadyRunningError(OperatorError):
@@ -39,26 +40,10 @@ class AlreadyRunningError(OperatorError):
         )
 
 
-def run_cloud(
-    config: Config, folder: DataFolder, world: World, *, registry: str, announce: Announce
-) -> None:
-    """Start a cloud and return when it has stopped.
-
-    Args:
-        config: the settings, checked.
-        folder: the data folder, absolute; created if it is missing.
-        world: the real one.
-        registry: the module that names roles and bootstraps.
-        announce: called with the start screen when the cloud serves.
-
-    Raises:
-        AlreadyRunningError: a cloud already runs on this folder.
-        OperatorError: something that the operator requested is not possible.
-        StartError: the cloud did not come up in time.
-    """
+def prepare_process(world: World) -> None:
+    """Prepare this process for running a supervisor."""
     _raise_descriptor_limit()
     share_ticks(world.random)
-    trio.run(partial(supervise, config, folder, world, registry=registry, announce=announce))
 
 
 async def supervise(
@@ -67,28 +52,33 @@ async def supervise(
     world: World,
     *,
     registry: str,
-    announce: Announce,
+    announce: Callable[[], None],
     stopping: trio.Event | None = None,
     reloads: list[ReadAgain] | None = None,
     forks: Path | None = None,
 ) -> None:
-    """Start a cloud and return when it has stopped; see `run_cloud`.
+    """Start a cloud and return when it has stopped.
 
     Args:
         config: the settings, checked.
         folder: the data folder, absolute; created if it is missing.
         world: the real one.
         registry: the module that names roles and bootstraps.
-        announce: called with the start screen when the cloud serves.
+        announce: called when the cloud serves.
         stopping: if given, setting it stops the cloud; otherwise signals do.
         reloads: if given, receives a function that makes all processes read files again.
         forks: socket of the process that forks roles, if there is one.
+
+    Raises:
+        AlreadyRunningError: a cloud already runs on this folder.
+        OperatorError: something that the operator requested is not possible.
+        StartError: the cloud did not come up in time.
     """
     settings = config[ServerSettings]
     if not folder.root.exists() and settings.nodes is None:
         # No process of ours can hold the port yet, so check that it is free before creating
         # anything.
-        ListeningAddress(settings.listen, settings.backlog).close()
+        ListeningAddress(settings.listen, settings.backlog, "--listen ").close()
     for path in (folder.run, folder.role_locks):
         world.disk.make_folder(path)
     try:
@@ -96,13 +86,18 @@ async def supervise(
     except HeldError as error:
         raise AlreadyRunningError(folder.root, error.pid) from error
     try:
+        use_files(config[LogSettings], folder)
         await clear_leftovers(folder.role_locks, world.clock, settings.stop_deadline_s)
         addresses: dict[str, ListeningAddress] = {}
         if settings.nodes is None:
-            address = ListeningAddress(settings.listen, settings.backlog)
+            address = ListeningAddress(settings.listen, settings.backlog, "--listen ")
             addresses[address.address] = address
             config = _resolved(config, address)
         config = _resolve_control(config, settings, addresses)
+        if settings.tls and settings.tls_certificate is None:
+            from atoll.up.certificate import with_own_certificate  # cryptography is slow to import
+
+            config = with_own_certificate(config, folder, world)
         large_pages = config[ProcessSettings].large_pages
         forked = (
             forking(folder.forks, registry, world.disk, large_pages=large_pages)
@@ -114,7 +109,7 @@ async def supervise(
             def plan() -> Bootstrap:
                 settled = settle(config, world.disk, folder.root)
                 bootstrap = _prepare(settled, folder, world, registry)
-                _reserve(addresses, bootstrap, settings.backlog)
+                _reserve(addresses, bootstrap, settled)
                 return bootstrap
 
             metrics.clear(folder.metrics)
@@ -169,7 +164,7 @@ def _resolve_control(
         wanted = asked.listen
     if not wanted or control.services == ():
         return config
-    address = ListeningAddress(wanted, asked.backlog)
+    address = ListeningAddress(wanted, asked.backlog, _CONTROL_FLAG)
     addresses[address.address] = address
     return config.replace("this machine", {"control.listen": address.address})
 
@@ -180,19 +175,20 @@ def _prepare(config: Config, folder: DataFolder, world: World, registry: str) ->
     for path in load_registry(registry).BOOTSTRAP:
         prepare: Prepare = load(path)
         parts.append(prepare(config, folder.root, world))
-    problems = tuple(problem for part in parts for problem in part.problems)
-    # A comment, for those who paste the whole screen into a shell.
-    last = (f"#        {'; '.join(problems)}",) if problems else ()
     return Bootstrap(
         instances=tuple(one for part in parts for one in part.instances),
-        screen=(*(line for part in parts for line in part.screen), *last),
-        problems=problems,
+        screen=tuple(line for part in parts for line in part.screen),
+        problems=tuple(problem for part in parts for problem in part.problems),
     )
 
 
-def _reserve(addresses: dict[str, ListeningAddress], bootstrap: Bootstrap, backlog: int) -> None:
+def _reserve(addresses: dict[str, ListeningAddress], bootstrap: Bootstrap, config: Config) -> None:
     """Reserve the addresses that instances use, unless they are already reserved."""
+    flags = {
+        config.value(name): f"--set {name}=" for name in ("control.admin_listen", "bus.listen")
+    }
     for instance in bootstrap.instances:
         for name in instance.listen:
             if name not in addresses:
-                addresses[name] = ListeningAddress(name, backlog)
+                flag = flags.get(name, _CONTROL_FLAG) if instance.role == "control" else ""
+                addresses[name] = ListeningAddress(name, config[ServerSettings].backlog, flag)

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import json
 import os
 import signal
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from pathlib import Path
 
 import trio
@@ -48,7 +49,7 @@ class Supervisor:
         plan: Callable[[], Bootstrap],
         addresses: Mapping[str, ListeningAddress],
         registry: str,
-        announce: Callable[[Sequence[str]], None],
+        announce: Callable[[], None],
         forks: Path | None = None,
     ) -> None:
         """Plan the instances; nothing is started yet.
@@ -61,7 +62,7 @@ class Supervisor:
                 called again whenever a role reports that this has changed.
             addresses: reserved listening addresses, by the names that instances use.
             registry: the module that names the roles.
-            announce: called once with the start screen when the cloud is up.
+            announce: called once, when the cloud is up.
             forks: socket of the process that forks roles, if there is one.
 
         Raises:
@@ -79,7 +80,7 @@ class Supervisor:
         with os.fdopen(config_fd, "wb", closefd=False) as file:
             file.write(config.dump())
         self._surroundings = ChildContext(folder.root, registry, config_fd, forks)
-        self._screen = bootstrap.screen
+        self._bootstrap = bootstrap
         self._announce = announce
         self._is_up = False
         self._failure: Exception | None = None
@@ -159,7 +160,8 @@ class Supervisor:
         """
         if self._stopping or self._lives_nursery is None:
             return
-        wanted = self._plan().instances
+        self._bootstrap = self._plan()
+        wanted = self._bootstrap.instances
         order.check_instances(wanted)
         for name in self._children.keys() - {one.name for one in wanted}:
             self._children[name].is_retired = True
@@ -250,18 +252,20 @@ class Supervisor:
         self._changed()
         up_s = self._world.clock.monotonic_s() - self._started_s
         log.info("up", processes=len(self._children), start_s=round(up_s, 3))
-        self._announce(self._current_screen())
+        self._announce()
 
     def _late(self) -> str:
         """Return the names of the instances that are not running."""
         lives = self._lives
         return ", ".join(name for name in lives if lives[name].phase is not Phase.RUNNING)
 
-    def _current_screen(self) -> tuple[str, ...]:
-        """Return the start screen, with a warning while the cloud serves only in part."""
-        if order.is_up(self._instances, self._lives):
-            return self._screen
-        return (*self._screen, f"# Not ready yet: {self._late()}. See atoll status.")
+    def _screen(self) -> dict[str, object]:
+        """Return the start screen and the settings, with a note while the cloud serves in part."""
+        notes = list(self._bootstrap.problems)
+        if not order.is_up(self._instances, self._lives):
+            notes.append(f"Not ready yet: {self._late()}. See atoll status.")
+        settings = json.loads(self._config.dump())
+        return {"screen": self._bootstrap.screen, "notes": notes, "settings": settings}
 
     def _start_failure(self) -> Exception | None:
         """Return why the cloud cannot serve, or None."""
@@ -300,7 +304,7 @@ class Supervisor:
         """Answer a question of `atoll status` or of a second `atoll up`."""
         if question == "screen":
             await self._until(lambda: self._is_up or self._stopping)
-            return {"screen": self._current_screen()}
+            return self._screen()
         if question == "reload":
             return {"failures": await self.reload()}
         if question == "plan":
@@ -331,7 +335,8 @@ class Supervisor:
                 deaths[name,] = child.life.deaths
             if publisher is not None:
                 publisher.publish()
-            limit_log_file(self._folder.log, self._config[LogSettings].file_size_bytes_max)
+            for path in (self._folder.log, self._folder.access_log):
+                limit_log_file(path, self._config[LogSettings].file_size_bytes_max)
             await rest(TEND_INTERVAL_S)
 
     async def _make_publisher(self, metrics: Metrics) -> Publisher | None:

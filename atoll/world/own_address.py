@@ -7,6 +7,15 @@ _ELSEWHERE = ("192.0.2.1", 9)
 """An address that no machine has (RFC 5737)."""
 
 
+def resolve(host: str) -> list[str]:
+    """Return the IP addresses of a host name; none if it is unknown. Blocks while DNS is asked."""
+    try:
+        found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+    except (OSError, UnicodeError):
+        return []
+    return [str(address[0]) for *_, address in found]
+
+
 def reachable(address: str) -> str:
     """Return the "host:port" to announce to clients for a listening address.
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 
 import trio
@@ -13,19 +13,22 @@ from atoll.control.agents import has_other_hosts, host_address, host_name, open_
 from atoll.errors import OperatorError, RefusedError
 from atoll.node_tls import NodesSettings
 from atoll.roles import RoleContext
+from atoll.status import NOTES
 from compute.agent import shutdown
 from compute.agent.agent import Agent
 from compute.agent.lease import Lease
 from compute.agent.listener import HostListener
 from compute.agent.paths import driver_of_guests, guests_folder, record_driver, shutdown_socket
 from compute.agent.sync import DesiredState
-from compute.driver.interface import Driver
+from compute.driver.interface import Driver, DriverError
 from compute.driver.loader import find_driver
 from compute.driver.streams import serve_streams
 from compute.settings import ComputeSettings
 from net.protocol.taps import take_tap, taps_socket
 
 TAP_DEADLINE_S = 30.0
+DESCRIBE_DEADLINE_S = 5.0
+EMULATED = "Guests are emulated, and therefore slow: this machine does not use KVM."
 
 
 async def main(context: RoleContext) -> None:
@@ -51,13 +54,21 @@ async def main(context: RoleContext) -> None:
         desired = DesiredState(cloud, bus, world.disk, guests.with_name("epoch"), lease.renew)
         tap = partial(take_tap, taps_socket(cloud), deadline_s=TAP_DEADLINE_S)
         agent = Agent(cloud, host_name(config), driver, tap, desired, bus, _listener(context))
-        context.status = agent.status
+        notes = {NOTES: [EMULATED]} if await _is_emulated(driver) else {}
+        context.status = lambda: {**agent.status(), **notes}
         nursery.start_soon(agent.run)
         shut_down = partial(shutdown.handle, agent.paused, driver, settings.shutdown_s)
         await nursery.start(serve_streams, world, str(shutdown_socket(data)), shut_down)
         context.ready()
         await context.stopping.wait()
         nursery.cancel_scope.cancel()
+
+
+async def _is_emulated(driver: Driver) -> bool:
+    """Return whether guests run without acceleration; False if the hypervisor does not answer."""
+    with suppress(DriverError), trio.move_on_after(DESCRIBE_DEADLINE_S):
+        return (await driver.describe()).accelerator == "tcg"
+    return False
 
 
 def _listener(context: RoleContext) -> HostListener:

@@ -124,6 +124,22 @@ async def _log_in(
     else:
         method, secret = "password", {"password": form.get("password", "")}
     auth = {"identity": {"methods": [method], method: {"user": {**user, **secret}}}}
+    return await authenticate(dashboard, request, auth, receipt)
+
+
+async def authenticate(
+    dashboard: Dashboard,
+    request: Request,
+    auth: Mapping[str, object],
+    receipt: str = "",
+    *,
+    preferred_id: str = "",
+) -> Session:
+    """Request a token; return a session in the default project, the preferred one, or the first.
+
+    Raises:
+        HttpError: authentication failed, or the user has no project.
+    """
     response = await _request_token(dashboard, request, auth, {RECEIPT: receipt})
     if "project" in response.json["token"]:
         return _session(response)
@@ -132,7 +148,7 @@ async def _log_in(
     projects = (await send(dashboard.operations, api_request, request, token)).json["projects"]
     if not projects:
         raise HttpError(403, "You have no role in any project. Ask the cloud's operator for one.")
-    first = min(projects, key=lambda one: str(one["name"]))
+    first = min(projects, key=lambda one: (one["id"] != preferred_id, str(one["name"])))
     return await _enter(dashboard, request, token, first["id"])
 
 

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from atoll.config import Config, ServerSettings
-from atoll.control.addresses import listening
+from atoll.config import Config
+from atoll.control.addresses import listening, origin_of
 from atoll.control.settings import ControlSettings
 from atoll.registry import SERVICES
-from atoll.world.own_address import reachable
 from identity.defaults import NAME
 from identity.settings import IdentitySettings
 
@@ -18,5 +17,4 @@ def auth_url(config: Config) -> str:
     enabled = config[ControlSettings].services  # `control` checks whether these services exist
     if enabled is not None and NAME not in enabled:
         return ""
-    scheme = "http" if config[ServerSettings].tls_certificate is None else "https"
-    return f"{scheme}://{reachable(listening(config, SERVICES, (NAME,))[0])}/{NAME}/v3"
+    return f"{origin_of(config, listening(config, SERVICES, (NAME,))[0])}/{NAME}/v3"

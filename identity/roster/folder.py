@@ -35,6 +35,11 @@ class IdentityFolder:
         return self.root / "identity" / "users"
 
     @property
+    def sign_in_codes(self) -> Path:
+        """The folder of the sign-in links that have not been used yet."""
+        return DataFolder(self.root).run / "sign-in"
+
+    @property
     def clouds(self) -> Path:
         """The configuration file for OpenStack's clients."""
         return self.root / "clouds.yaml"

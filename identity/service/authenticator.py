@@ -12,6 +12,7 @@ from atoll.reconciler import Report
 from atoll.sql import Database
 from atoll.world import World
 from identity.credentials.passwords import FOR_PEOPLE, Cost, hash_secret
+from identity.credentials.sign_in_codes import SignInCodes
 from identity.driver.loader import Directories
 from identity.roster.file import RosterFile
 from identity.roster.tokens import Tokens
@@ -33,6 +34,7 @@ class Authenticator(Transactions):
     Attributes:
         roster: the copy of users, roles and keys against which tokens are validated.
         tokens: creates and reads tokens with the keys in the roster.
+        sign_in_codes: the codes of sign-in links; None without a data folder.
     """
 
     def __init__(
@@ -47,6 +49,7 @@ class Authenticator(Transactions):
         super().__init__(database, secret, settings, world, directories)
         self.roster = roster
         self.tokens = Tokens(roster)
+        self.sign_in_codes: SignInCodes | None = None
         self._guesses = LoginThrottle(settings.guesses_per_minute_max)
         self._hashing = trio.Semaphore(HASHES_AT_ONCE_MAX)
         self._publishing = trio.Lock()

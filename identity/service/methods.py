@@ -11,6 +11,7 @@ from sqlalchemy import select
 
 from identity.credentials.passwords import is_secret
 from identity.credentials.totp import is_passcode
+from identity.defaults import ADMIN, DEFAULT_DOMAIN_ID
 from identity.driver.interface import ReadOnlyError, User
 from identity.driver.remote import DirectoryQuery
 from identity.errors import ForbiddenError, NotFoundError, UnknownCallerError, expected
@@ -189,12 +190,30 @@ async def by_totp(identity: Authenticator, data: Mapping[str, Any], address: str
     return Proof(user.id, ("totp",))
 
 
+async def by_sign_in_code(identity: Authenticator, data: Mapping[str, Any], _address: str) -> Proof:
+    """Authenticate the first administrator by the code of a sign-in link, which is then used up.
+
+    Raises:
+        UnknownCallerError: the code is wrong, used or expired, or the user may not log in now.
+    """
+    code, codes = data.get("code") if isinstance(data, Mapping) else None, identity.sign_in_codes
+    if not isinstance(code, str):
+        raise expected("code", "sign_in_code")
+    if codes is None or not codes.redeem(code):
+        raise UnknownCallerError("the sign-in code is wrong, used or expired")
+    user = await identity.read(_find_user, {"name": ADMIN, "domain": {"id": DEFAULT_DOMAIN_ID}})
+    if user is None or not users.is_usable(user, identity.settings, identity.now_s()):
+        raise UnknownCallerError(f"the user {ADMIN} is deleted or disabled")
+    return Proof(user.id, ("external",))
+
+
 METHODS: Mapping[str, Method] = MappingProxyType(
     {
         "password": by_password,
         "token": by_token,
         "application_credential": by_application_credential,
         "totp": by_totp,
+        "sign_in_code": by_sign_in_code,
     }
 )
 

@@ -8,12 +8,13 @@ from pathlib import Path
 
 from atoll.cluster import create_cluster, read_cluster, write_cluster
 from atoll.config import Config, DeviceSettings, PlacementSettings, ServerSettings
+from atoll.control.addresses import origin_of, own_authority
 from atoll.errors import RefusedError
 from atoll.log import get_logger
 from atoll.registry import VARIABLES, load
-from atoll.roles import Bootstrap, RoleInstance
+from atoll.roles import Bootstrap, RoleInstance, ScreenLine
+from atoll.up.shell import install_first
 from atoll.world import Disk, DiskFullError, World
-from atoll.world.own_address import reachable
 from storage.auth.users_file import User, create_users_file, read_users_file
 from storage.data_folder import StorageFolder
 from storage.device.folder import DEVICE_ENTRIES, DeviceFolder
@@ -59,7 +60,7 @@ def prepare(config: Config, data: Path, world: World) -> Bootstrap:
         check_policies(config, data, rings.policies)
     numbers = sorted(number for number, one in rings.devices.items() if identity.owns(one))
     screen = start_screen(config, folder, world, listen=config[ServerSettings].listen)
-    return Bootstrap(_instances(config, numbers, identity), screen)
+    return Bootstrap(_instances(config, numbers, identity), screen, redundancy_notes(rings))
 
 
 def refuse_lost_cluster(disk: Disk, data: Path) -> None:
@@ -109,22 +110,38 @@ def check_request(config: Config, data: Path, rings: Rings, *, nodes: int = 1) -
     Raises:
         RefusedError: it differs.
     """
-    if rings.file.epoch:
-        return
-    ring = rings.by_name[FIRST_RING]
-    wanted_devices = config[DeviceSettings].count
-    wanted_replicas = config[PlacementSettings].replicas
+    if not rings.file.epoch and (conflicts := count_conflicts(config, data, rings, nodes)):
+        raise RefusedError(conflicts[0])
+
+
+def count_conflicts(config: Config, data: Path, rings: Rings, nodes: int) -> list[str]:
+    """Return how the numbers of devices and replicas differ from the configured ones."""
+    ring, conflicts = rings.by_name[FIRST_RING], []
+    devices, replicas = config[DeviceSettings].count, config[PlacementSettings].replicas
     count = sum(device is not None for device in ring.devices)
-    if wanted_devices is not None and wanted_devices * nodes != count:
-        raise RefusedError(
-            f"{data} was made with {count} devices; --devices {wanted_devices} cannot change that"
+    has = f"{data} {'has' if rings.file.epoch else 'was made with'}"
+    if devices is not None and devices * nodes != count:
+        remedy = "atoll device add" if devices * nodes > count else "atoll device drain DEVICE"
+        conflicts.append(
+            f"{has} {count} devices; --devices {devices} cannot change that, but `{remedy}` can"
         )
     is_plain = not config[PlacementSettings].policies
-    if is_plain and wanted_replicas is not None and wanted_replicas != ring.replicas:
-        raise RefusedError(
-            f"{data} was made with {ring.replicas:g} replicas; --replicas "
-            f"{wanted_replicas:g} cannot change that"
+    if is_plain and replicas is not None and replicas != ring.replicas:
+        more = "`atoll device add` for each missing device, and " * (replicas > count)
+        conflicts.append(
+            f"{has} {ring.replicas:g} replicas; --replicas {replicas:g} cannot change that. Run "
+            f"{more}`atoll policy add copies{replicas:.0f}={replicas:g}`, then move buckets there "
+            "with `atoll container move`"
         )
+    return conflicts
+
+
+def redundancy_notes(rings: Rings) -> tuple[str, ...]:
+    """Return a note for the start screen if new objects are stored only once."""
+    default = next(policy for policy in rings.policies.all if policy.is_default)
+    if default.is_erasure or default.copies > 1:
+        return ()
+    return ("Each object has only one copy: if its disk fails, it is lost.",)
 
 
 def _instances(
@@ -147,7 +164,7 @@ def _instances(
 
 def start_screen(
     config: Config, folder: StorageFolder, world: World, *, listen: str
-) -> tuple[str, ...]:
+) -> tuple[ScreenLine, ...]:
     """Return the lines that tell a user how to begin; create the first user if there is none.
 
     Args:
@@ -161,34 +178,27 @@ def start_screen(
         create_users_file(folder.users, world)
     users = read_users_file(folder.users, world)
     user = next(iter(users.values()), None)
-    server = config[ServerSettings]
-    scheme = "http" if server.tls_certificate is None else "https"
-    endpoint = f"{scheme}://{reachable(listen)}"
-    lines = [
-        f"Swift    {endpoint}/v1",
-        f"auth     {endpoint}/auth/v1.0",
-        f"S3       {endpoint}",
-    ]
+    endpoint, authority = origin_of(config, listen), own_authority(config, folder.root)
+    lines = [ScreenLine("S3", endpoint, probe=f"{endpoint}/healthcheck")]
+    if authority is not None:
+        path = authority.relative_to(folder.root)
+        hint = "import it into browsers; credentials.env names it for clients"
+        lines.append(ScreenLine("Trust", f"{{folder}}/{path}   # {hint}"))
     if user is None:
-        return (*lines, f"users    none in {folder.users}")
+        return (*lines, ScreenLine("Keys", f"none in {{folder}}/{folder.users.name}"))
     variables = _variables(user, endpoint, config[S3Settings].region)
-    for path in VARIABLES:
-        variables |= load(path)(config, folder.root, world)
+    if authority is not None:
+        variables |= dict.fromkeys(("AWS_CA_BUNDLE", "OS_CACERT"), str(authority))
+    for source in VARIABLES:
+        variables |= load(source)(config, folder.root, world)
     text = "".join(f"export {name}={shlex.quote(value)}\n" for name, value in variables.items())
     write_if_changed(world, folder.credentials, text.encode())
-    read = f"         . {shlex.quote(str(folder.credentials))}"
-    lines += [f"user     {user.name}", f"keys     in {folder.credentials}", ""]
-    lines += [
-        "Try      pip install python-swiftclient",
-        read,
-        "         swift upload photos /usr/share/pixmaps && swift list photos",
-    ]
+    read = f". {{folder}}/{folder.credentials.name}"
+    lines.append(ScreenLine("Keys", f"{read}   # for aws, openstack and swift"))
     if user.access_key:  # there may be none in a file that somebody else wrote
-        lines += [
-            "Or       pip install awscli",
-            read,
-            "         aws s3 mb s3://pixmaps && aws s3 sync /usr/share/pixmaps s3://pixmaps",
-        ]
+        # Debian 12's client is too old to read AWS_ENDPOINT_URL.
+        create = f"aws --endpoint-url {shlex.quote(endpoint)} s3 mb s3://photos"
+        lines.append(ScreenLine("Bucket", f"{install_first('aws', 'awscli')}{read} && {create}"))
     return tuple(lines)
 
 

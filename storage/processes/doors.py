@@ -10,6 +10,7 @@ from typing import Any
 import trio
 
 from atoll.config import MetricsSettings
+from atoll.control.addresses import url_of_dashboard
 from atoll.data_folder import DataFolder
 from atoll.http import App
 from atoll.metrics import exposition
@@ -151,6 +152,7 @@ def _open(
         iam,
         node.clock,
         read_access(config[MetricsSettings], world.disk),
+        url_of_dashboard(config),
     )
     return _with_aliases(front, swift_settings, world)
 

@@ -3,8 +3,8 @@
 These belong to Swift: `/v1/…`, `/v1.0/…`, `/auth/v1.0`, `/info` and `/healthcheck`, unless the
 request has an S3 signature or the host name names a bucket; also the few other paths and hosts that
 Swift claims. `/-/…` belongs to the operator; no bucket can have that name. A form posted to `/`, or
-a GET of `/` with an action, belongs to IAM or STS, unless the host name names a bucket. Everything
-else belongs to S3.
+a GET of `/` with an action, belongs to IAM or STS, unless the host name names a bucket. A browser
+that asks for `/` is sent to the dashboard. Everything else belongs to S3.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from atoll.browsers import is_visit, send_redirect
 from atoll.http import App, Receive, Scope, Send
 from atoll.metrics.access import ScrapeAccess
 from storage.model.timestamp import HybridClock
@@ -42,6 +43,7 @@ class Front:
         iam: IAM and STS, if enabled.
         clock: the clock of the node; while it is off, all clients are refused.
         scrape_access: who may read the metrics; by default, only this machine.
+        dashboard_url: where browsers are sent; empty if there is no dashboard.
     """
 
     def __init__(
@@ -54,6 +56,7 @@ class Front:
         iam: App | None = None,
         clock: HybridClock | None = None,
         scrape_access: ScrapeAccess | None = None,
+        dashboard_url: str = "",
     ) -> None:
         self._swift = swift
         self._s3 = s3
@@ -62,6 +65,7 @@ class Front:
         self._swift_claims = swift_claims
         self._iam = iam
         self._clock = clock
+        self._dashboard_url = dashboard_url
         self._scrape_access = ScrapeAccess() if scrape_access is None else scrape_access
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -78,6 +82,8 @@ class Front:
             await self._swift(scope, receive, send)
         elif path == b"/" and self._iam is not None and self._is_iam(scope):
             await self._iam(scope, receive, send)
+        elif path == b"/" and self._dashboard_url and is_visit(scope) and not self._is_s3(scope):
+            await send_redirect(send, self._dashboard_url)
         else:
             await self._s3(scope, receive, send)
 

@@ -15,10 +15,11 @@ import trio
 
 from atoll.cluster import create_cluster, read_cluster, write_cluster
 from atoll.config import Config, DeviceSettings
+from atoll.control.addresses import origin_of
 from atoll.data_folder import DataFolder
 from atoll.errors import RefusedError
 from atoll.log import get_logger
-from atoll.roles import Bootstrap, RoleContext
+from atoll.roles import Bootstrap, RoleContext, ScreenLine
 from atoll.supervisor.nodes import (
     NodeAddresses,
     assign,
@@ -44,7 +45,12 @@ from storage.placement.first_rings import (
 from storage.placement.node_file import NodeIdentity, read_node, rpc_address, write_node
 from storage.placement.rings import Rings, check_successor, read_rings, write_rings
 from storage.placement.rings_file import RingsFile, read_epoch
-from storage.processes.bootstrap import check_request, refuse_lost_cluster, start_screen
+from storage.processes.bootstrap import (
+    check_request,
+    redundancy_notes,
+    refuse_lost_cluster,
+    start_screen,
+)
 
 COPIES = 3
 WATCH_INTERVAL_S = 1.0
@@ -73,14 +79,18 @@ def prepare(config: Config, data: Path, world: World) -> Bootstrap:
         write_cluster(world.disk, data, cluster)
     if not is_complete(world.disk, folder.rings):
         _make_rings(config, folder, world, nodes)
-    rings = _newest_rings(world.disk, data)
+    rings = newest_rings(world.disk, data)
     check_request(config, data, rings, nodes=len(nodes))
     check_policies(config, data, rings.policies)
     screen = start_screen(config, folder, world, listen=nodes[0].listen)
     for index in range(len(nodes)):
         _prepare_node(config, data, world, index)
-    others = [f"node {index + 1}   http://{node.listen}" for index, node in enumerate(nodes)]
-    return Bootstrap(instances(len(nodes)), (*others, *screen))
+    others = [
+        ScreenLine(f"Node {number}", url, probe=f"{url}/healthcheck")
+        for number, url in enumerate((origin_of(config, node.listen) for node in nodes[1:]), 2)
+    ]
+    lines = (screen[0], *others, *screen[1:])
+    return Bootstrap(instances(len(nodes)), lines, redundancy_notes(rings))
 
 
 async def run_node(context: RoleContext) -> None:
@@ -152,7 +162,7 @@ def _prepare_node(config: Config, data: Path, world: World, index: int) -> None:
     if cluster is None:
         raise RefusedError(f"{data}: there is no cluster")
     disk = world.disk
-    rings = _newest_rings(disk, data)
+    rings = newest_rings(disk, data)
     is_there = folder.root.name in disk.entries(of_all.root)
     for path in (folder.root, folder.rings, folder.devices):
         disk.make_folder(path)
@@ -187,7 +197,7 @@ def _prepare_node(config: Config, data: Path, world: World, index: int) -> None:
     disk.make_folder(of_all.made_nodes / folder.root.name)
 
 
-def _newest_rings(disk: Disk, data: Path) -> Rings:
+def newest_rings(disk: Disk, data: Path) -> Rings:
     """Return the newest rings that any node has, or those of the first start if none changed."""
     of_all = DataFolder(data)
     nodes = [of_all.node(index).root for index in range(len(read_nodes(of_all.nodes)))]

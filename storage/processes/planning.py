@@ -4,9 +4,15 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from atoll.config import Config, ServerSettings
+from atoll.config import Config, DeviceSettings, ServerSettings
+from atoll.data_folder import DataFolder
+from atoll.errors import RefusedError
 from atoll.roles import Bootstrap
+from atoll.supervisor.nodes import read_nodes
 from atoll.world import World
+from storage.data_folder import StorageFolder
+from storage.placement.device_classes import class_of
+from storage.placement.first_rings import check_policies, is_complete
 from storage.processes import bootstrap
 
 
@@ -21,3 +27,23 @@ def prepare(config: Config, data: Path, world: World) -> Bootstrap:
     from storage.processes import local_cluster  # imported here because few clouds need it
 
     return local_cluster.prepare(config, data, world)
+
+
+def layout_conflicts(config: Config, data: Path, world: World) -> list[str]:
+    """Return how an existing folder differs from the settings that shape a new one."""
+    from storage.processes.local_cluster import newest_rings
+
+    if not is_complete(world.disk, StorageFolder(data).rings):
+        return []
+    rings, nodes = newest_rings(world.disk, data), len(read_nodes(DataFolder(data).nodes))
+    conflicts = bootstrap.count_conflicts(config, data, rings, nodes or 1)
+    if config[ServerSettings].nodes is not None and not nodes:
+        conflicts.append(f"{data} has a single node; --nodes needs a new folder, given by --data")
+    classes = set(config[DeviceSettings].classes)
+    if classes and classes != set(map(class_of, rings.devices.values())):
+        conflicts.append("--device-class applies to a new folder; here, use `atoll device class`")
+    try:
+        check_policies(config, data, rings.policies)
+    except RefusedError as error:
+        conflicts.append(f"{error}, and `atoll policy add` adds others")
+    return conflicts

@@ -8,7 +8,7 @@ from typing import Final
 
 import trio
 
-from atoll.access_log import AccessLog
+from atoll.access_log import open_access_log
 from atoll.config import DeviceSettings, LogSettings, MetricsSettings, ServerSettings
 from atoll.control.addresses import enabled_services
 from atoll.control.location import has_home
@@ -18,7 +18,7 @@ from atoll.http import Message, Receive, Scope, Send
 from atoll.http.admission import Admission
 from atoll.jobs.job import Site
 from atoll.jobs.serving import serve_jobs
-from atoll.log import Sink, get_logger, logs_json
+from atoll.log import get_logger
 from atoll.node_tls import NodesSettings
 from atoll.registry import SERVICES
 from atoll.roles import RoleContext
@@ -178,7 +178,7 @@ class _Observer:
         self._received_bytes = 0
         self._sent_bytes = 0
         self.admission = Admission(is_monitoring)
-        self.access_log = AccessLog(Sink(), context.world.clock, context.name, as_json=logs_json())
+        self.access_log = open_access_log(context.world.clock, context.name)
 
     def status(self) -> Mapping[str, object]:
         """Pass the counts to the metrics, return them for `atoll status`; runs once a second."""

@@ -27,7 +27,7 @@ def test_files_are_read_again_and_nobody_ends(cloud: Cloud) -> None:
     assert cloud.say("word") == "second"
     assert (cloud.supervisor(), cloud.say("hello")) == (supervisor, before)
     cloud.atoll("down")
-    assert "does not run" in cloud.atoll("reload").stderr
+    assert "no cloud is running" in cloud.atoll("reload").stderr
 
 
 def test_a_log_that_was_moved_away(cloud: Cloud) -> None:

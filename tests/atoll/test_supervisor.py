@@ -30,7 +30,10 @@ ANSWERED = 'atoll_toy_requests_total{method="GET",status="200"}'
 
 def test_up_starts_in_order_and_stops_in_reverse(cloud: Cloud) -> None:
     done = cloud.up("--workers", "2")
-    assert done.stdout == f"endpoint 127.0.0.1:{cloud.port}\nexample: swift list\n"
+    assert (
+        done.stdout
+        == f"endpoint 127.0.0.1:{cloud.port}\nexample: swift list\nStop       atoll down\n"
+    )
     assert done.returncode == 0
     status = cloud.status()
     assert status["is_up"]
@@ -285,7 +288,8 @@ def test_taken_port_changes_nothing(cloud: Cloud) -> None:
         )
     assert done.returncode == 2
     assert (
-        done.stderr == f"atoll: cannot listen on 127.0.0.1:{cloud.port}: Address already in use\n"
+        done.stderr == f"atoll: cannot listen on 127.0.0.1:{cloud.port}: Address already in use; "
+        "choose another address with --listen HOST:PORT\n"
     )
     assert not cloud.folder.root.exists()
 

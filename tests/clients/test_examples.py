@@ -1,6 +1,7 @@
 """Each example of the start screen does what it says, alone on a new cloud."""
 
 import os
+import re
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -15,7 +16,6 @@ from tests.tiers import needs
 pytestmark = pytest.mark.slow
 
 PROGRAMS = (Path(sys.executable).parent, *(ROOT / ".venv-clients").glob("*/bin"))
-_SETTING_OUT = ("Try ", "Or ")
 
 
 @pytest.fixture
@@ -28,21 +28,10 @@ def cloud(tmp_path: Path) -> Iterator[RunningCloud]:
     assert cloud.surprises() == []
 
 
-def examples_of_screen(screen: str) -> list[str]:
-    """Return the commands of each example, but for those that install a client.
-
-    Those for servers run in a sandbox of their own (`tests/compute/test_first_steps.py`).
-    """
-    examples: list[str] = []
-    for line in screen.splitlines():
-        if line.startswith(("Servers ", "#")):
-            break
-        if line.startswith(_SETTING_OUT):
-            assert "pip install" in line
-            examples.append("")
-        elif examples:
-            examples[-1] += line + "\n"
-    return examples
+def command_of(screen: str, label: str) -> str:
+    """Return a line's command, without the part that installs a client."""
+    (command,) = re.findall(rf"^{label} +(?:.*apt-get install .*? && )?(.*)$", screen, re.MULTILINE)
+    return command
 
 
 def run(example: str, folder: Path) -> str:
@@ -63,13 +52,10 @@ def run(example: str, folder: Path) -> str:
     return done.stdout
 
 
-@pytest.mark.parametrize(
-    ("number", "printed"), [(0, "debian-logo.png"), (1, "debian-logo.png"), (2, "photos")]
-)
-@pytest.mark.sample(number=[0, 1])
-def test_start_screen(cloud: RunningCloud, tmp_path: Path, number: int, printed: str) -> None:
+def test_start_screen(cloud: RunningCloud, tmp_path: Path) -> None:
     flags = ("--listen", "127.0.0.1:0", "--workers", "1", "--services", "storage,identity")
-    done = cloud.atoll("up", "--detach", *flags)
-    examples = examples_of_screen(done.stdout)
-    assert len(examples) == 3
-    assert printed in run(examples[number], tmp_path)
+    screen = cloud.atoll("up", "--detach", "--tls", "--name", "localhost", *flags).stdout
+    assert run(command_of(screen, "Bucket"), tmp_path) == "make_bucket: photos\n"
+    for listing in ("swift list", "openstack container list -f value"):
+        assert run(f"{command_of(screen, 'Keys')}\n{listing}", tmp_path) == "photos\n"
+    assert run(command_of(screen, "Stop"), tmp_path) == "stopped\n"

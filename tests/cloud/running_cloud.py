@@ -181,9 +181,9 @@ class RunningCloud:
         self.screen = ""
         for line in self._process.stdout:  # printed when the cloud is up
             self.screen += line
-            if line.startswith("Swift"):
+            if line.startswith("S3 "):
                 self.starts += 1
-                self.port = int(line.rpartition(":")[2].removesuffix("/v1\n"))
+                self.port = int(line.rpartition(":")[2])
                 return True
         return False
 

@@ -44,8 +44,8 @@ def test_a_cloud_from_nothing(cloud: RunningCloud) -> None:
         assert cloud.credentials()["ST_KEY"] == known["ST_KEY"]
         assert client.get("/c/o").body == b"here"  # and the token is still good
     assert cloud.stop() == 0
-    assert "swift upload" in cloud.screen
-    assert "aws s3 sync" in cloud.screen
+    assert "s3 mb s3://photos" in cloud.screen
+    assert "only one copy" in cloud.screen
 
 
 def test_status_and_down(cloud: RunningCloud) -> None:

@@ -1,10 +1,12 @@
-"""The start screen's own lines, as a user pastes them: a new cloud, a server, a shell in it.
+"""With OpenStack's client: a new cloud, a server, a shell in it.
 
 Then what happens to a server: it gets a volume, dies and comes back, and is deleted. Its cloud ends
 without leaving a trace.
 """
 
 import os
+import re
+import shlex
 import signal
 import subprocess
 from collections.abc import Iterator
@@ -28,14 +30,13 @@ def cloud(tmp_path: Path, tiny_image: Path) -> Iterator[RunningCloud]:
 
 
 class Shell:
-    """A shell of a user who has read the start screen."""
+    """A shell of a user who has the credentials of the start screen."""
 
-    def __init__(self, screen: str, home: Path) -> None:
-        lines = screen.splitlines()
-        begin = next(number for number, one in enumerate(lines) if one.startswith("Servers "))
-        assert not lines[begin + 3 :]
-        words = (line[len("Servers  ") :] for line in lines[begin:])
-        self.log_in, self.create, self.enter = words
+    def __init__(self, screen: str, data: Path, home: Path) -> None:
+        (self.log_in,) = re.findall(r"^Keys +(.*)$", screen, re.MULTILINE)
+        options = "--image tiny --flavor m1.nano --key-name atoll --port web"
+        self.create = f"openstack server create {options} web"
+        self.enter = f"ssh -F {shlex.quote(str(ssh_config(data)))} web"
         path = os.pathsep.join((str(CLIENTS), os.environ["PATH"]))
         self._environment = {"PATH": path, "HOME": str(home), "LANG": "C.UTF-8"}
 
@@ -68,7 +69,7 @@ def test_first_steps(cloud: RunningCloud, tmp_path: Path) -> None:
     have_rules_of_docker()
     before = traces()
     cloud.start(*FLAGS)
-    shell = Shell(cloud.atoll("up", "--detach").stdout, tmp_path)
+    shell = Shell(cloud.atoll("up", "--detach").stdout, cloud.folder.root, tmp_path)
     shell.run(shell.create)
     assert shell.inside("hostname") == "web\n"
     address = shell.inside("wget -qO- http://169.254.169.254/latest/meta-data/public-ipv4")

@@ -62,7 +62,7 @@ def test_only_the_agent_of_networks_is_root(cloud: RunningCloud) -> None:
     before = traces()
     cloud.start(*FLAGS)
     assert cloud.stop() == 0
-    assert "networks need an agent that is root: sudo" in cloud.screen.splitlines()[-1]
+    assert "networks need an agent that is root: sudo" in cloud.screen
     with agent(cloud):
         cloud.start(*FLAGS)
         client = Client(cloud)

@@ -35,7 +35,7 @@ def cloud(tmp_path: Path) -> Iterator[RunningCloud]:
 
 
 def test_objects_over_tls(cloud: RunningCloud, tmp_path: Path) -> None:
-    (url,) = re.findall(r"^Browse +(https://\S+)$", cloud.screen, re.MULTILINE)
+    (url,) = re.findall(r"^Dashboard +(https://\S+)$", cloud.screen, re.MULTILINE)
     browser = requests.Session()
     browser.verify = str(tmp_path / "authority.pem")
     browser.trust_env = False  # where machines name authorities of their own

@@ -110,7 +110,7 @@ def real_store(data: Path, *flags: str) -> Iterator[tuple[RunningCloud, str, Any
 
 def entrance(cloud: RunningCloud) -> tuple[str, Any]:
     """Return the address that a cloud's start screen has for browsers, and its first passwords."""
-    (url,) = re.findall(r"^Browse +(\S+)$", cloud.screen, re.MULTILINE)
+    (url,) = re.findall(r"^Dashboard +(\S+)$", cloud.screen, re.MULTILINE)
     return f"{url}/", first_passwords(secret_of(cloud.folder.root, real_world()))
 
 

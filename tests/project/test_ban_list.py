@@ -68,6 +68,7 @@ BANS = (
         f"{WORLD}.disk",
         (
             "atoll/supervisor/log_file.py",
+            "atoll/up/shell.py",
             "compute/preflight.py",
             "net/agent/firewalls.py",
             "net/preflight.py",

@@ -83,7 +83,7 @@ async def _choose(setting: str, users: GuestUsers) -> Accelerator:
         return "tcg"
     if setting == "kvm" or await runs_guests("kvm", users):
         return "kvm"
-    log.warning("guests are emulated, because KVM is unusable", at=KVM)
+    log.info("guests are emulated, because KVM is unusable", at=KVM)
     return "tcg"
 
 

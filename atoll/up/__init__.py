@@ -1,0 +1,1 @@
+"""`atoll up`: its flags, its certificate, and the screen that it prints once the cloud answers."""

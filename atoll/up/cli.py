@@ -1,0 +1,132 @@
+"""``atoll up`` and ``atoll dashboard``."""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+from typing import Any
+
+import click
+
+from atoll.commands import data_option
+from atoll.errors import OperatorError
+
+
+@click.command()
+@data_option
+@click.option("--listen", metavar="HOST:PORT", help="Address of S3 and Swift.")
+@click.option(
+    "--name", metavar="HOST", help="Name by which clients reach the cloud, such as cloud.example."
+)
+@click.option("--tls", is_flag=True, help="Serve HTTPS; creates a certificate if none is set.")
+@click.option("--nodes", type=int, metavar="N", help="Nodes on this machine, for development.")
+@click.option("--devices", type=int, metavar="N", help="Devices below the data folder.")
+@click.option(
+    "--device-class",
+    multiple=True,
+    metavar="ssd|hdd",
+    help="Class of a new folder's devices; once for all, or once for each. Detected by default.",
+)
+@click.option("--replicas", type=float, metavar="N", help="Copies of each object.")
+@click.option(
+    "--policy",
+    multiple=True,
+    metavar="[NAME=]SHAPE",
+    help='Storage policy of a new folder: "3" copies, or "ec:4+2"; may be repeated.',
+)
+@click.option(
+    "--services", metavar="NAME,…", help='Services beside the store; "storage" is the store alone.'
+)
+@click.option("--workers", type=int, metavar="N", help="Worker processes; 0 is one per core.")
+@click.option(
+    "--config",
+    "config_file",
+    type=click.Path(dir_okay=False, path_type=Path),
+    help="Configuration file; by default DIR/atoll.toml, if it exists.",
+)
+@click.option(
+    "--set",
+    "assignments",
+    multiple=True,
+    metavar="SECTION.SETTING=VALUE",
+    help="Change any setting of docs/reference/config.md.",
+)
+@click.option("--save", is_flag=True, help="Write these flags into the configuration file.")
+@click.option("--detach", "detached", is_flag=True, help="Return when the cloud is up.")
+@click.option("--registry", default="atoll.registry", hidden=True)
+def up(
+    data: Path,
+    config_file: Path | None,
+    assignments: tuple[str, ...],
+    save: bool,
+    detached: bool,
+    registry: str,
+    **options: Any,
+) -> None:
+    """Start a cloud and supervise it. A new data folder is created first.
+
+    With --detach on a running cloud, it prints the start screen again, and refuses flags that
+    differ from the cloud's. Exits with 1 if the cloud does not come up, or an address does not
+    answer.
+    """
+    from atoll.config import load_config
+    from atoll.data_folder import DataFolder
+    from atoll.registry import load_registry
+    from atoll.supervisor.nodes import resolve_nodes
+    from atoll.up.flags import parse_assignment, with_absolute_paths
+    from atoll.up.request import StartRequest
+    from atoll.up.start import start
+    from atoll.world import real_world
+
+    folder = DataFolder(data.absolute())
+    by_flag = {"--set": dict(map(parse_assignment, assignments)), **_settings_by_flag(options)}
+    config = load_config(
+        config_file or (folder.config_file if folder.config_file.exists() else None),
+        sections=load_registry(registry).CONFIG_SECTIONS,
+        flags=by_flag,
+    )
+    flags = {name: value for settings in by_flag.values() for name, value in settings.items()}
+    request = StartRequest(
+        folder=folder,
+        config=resolve_nodes(config, folder),
+        flags=with_absolute_paths(flags, config),
+        config_file=config_file,
+        saves=save,
+        registry=registry,
+    )
+    sys.exit(start(request, real_world(), detached=detached))
+
+
+def _settings_by_flag(options: dict[str, Any]) -> dict[str, dict[str, object]]:
+    """Return the setting and value of each flag that was given."""
+    from atoll.up.flags import FLAGS
+
+    by_flag: dict[str, dict[str, object]] = {}
+    for setting, flag in FLAGS.items():
+        value = options[flag.removeprefix("--").replace("-", "_")]
+        if value is None or value is False or value == ():
+            continue
+        if flag == "--services":
+            value = value and value.split(",")
+        by_flag[flag] = {setting: list(value) if isinstance(value, tuple) else value}
+    return by_flag
+
+
+@click.command()
+@data_option
+def dashboard(data: Path) -> None:
+    """Print a link that signs in to the dashboard as admin. It works once, within 10 minutes."""
+    from functools import partial
+
+    from atoll.data_folder import DataFolder
+    from atoll.registry import REGISTRY_MODULE
+    from atoll.supervisor.answer import ask_running
+    from atoll.up.screen import dashboard_of, fetch_screen, sign_in_link
+    from atoll.world import real_world
+
+    folder, world = DataFolder(data.absolute()), real_world()
+    screen = ask_running(folder, partial(fetch_screen, world, folder, REGISTRY_MODULE))
+    line = dashboard_of(screen)
+    if line is None:
+        raise OperatorError(f"the cloud in {folder.root} runs without a dashboard; see --services")
+    click.echo(sign_in_link(world, folder, line))

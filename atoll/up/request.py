@@ -1,0 +1,138 @@
+"""What `atoll up` was asked for, and the checks of it that come before anything changes."""
+
+from __future__ import annotations
+
+import shlex
+from dataclasses import dataclass
+from ipaddress import ip_address
+from pathlib import Path
+
+from atoll.config import Config, ServerSettings, load_config
+from atoll.data_folder import DataFolder
+from atoll.errors import OperatorError
+from atoll.registry import LAYOUT_CONFLICTS, load, load_registry
+from atoll.up.flags import LAYOUT, Settings, as_flags, differences, edited_file
+from atoll.up.last_start import read_last_start
+from atoll.up.shell import Shell
+from atoll.world import World
+from atoll.world.own_address import resolve
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StartRequest:
+    """The arguments of `atoll up`.
+
+    Attributes:
+        config: the file's settings, changed by the flags.
+        flags: the settings that flags gave.
+        config_file: the value of `--config`, if it was given.
+        saves: whether the flags are to be written into the configuration file.
+        registry: the module that names roles and bootstraps.
+    """
+
+    folder: DataFolder
+    config: Config
+    flags: Settings
+    config_file: Path | None = None
+    saves: bool = False
+    registry: str
+
+    @property
+    def file(self) -> Path:
+        """The configuration file; it may not exist yet."""
+        return self.config_file or self.folder.config_file
+
+
+def check_start(request: StartRequest, world: World) -> list[str]:
+    """Check a request for a cloud that is not running; return notes for the start screen.
+
+    Raises:
+        OperatorError: it cannot be carried out.
+    """
+    config, notes = request.config, []
+    if "server.name" in request.flags:  # not for the file: an outage of DNS must not stop a boot
+        _check_name(config[ServerSettings])
+    if config[ServerSettings].tls_certificate is not None:
+        from atoll.up.certificate import check_certificate
+
+        notes += check_certificate(config)
+    if request.saves:
+        edited_file(request.file, request.flags)
+    if dropped := read_last_start(request.folder).dropped_by(config):
+        plain = " It serves plain HTTP." if any(".tls" in name for name in dropped) else ""
+        command = _restart(request, {**dropped, **request.flags}, request.config_file, saves=True)
+        notes.append(f"This start lacks the last start's {as_flags(dropped)}.{plain} To keep that:")
+        notes.append(f"  {command}")
+    return notes + _layout_conflicts(request, request.flags, world)
+
+
+def _check_name(server: ServerSettings) -> None:
+    """Check that the name leads to an address on which the cloud could listen."""
+    if not server.name:
+        return
+    addresses = resolve(server.name)
+    if not addresses:
+        raise OperatorError(
+            f"--name {server.name}: this machine cannot resolve the name; add it to DNS, or to "
+            f"/etc/hosts with the line: 127.0.0.1 {server.name}"
+        )
+    host, _, port = server.listen.rpartition(":")
+    own = resolve(host.strip("[]"))
+    if own and all(ip_address(one).is_loopback for one in own) and not set(own) & set(addresses):
+        raise OperatorError(
+            f"--name {server.name} leads to {addresses[0]}, but the cloud would listen only on "
+            f"{host}; add --listen 0.0.0.0:{port}"
+        )
+
+
+def check_running(request: StartRequest, running: Config | None, world: World) -> list[str]:
+    """Check that a running cloud is what the flags ask for; return notes for the start screen.
+
+    Args:
+        running: its settings; None if it does not report them.
+
+    Raises:
+        OperatorError: it is not. The message has the command that applies the flags.
+    """
+    if running is None:
+        return ["The cloud runs an earlier version. Flags apply only after a restart."]
+    in_file = [name for name in request.config.explicit() if name not in request.flags]
+    explicit = [*request.flags, *(in_file if request.config_file else ())]
+    differing = differences(explicit, request.config, running)
+    values = request.config.explicit()
+    layout = {name: values[name] for name in differing if name in LAYOUT}
+    if conflicts := _layout_conflicts(request, layout, world):
+        raise OperatorError(conflicts[0])
+    last = read_last_start(request.folder)
+    if changed := {name: values[name] for name in differing if name not in LAYOUT}:
+        if last.is_service:
+            remedy = f"set it in {request.file}, and run: systemctl restart atoll"
+        else:
+            file = request.config_file or (Path(last.config_file) if last.config_file else None)
+            kept = {name: value for name, value in last.flags.items() if name not in changed}
+            command = _restart(request, kept | dict(request.flags), file, saves=request.saves)
+            remedy = f"restart it with: {command}"
+        raise OperatorError(f"the running cloud was started without {as_flags(changed)}; {remedy}")
+    pending = [name for name in in_file if name not in LAYOUT and name not in last.flags]
+    if edited := differences(pending, request.config, running):
+        return [f"{request.file} has changed; a restart applies {', '.join(edited)}."]
+    return []
+
+
+def _layout_conflicts(request: StartRequest, settings: Settings, world: World) -> list[str]:
+    """Return why the settings that shape a new folder do not describe the existing one."""
+    layout = {name: value for name, value in settings.items() if name in LAYOUT}
+    if not layout:
+        return []
+    sections = load_registry(request.registry).CONFIG_SECTIONS
+    config = load_config(sections=sections, flags={"flags": layout})
+    return list(load(LAYOUT_CONFLICTS)(config, request.folder.root, world))
+
+
+def _restart(request: StartRequest, flags: Settings, file: Path | None, *, saves: bool) -> str:
+    """Return the command that restarts the cloud with these flags; guests keep running."""
+    words = [as_flags(flags), f"--config {shlex.quote(str(file))}" * bool(file), "--save" * saves]
+    start = Shell.of(request.folder.root).fill(
+        "{atoll} down{data} --keep-guests && {atoll} up{data} --detach"
+    )
+    return " ".join(filter(None, (start, *words)))

@@ -1,0 +1,62 @@
+"""Single-use codes that sign in the first administrator. Whoever owns the data folder creates them.
+
+A code is an empty file whose name holds the code's hash and its expiry. So neither the folder nor a
+backup of it reveals a code, and a code that root created needs no change of owner.
+"""
+
+from __future__ import annotations
+
+from hashlib import sha256
+from pathlib import Path
+from typing import Final
+
+from atoll.world import World, wall_s
+from identity.roster.folder import IdentityFolder
+
+LIFETIME_S: Final = 600
+CODE_SIZE_BYTES: Final = 16
+
+
+class SignInCodes:
+    """The codes of one data folder. Only the control process redeems them."""
+
+    def __init__(self, data: Path, world: World) -> None:
+        self._folder = IdentityFolder(data).sign_in_codes
+        self._world = world
+
+    def create(self) -> str:
+        """Return a new code, and delete the expired ones.
+
+        Raises:
+            DiskError: it cannot be recorded.
+        """
+        disk, now_s = self._world.disk, int(wall_s(self._world.clock))
+        disk.make_folder(self._folder)
+        for name in disk.entries(self._folder):
+            if not self._is_current(name):
+                disk.unlink(self._folder / name)
+        code = self._world.random.randbytes(CODE_SIZE_BYTES).hex()
+        disk.replace(self._folder / f"{_digest(code)}-{now_s + LIFETIME_S}", b"")
+        return code
+
+    def redeem(self, code: str) -> bool:
+        """Return whether a code is valid. If so, it never is again, not even after a crash.
+
+        It does not await anything, so of two concurrent requests only one finds the file.
+        """
+        disk, prefix = self._world.disk, f"{_digest(code)}-"
+        name = next((one for one in disk.entries(self._folder) if one.startswith(prefix)), None)
+        if name is None:
+            return False
+        disk.unlink(self._folder / name)
+        disk.sync_folder(self._folder)
+        return self._is_current(name)
+
+    def _is_current(self, name: str) -> bool:
+        """Return whether a file's code has not expired; setting the clock back adds no time."""
+        expiry = name.partition("-")[2]
+        return expiry.isdecimal() and 0 < int(expiry) - wall_s(self._world.clock) <= LIFETIME_S
+
+
+def _digest(code: str) -> str:
+    return sha256(code.encode(errors="replace")).hexdigest()
