@@ -3,15 +3,21 @@
 from __future__ import annotations
 
 import sys
+from typing import TYPE_CHECKING
 
 import click
 
 from atoll import __version__
 from atoll.errors import explain
-from atoll.registry import COMMANDS, load
+from atoll.registry import COMMANDS, TASKS, load
+
+if TYPE_CHECKING:
+    from click.shell_completion import CompletionItem
 
 EXIT_REFUSED = 2
 EXIT_INTERRUPTED = 130
+SYNONYMS = {"start": "up", "stop": "down", "login": "dashboard", "list": "ls", "delete": "rm"}
+"""Words that other tools use, and the command that is suggested for them."""
 
 
 class LazyGroup(click.Group):
@@ -28,16 +34,51 @@ class LazyGroup(click.Group):
         command: click.Command = load(COMMANDS[cmd_name][0])
         return command
 
+    def resolve_command(
+        self, ctx: click.Context, args: list[str]
+    ) -> tuple[str | None, click.Command | None, list[str]]:
+        """Find a command; for an unknown one, suggest what may have been meant."""
+        name = args[0]
+        if name not in COMMANDS and not name.startswith("-") and not ctx.resilient_parsing:
+            from difflib import get_close_matches
+
+            near = get_close_matches(name.lower(), [*COMMANDS, *SYNONYMS], n=1)
+            meant = SYNONYMS.get(near[0], near[0]) if near else None
+            hint = f"Did you mean {meant!r}?" if meant else "See atoll --help."
+            ctx.fail(f"No such command {name!r}. {hint}")
+        return super().resolve_command(ctx, args)
+
+    def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
+        """Complete the name of a command without importing any of them."""
+        from click.shell_completion import CompletionItem
+
+        names = [name for name in COMMANDS if name.startswith(incomplete)]
+        items = [CompletionItem(name, help=COMMANDS[name][1]) for name in names]
+        return items + click.Command.shell_complete(self, ctx, incomplete)
+
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """Write the list of commands without importing any of them."""
-        with formatter.section("Commands"):
-            formatter.write_dl([(name, summary) for name, (_, summary) in COMMANDS.items()])
+        """Write the commands by task, without importing any of them."""
+        width = max(map(len, COMMANDS))
+        for task, names in commands_by_task().items():
+            with formatter.section(task):
+                formatter.write_dl([(name.ljust(width), COMMANDS[name][1]) for name in names])
 
 
-@click.group(cls=LazyGroup, context_settings={"help_option_names": ["-h", "--help"]})
+def commands_by_task() -> dict[str, list[str]]:
+    """Return the names of all commands, under the headings of the help."""
+    tasks = {task: [one for one in names if one in COMMANDS] for task, names in TASKS.items()}
+    listed = {name for names in tasks.values() for name in names}
+    tasks["Other commands"] = [name for name in COMMANDS if name not in listed]
+    return {task: names for task, names in tasks.items() if names}
+
+
+@click.group(
+    cls=LazyGroup,
+    context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
+)
 @click.version_option(__version__, message="atoll %(version)s")
 def cli() -> None:
-    """A cloud in one package: an object store with S3 and Swift front doors."""
+    """A cloud in one package: objects, volumes, networks and servers. Begin with: atoll up."""
 
 
 def main() -> None:
@@ -47,6 +88,9 @@ def main() -> None:
     """
     try:
         sys.exit(cli.main(standalone_mode=False))
+    except click.exceptions.NoArgsIsHelpError as error:
+        error.show()
+        sys.exit(EXIT_REFUSED)
     except click.ClickException as error:
         _fail(error.format_message())
     except click.Abort:

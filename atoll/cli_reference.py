@@ -19,7 +19,8 @@ _INTRODUCTION = """\
 The `--help` of every command. `make docs` generates this page; do not edit it.
 
 In a checkout, the program is `.venv/bin/atoll`. A command that is refused prints one line and exits
-with status 2.
+with status 2. Flags follow the full command: every command that works on a cloud takes `--data`,
+and every listing takes `--json`. [`atoll completion`](#atoll-completion) sets up shell completion.
 
 | command | purpose |
 | --- | --- |

@@ -1,4 +1,4 @@
-"""The options that commands share, and the commands down, reload and version."""
+"""The options that commands share, and the commands that need no other layer."""
 
 from __future__ import annotations
 
@@ -73,6 +73,22 @@ def reload(data: Path) -> None:
     if answer["failures"]:
         raise OperatorError("; ".join(answer["failures"]))
     click.echo("reloaded")
+
+
+@click.command()
+@click.argument("shell", type=click.Choice(["bash", "zsh", "fish"]))
+@click.pass_context
+def completion(context: click.Context, shell: str) -> None:
+    """Print the script that completes commands and flags. To enable it:
+
+    \b
+    bash, in ~/.bashrc:  eval "$(atoll completion bash)"
+    zsh, in ~/.zshrc:    eval "$(atoll completion zsh)"
+    fish, once:          atoll completion fish > ~/.config/fish/completions/atoll.fish
+    """  # noqa: D415 - the text goes on
+    from click.shell_completion import shell_complete
+
+    shell_complete(context.find_root().command, {}, "atoll", "_ATOLL_COMPLETE", f"{shell}_source")
 
 
 @click.command()

@@ -6,10 +6,11 @@ take, and the processes of a cloud never need it.
 
 from __future__ import annotations
 
+import json
 import sys
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 
 import click
 
@@ -17,6 +18,7 @@ if TYPE_CHECKING:
     from rich.progress import Progress as Display
     from rich.progress import TaskID
 
+T = TypeVar("T")
 _UNLIMITED_WIDTH = 100_000
 
 
@@ -52,6 +54,28 @@ def print_table(
     click.secho(first, bold=True)
     for line in rest:
         click.echo(line)
+
+
+def print_json(value: object) -> None:
+    """Print the result of a command that was given `--json`."""
+    click.echo(json.dumps(value, indent=2, default=str))
+
+
+def print_listing(views: Sequence[T], line: Callable[[T], str], *, as_json: bool) -> None:
+    """Print a listing without a header: one line for each item, or all of them as JSON."""
+    if as_json:
+        print_json(views)
+        return
+    for view in views:
+        click.echo(printable(line(view)))
+
+
+def format_size(size_bytes: float) -> str:
+    """Return a size with a binary unit, such as "1.5 GiB"."""
+    for power, unit in ((50, "PiB"), (40, "TiB"), (30, "GiB"), (20, "MiB")):
+        if size_bytes >= 2**power:
+            return f"{size_bytes / 2**power:.1f} {unit}"
+    return f"{size_bytes / 2**10:.0f} KiB"
 
 
 def printable(text: str) -> str:
@@ -91,7 +115,8 @@ def progress(
     """Show progress on standard error while the block runs, and erase it afterwards.
 
     Nothing is shown unless standard error is a terminal. A thread redraws the display, so do not
-    fork within the block. Print results after the block, not within it.
+    fork within the block. Lines that are printed within it appear above the display. It can also
+    decorate a command.
 
     Args:
         text: what is being done, such as "Downloading debian-13".
@@ -117,7 +142,7 @@ def progress(
         parts.TimeElapsedColumn(),
         console=Console(stderr=True),
         transient=True,
-        redirect_stdout=False,
+        redirect_stdout=sys.stdout.isatty(),
         refresh_per_second=5,
     )
     with display:

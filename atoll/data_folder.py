@@ -75,6 +75,11 @@ class DataFolder:
         return parent if self.root.name.startswith("node-") and parent.nodes.exists() else self
 
     @property
+    def credentials(self) -> Path:
+        """Shell variables for clients."""
+        return self.root / "credentials.env"
+
+    @property
     def last_start(self) -> Path:
         """The record of the flags with which the cloud was last started."""
         return self.root / "last-start.json"

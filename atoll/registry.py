@@ -175,8 +175,8 @@ COMMANDS: Mapping[str, tuple[str, str]] = MappingProxyType(
             "Reread users, keys and rules, and reopen the log files.",
         ),
         "status": (
-            "storage.fleet.status_cli:status",
-            "Show all nodes, and the processes of one.",
+            "storage.status_cli:status",
+            "Show the verdict, capacity, nodes, guests and addresses.",
         ),
         "logs": ("atoll.logs.cli:logs", "Show or follow the log of all processes of this node."),
         "health": ("storage.health_cli:health", "Print one verdict on the cluster, with reasons."),
@@ -235,10 +235,25 @@ COMMANDS: Mapping[str, tuple[str, str]] = MappingProxyType(
             "storage.volume.cli:volume_group",
             "Make disks for virtual machines, and serve them by NBD.",
         ),
+        "completion": ("atoll.commands:completion", "Print the script for completion in a shell."),
         "version": ("atoll.commands:version", "Show the version."),
     }
 )
 """Command of the CLI → (click command, its line in `atoll --help`)."""
+
+TASKS: Mapping[str, Sequence[str]] = MappingProxyType(
+    {
+        "Run a cloud": ("up", "down", "reload", "dashboard"),
+        "Use servers": ("launch", "ssh", "console", "ls", "rm", "image", "reach"),
+        "Store data": ("key", "import", "volume", "container", "policy"),
+        "See what happens": ("status", "health", "logs", "durability", "fsck", "meter"),
+        "Operate a cluster": (
+            *("cluster", "node", "device", "keeper"),
+            *("compute", "net", "identity", "control"),
+        ),
+    }
+)
+"""Heading in `atoll --help` → its commands. The rest are listed last."""
 
 METRIC_TABLES: Sequence[str] = ("atoll.metrics.table:METRICS", "storage.metrics:METRICS")
 """Tables of `atoll.metrics.Metric`, all shown in docs/reference/metrics.md."""

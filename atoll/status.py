@@ -2,44 +2,63 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any
 
+WIDTH = 100
 DUTIES = "duties"
 """Key in a role's status: the duties under way or told to pause, by name."""
 NOTES = "notes"
 """Key in a role's status: sentences about this machine's limits, for the start screen."""
 
 
-def status_lines(answer: Mapping[str, Any]) -> list[str]:
-    """Return what `atoll status` prints.
-
-    Args:
-        answer: the supervisor's answer.
-    """
+def state_text(answer: Mapping[str, Any]) -> str:
+    """Return in a few words what a supervisor is doing, given its answer."""
     state = "stopping" if answer["is_stopping"] else "up" if answer["is_up"] else "starting"
-    uptime = _duration(answer["uptime_s"])
-    lines = [f"{state} for {uptime} at {answer['listen']}, data in {answer['data']}"]
-    rows = [("NAME", "PHASE", "PID", "SINCE", "DEATHS", "STATUS")]
-    for role in answer["roles"]:
-        facts = [f"{name}={value}" for name, value in role["status"].items() if name != DUTIES]
-        if role["reason"]:
-            facts.append(role["reason"])
-        rows.append(
+    return f"{state} for {_duration(answer['uptime_s'])}, data in {answer['data']}"
+
+
+def process_lines(answer: Mapping[str, Any]) -> list[str]:
+    """Return a table of a supervisor's processes, and then what each one reports."""
+    from textwrap import wrap
+
+    from atoll.console import table_lines
+
+    roles = answer["roles"]
+    lines = table_lines(
+        ("NAME", "PHASE", "PID", "SINCE", "DEATHS", "REASON"),
+        [
             (
-                role["name"],
-                role["phase"],
-                str(role["pid"] or "-"),
-                _duration(role["since_s"]),
-                str(role["deaths"]),
-                " ".join(facts),
+                one["name"],
+                one["phase"],
+                one["pid"],
+                _duration(one["since_s"]),
+                one["deaths"],
+                one["reason"],
             )
-        )
-    widths = [max(len(row[column]) for row in rows) for column in range(len(rows[0]))]
-    for row in rows:
-        cells = [cell.ljust(width) for cell, width in zip(row, widths, strict=True)]
-        lines.append("  ".join(cells).rstrip())
+            for one in roles
+        ],
+    )
+    lines.append("")
+    for role in roles:
+        status = {key: value for key, value in role["status"].items() if key not in (DUTIES, NOTES)}
+        if facts := " ".join(_flatten(status)):
+            lines += wrap(f"{role['name']}: {facts}", WIDTH, subsequent_indent="    ")
     return lines
+
+
+def _flatten(facts: Mapping[str, Any], prefix: str = "") -> Iterator[str]:
+    """Yield "name=value" for each value, with dotted names for nested ones."""
+    for name, value in facts.items():
+        if isinstance(value, list) and any(isinstance(one, Mapping | list) for one in value):
+            value = dict(enumerate(value))
+        if isinstance(value, Mapping):
+            yield from _flatten(value, f"{prefix}{name}.")
+        elif isinstance(value, bool):
+            yield f"{prefix}{name}={'yes' if value else 'no'}"
+        elif value not in ([], "", None):
+            text = ",".join(map(str, value)) if isinstance(value, list) else value
+            yield f"{prefix}{name}={text}"
 
 
 def progress_text(facts: Mapping[str, Any]) -> str:

@@ -6,13 +6,14 @@ start.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
 
-from atoll.commands import data_option
+from atoll.commands import data_option, json_option
+from atoll.console import print_listing
 from atoll.errors import OperatorError
 
 if TYPE_CHECKING:  # imported when a command runs, so that `atoll --help` answers at once
@@ -55,12 +56,12 @@ def user() -> None:
 
 @user.command("list")
 @data_option
-def list_users(data: Path) -> None:
+@json_option
+def list_users(data: Path, as_json: bool) -> None:
     """List the users."""
     from identity.service.operators import users_of_default_domain
 
-    for one in _run(data, users_of_default_domain):
-        click.echo(f"{one['id']}  {one['name']}{'' if one['enabled'] else '  (disabled)'}")
+    _print_named(_run(data, users_of_default_domain), as_json)
 
 
 @user.command("create")
@@ -96,12 +97,12 @@ def project() -> None:
 
 @project.command("list")
 @data_option
-def list_projects(data: Path) -> None:
+@json_option
+def list_projects(data: Path, as_json: bool) -> None:
     """List the projects."""
     from identity.service.operators import projects_of_default_domain
 
-    for one in _run(data, projects_of_default_domain):
-        click.echo(f"{one['id']}  {one['name']}{'' if one['enabled'] else '  (disabled)'}")
+    _print_named(_run(data, projects_of_default_domain), as_json)
 
 
 @project.command("create")
@@ -112,6 +113,14 @@ def create_project(data: Path, name: str) -> None:
     from identity.service.operators import create_project as create
 
     click.echo(_run(data, create, name))
+
+
+def _print_named(rows: Iterable[Mapping[str, Any]], as_json: bool) -> None:
+    print_listing(
+        [{name: row[name] for name in ("id", "name", "enabled")} for row in rows],
+        lambda one: f"{one['id']}  {one['name']}{'' if one['enabled'] else '  (disabled)'}",
+        as_json=as_json,
+    )
 
 
 def _first_passwords(data: Path) -> Any:

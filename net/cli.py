@@ -132,10 +132,10 @@ def _table(rows: list[dict[str, Any]]) -> str:
 
 def _cloud(data: Path) -> str:
     from atoll.cluster import read_cluster
-    from atoll.errors import OperatorError
+    from atoll.errors import NotRunningError
     from atoll.world import real_world
 
     cluster = read_cluster(real_world().disk, data)
     if cluster is None:
-        raise OperatorError(f"{data}: there is no cloud yet; start it first: atoll up")
+        raise NotRunningError(data)
     return cluster.cluster_id

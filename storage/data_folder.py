@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from pathlib import Path
 
+from atoll.data_folder import DataFolder
+
 
 @dataclass(frozen=True, slots=True)
 class StorageFolder:
@@ -54,7 +56,7 @@ class StorageFolder:
     @property
     def credentials(self) -> Path:
         """Shell variables for clients."""
-        return self.root / "credentials.env"
+        return DataFolder(self.root).credentials
 
     @property
     def access_logs(self) -> Path:

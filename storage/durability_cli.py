@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING
 
 import click
 
-from atoll.commands import data_option
+from atoll.commands import data_option, json_option
+from atoll.console import Progress, print_listing, progress
 from atoll.errors import OperatorError
 from atoll.world import World, wall_s
 
@@ -22,12 +23,11 @@ EXIT_SHORT = 1
 EXIT_LOST = 3
 PAUSE_S = 0.3
 REPORT_DEADLINE_S = 10.0
-_json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 
 
 @click.command()
 @data_option
-@_json_option
+@json_option
 def durability(data: Path, as_json: bool) -> None:
     """Show how many failures the data survives, and which partitions lack copies.
 
@@ -52,7 +52,7 @@ def durability(data: Path, as_json: bool) -> None:
 
 @click.command()
 @data_option
-@_json_option
+@json_option
 @click.option(
     "--no-payloads", is_flag=True, help="Check that payloads exist, without reading them."
 )
@@ -78,7 +78,7 @@ def fsck(data: Path, as_json: bool, no_payloads: bool, read_only: bool) -> None:
     def pause() -> None:
         trio.from_thread.run(trio.sleep, PAUSE_S)
 
-    async def count(opened: Opened) -> Findings:
+    async def count(opened: Opened, bar: Progress) -> Findings:
         async with reach_others(world, opened) as others:
             counter = Fsck(
                 opened.placement,
@@ -86,6 +86,7 @@ def fsck(data: Path, as_json: bool, no_payloads: bool, read_only: bool) -> None:
                 reads_payloads=not no_payloads,
                 others={number: Elsewhere(replica) for number, replica in others.items()},
                 pause=pause if opened.is_running else lambda: None,
+                on_progress=lambda ring, done: bar.update(f"Checking {ring}", done=done, total=1),
             )
             findings = await world.threads.run(counter.run)
             await _count_open(world, data, opened, findings.stock, reads_blocks=not no_payloads)
@@ -96,7 +97,8 @@ def fsck(data: Path, as_json: bool, no_payloads: bool, read_only: bool) -> None:
         return findings
 
     with open_below(world, data.absolute()) as opened:
-        findings = trio.run(count, opened)
+        with progress("Checking") as bar:
+            findings = trio.run(count, opened, bar)
         damaged = sum(map(len, findings.damages.values()))
         facts = {"payload_bytes": findings.payload_bytes, "damaged": damaged}
         findings.stock.silent |= opened.reasons.keys()
@@ -188,13 +190,20 @@ def keeper_group() -> None:
 
 @keeper_group.command("list")
 @data_option
-def list_duties(data: Path) -> None:
+@json_option
+def list_duties(data: Path, as_json: bool) -> None:
     """List the duties, what each is for, and which are paused."""
     from storage.duties.duty import DUTIES
 
-    for name, purpose in DUTIES.items():
-        state = "paused" if name in _read_paused(data) else ""
-        click.echo(f"{name:<15}{state:<8}{purpose}")
+    paused = _read_paused(data)
+    print_listing(
+        [
+            {"name": name, "paused": name in paused, "purpose": text}
+            for name, text in DUTIES.items()
+        ],
+        lambda one: f"{one['name']:<15}{'paused' if one['paused'] else '':<8}{one['purpose']}",
+        as_json=as_json,
+    )
 
 
 @keeper_group.command()

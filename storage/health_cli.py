@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import json
 import sys
+from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
 from atoll.commands import data_option
-from atoll.errors import OperatorError
+from atoll.errors import NotRunningError, OperatorError
 from atoll.world import World
 
 if TYPE_CHECKING:  # imported when the command runs, so that `atoll --help` is fast
@@ -37,7 +38,7 @@ def health(data: Path, as_json: bool) -> None:
 
     world = real_world()
     keep_quiet(world)
-    reasons = sorted(trio.run(_examine, world, data.absolute()), key=lambda one: -one.severity)
+    reasons = sorted(trio.run(examine, world, data.absolute()), key=lambda one: -one.severity)
     worst = verdict(reasons)
     if as_json:
         listed = [{**one._asdict(), "severity": one.severity.name.lower()} for one in reasons]
@@ -49,8 +50,12 @@ def health(data: Path, as_json: bool) -> None:
     sys.exit(worst.value)
 
 
-async def _examine(world: World, data: Path) -> list[Reason]:
-    """Return all findings. A cluster that cannot be examined is a finding too."""
+async def examine(world: World, data: Path, fleet: Mapping[str, Any] | None = None) -> list[Reason]:
+    """Return all findings. A cluster that cannot be examined is a finding too.
+
+    Args:
+        fleet: the state of all nodes, if the caller has asked them already.
+    """
     import trio
 
     from atoll.data_folder import DataFolder
@@ -67,14 +72,14 @@ async def _examine(world: World, data: Path) -> list[Reason]:
         try:
             roles = (await ask(world.network, DataFolder(data).socket, "status"))["roles"]
         except ConnectionError:
-            return [health.critical("not_running", f"no cloud runs on {data}")]
+            return [health.critical("not_running", NotRunningError.describe(data))]
         reasons += health.check_services(roles)
         try:
             root = find_node(data).root
             if root != data:  # several nodes in one folder: their supervisor is not in the fleet
                 reasons += health.check_processes(roles)
             config = read_config(root)
-            fleet = await look_at_fleet(world, root, config)
+            fleet = fleet or await look_at_fleet(world, root, config)
             reasons += health.check_fleet(fleet, config[StorageSettings].clock_drift_ms_max / 1000)
             with open_below(world, data) as opened:
                 reasons += health.check_copies(await read_stock(world, data, opened))

@@ -8,6 +8,7 @@ from pathlib import Path
 import click
 
 from atoll.commands import data_option
+from atoll.console import progress
 from storage.fleet.device_cli import device_group
 
 __all__ = ["device_group"]
@@ -18,6 +19,7 @@ EXIT_SALVAGED = 3
 @device_group.command()
 @data_option
 @click.argument("device", type=click.IntRange(min=0))
+@progress("Salvaging the device")
 def salvage(data: Path, device: int) -> None:
     """Recover what is intact on a damaged DEVICE, and list what is lost.
 

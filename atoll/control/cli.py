@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING
 
 import click
 
-from atoll.commands import data_option
+from atoll.commands import data_option, json_option
+from atoll.console import print_listing, progress
 
 if TYPE_CHECKING:  # imported when a command runs, so that `atoll --help` answers at once
     from atoll.control.backups.restore import Site
@@ -24,14 +25,17 @@ def control_group() -> None:
 
 @control_group.command()
 @data_option
-def copies(data: Path) -> None:
+@json_option
+def copies(data: Path, as_json: bool) -> None:
     """List the copies in the store, newest first."""
     from atoll.control.backups.repository import time_of
 
     async def show(site: Site) -> None:
+        views = []
         for name in sorted(await site.repository().names(), key=time_of, reverse=True):
             made = datetime.fromtimestamp(time_of(name) // 1000, UTC)
-            click.echo(f"{made.strftime(TIME)}  epoch {int(name.partition('-')[0])}")
+            views.append({"time": made.strftime(TIME), "epoch": int(name.partition("-")[0])})
+        print_listing(views, "{time}  epoch {epoch}".format_map, as_json=as_json)
 
     _run(data, show)
 
@@ -43,6 +47,7 @@ def copies(data: Path) -> None:
     type=click.DateTime([TIME, "%Y-%m-%dT%H:%M:%S", "%Y-%m-%dT%H:%M", "%Y-%m-%d"]),
     help="Restore the newest copy from this time (UTC) or earlier.",
 )
+@progress("Restoring the tables")
 def restore(data: Path, at: datetime | None) -> None:
     """Restore the newest copy of the tables on the node in DIR, which then serves them.
 
@@ -96,13 +101,16 @@ def _run(data: Path, command: Callable[[Site], Awaitable[None]]) -> None:
     from atoll.config import LogSettings, load_config
     from atoll.control.backups.restore import Site
     from atoll.data_folder import DataFolder
-    from atoll.errors import OperatorError
+    from atoll.errors import NotRunningError, OperatorError
     from atoll.failures import Failure
     from atoll.object_store import StoreDeclaration
     from atoll.registry import STORE, load
+    from atoll.supervisor.lock import holder
     from atoll.world import real_world
 
     world, folder = real_world(), DataFolder(data.absolute())
+    if holder(folder.lock) is None:
+        raise NotRunningError(folder.root)
     log.configure(LogSettings(level="error", format="text"), "atoll", world.clock)
     config = load_config(folder.config_file if folder.config_file.exists() else None)
     declared: StoreDeclaration = load(STORE)

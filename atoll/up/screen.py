@@ -15,7 +15,7 @@ from atoll.http.client import HttpClient, HttpFailedError
 from atoll.registry import SIGN_IN_LINK, load, load_registry
 from atoll.roles import ScreenLine
 from atoll.status import NOTES
-from atoll.supervisor.answer import ask
+from atoll.supervisor.answer import Answer, ask
 from atoll.up.shell import Shell
 from atoll.world import DiskError, World
 
@@ -50,8 +50,12 @@ async def fetch_screen(world: World, folder: DataFolder, registry: str) -> Scree
         config = Config(answer["settings"], where="the running cloud", sections=sections)
     except KeyError:
         config = None
-    lines = [one if isinstance(one, str) else ScreenLine(*one) for one in answer["screen"]]
-    return Screen(lines, answer.get("notes", ()), config)
+    return Screen(parse_lines(answer), answer.get("notes", ()), config)
+
+
+def parse_lines(answer: Answer) -> list[ScreenLine | str]:
+    """Return the lines in a supervisor's answer to the question "screen"."""
+    return [one if isinstance(one, str) else ScreenLine(*one) for one in answer["screen"]]
 
 
 async def role_notes(world: World, folder: DataFolder) -> list[str]:

@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from atoll.commands import data_option
+from atoll.commands import data_option, json_option
+from atoll.console import print_json, print_table, progress
 
 if TYPE_CHECKING:  # imported when a command runs, so that `atoll --help` answers at once
     from compute.cli.drain import Operator
@@ -23,41 +24,64 @@ def compute_group() -> None:
 
 @compute_group.command()
 @data_option
-def hosts(data: Path) -> None:
+@json_option
+def hosts(data: Path, as_json: bool) -> None:
     """List the hosts with their used and total capacity."""
+    if as_json:
+        print_json(_hosts(_operator(data)))
+        return
     rows = [
         (one["host"], one["zone"], one["state"], one["status"], *_capacity([one]))
         for one in _hosts(_operator(data))
     ]
-    _print(("host", "zone", "state", "status", *_CAPACITY), rows)
+    print_table(("host", "zone", "state", "status", *_CAPACITY), rows)
 
 
 @compute_group.command()
 @data_option
-def cells(data: Path) -> None:
+@json_option
+def cells(data: Path, as_json: bool) -> None:
     """List placement cells (hosts with the same zone and aggregates) and their capacity."""
     operator = _operator(data)
     members = {
         one["name"]: set(one["hosts"]) for one in operator.listing("os-aggregates", "aggregates")
     }
-    by_cell: dict[tuple[str, str], list[Any]] = {}
+    by_cell: dict[tuple[str, tuple[str, ...]], list[Any]] = {}
     for host in _hosts(operator):
-        names = ", ".join(name for name in sorted(members) if host["host"] in members[name])
-        by_cell.setdefault((host["zone"], names or "-"), []).append(host)
-    rows = []
-    for cell, cell_hosts in sorted(by_cell.items()):
+        names = tuple(name for name in sorted(members) if host["host"] in members[name])
+        by_cell.setdefault((host["zone"], names), []).append(host)
+    rows, views = [], []
+    for (zone, names), cell_hosts in sorted(by_cell.items()):
         usable = [one for one in cell_hosts if (one["state"], one["status"]) == ("up", "enabled")]
         largest = max((one["free_ram_mb"] for one in usable), default=0)
-        rows.append((*cell, f"{len(usable)}/{len(cell_hosts)}", *_capacity(cell_hosts), largest))
-    _print(("zone", "aggregates", "usable hosts", *_CAPACITY, "largest fit, MB"), rows)
+        rows.append(
+            (
+                zone,
+                ", ".join(names) or "-",
+                f"{len(usable)}/{len(cell_hosts)}",
+                *_capacity(cell_hosts),
+                largest,
+            )
+        )
+        views.append(
+            {"zone": zone, "aggregates": names, "largest_fit_mb": largest, "hosts": cell_hosts}
+        )
+    if as_json:
+        print_json(views)
+        return
+    print_table(("zone", "aggregates", "usable hosts", *_CAPACITY, "largest fit, MB"), rows)
 
 
 @compute_group.command()
 @data_option
-def drift(data: Path) -> None:
+@json_option
+def drift(data: Path, as_json: bool) -> None:
     """List differences between the database and the hosts; exit with 1 if there are any."""
     entries = _operator(data).request("GET", "os-drift")["drift"]
-    _print_drift(entries, "no drift")
+    if as_json:
+        print_json(entries)
+    else:
+        _print_drift(entries, "no drift")
     if entries:
         raise SystemExit(1)
 
@@ -85,6 +109,7 @@ def drain(data: Path, host: str) -> None:
     drain_host(data, host)
 
 
+@progress("Moving servers")
 def drain_host(data: Path, host: str) -> None:
     """Empty a host, and print where each server went; raises OperatorError."""
     _operator(data).drain(host, click.echo)
@@ -113,12 +138,6 @@ def _capacity(rows: Sequence[Any]) -> tuple[object, ...]:
 def _print_drift(entries: Sequence[Any], otherwise: str) -> None:
     if entries:
         rows = [(one["kind"], one["host"], one["server_id"], one["detail"]) for one in entries]
-        _print(("drift", "host", "server", "detail"), rows)
+        print_table(("drift", "host", "server", "detail"), rows)
     else:
         click.echo(otherwise)
-
-
-def _print(head: Sequence[str], rows: Sequence[Sequence[object]]) -> None:
-    widths = [max(len(str(cell)) for cell in column) for column in zip(head, *rows, strict=True)]
-    for row in (head, *rows):
-        click.echo("  ".join(map(str.ljust, map(str, row), widths)).rstrip())

@@ -11,8 +11,10 @@ from urllib.parse import urlencode
 
 import trio
 
-from atoll.client.session import Session, read_credentials
-from atoll.errors import OperatorError
+from atoll.client.session import CloudError, Session, read_credentials
+from atoll.data_folder import DataFolder
+from atoll.errors import NotRunningError, OperatorError
+from atoll.supervisor.lock import holder
 from atoll.world import real_world
 from storage.data_folder import StorageFolder
 
@@ -31,12 +33,20 @@ class Operator:
             OperatorError: the credentials are missing or rejected.
         """
         path = StorageFolder(data.absolute()).credentials
+        is_running = holder(DataFolder(data).lock) is not None
         stored = read_credentials(path) if path.exists() else {}
         variables = stored if "OS_PASSWORD" in stored else os.environ
         if "OS_AUTH_URL" not in variables:
+            if not is_running:
+                raise NotRunningError(data)
             raise OperatorError(f"neither {path} nor the environment names an administrator")
         self._session = Session(real_world(), variables, timeout_s=TIMEOUT_S)
-        trio.run(self._session.log_in)
+        try:
+            trio.run(self._session.log_in)
+        except CloudError as error:
+            if variables is stored and not is_running and not error.status:
+                raise NotRunningError(data) from error
+            raise
         self._url = self._session.endpoint("compute")
 
     async def _request(self, method: str, url: str, body: object = None) -> Any:

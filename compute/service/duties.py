@@ -45,12 +45,14 @@ async def watch(compute: Compute) -> Report:
 
 
 async def take_census(compute: Compute) -> Report:
-    """Count the enabled hosts that are up and down, and the unfinished sagas."""
+    """Count the enabled hosts that are up and down, the servers, and the unfinished sagas."""
 
     def run(tx: Transaction) -> Report:
         enabled = hosts.list_hosts(tx, model.hosts.c.is_enabled)
         agents = count_agents([host["is_up"] for host in enabled])
-        return {**agents, "sagas": tx.count(model.sagas)}
+        servers = tx.count(SERVERS, deleted_at="")
+        active = tx.count(SERVERS, deleted_at="", vm_state=states.ACTIVE)
+        return {**agents, "servers": servers, "active": active, "sagas": tx.count(model.sagas)}
 
     return await compute.read(SYSTEM, run)
 

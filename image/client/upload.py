@@ -10,6 +10,7 @@ from typing import Any, Final, TypeAlias
 import trio
 
 from atoll.client.session import CloudError
+from atoll.console import Progress
 from atoll.errors import OperatorError
 from atoll.jobs.job import BROKE_OFF
 from image.client.glance import Glance
@@ -56,7 +57,9 @@ async def send_parts(
             await trio.sleep(RETRY_S * 2 ** (failures - 1))
 
 
-async def upload_file(glance: Glance, path: Path, attributes: Mapping[str, str]) -> str:
+async def upload_file(
+    glance: Glance, path: Path, attributes: Mapping[str, str], bar: Progress | None = None
+) -> str:
     """Upload a file as an image, unless it exists; return the image's id. See `send_parts`."""
     with path.open("rb") as file:
         digest = hashlib.file_digest(file, "sha256").hexdigest()
@@ -64,6 +67,8 @@ async def upload_file(glance: Glance, path: Path, attributes: Mapping[str, str])
             raise OperatorError(f"{path} is empty")
 
         async def read(start: int, stop: int) -> bytes:
+            if bar is not None:
+                bar.update(done=start)
             file.seek(start)
             return await trio.to_thread.run_sync(file.read, stop - start)
 

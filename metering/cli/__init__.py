@@ -12,8 +12,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
+from click.core import ParameterSource
 
-from atoll.commands import data_option
+from atoll.commands import data_option, json_option
+from atoll.console import print_json, progress
 from atoll.errors import OperatorError
 from atoll.spreadsheets import as_text
 
@@ -25,6 +27,7 @@ if TYPE_CHECKING:  # imported when a command runs, so that `atoll --help` is fas
 T = TypeVar("T")
 COLUMNS = ("month", "project", "project_id", "metric", "quantity", "unit", "price", "cost")
 """The columns of the CSV file."""
+_NUMBERS = ("quantity", "price", "cost")
 EXIT_CHANGED = 1
 
 
@@ -49,13 +52,22 @@ def _read_month(_: click.Context, __: click.Parameter, text: str | None) -> str 
     metavar="FILE",
     help="Write the usage to a CSV file; - means standard output.",
 )
+@json_option
 @click.pass_context
 def meter_group(
-    context: click.Context, data: Path, month: str | None, project: str | None, file: Any
+    context: click.Context,
+    data: Path,
+    month: str | None,
+    project: str | None,
+    file: Any,
+    as_json: bool,
 ) -> None:
     """Show projects' usage and costs."""
+    if as_json and (file is not None or context.invoked_subcommand):
+        raise click.UsageError("--json prints the usage; it cannot go with --csv or verify")
     if context.invoked_subcommand is not None:
-        context.obj = data
+        if context.get_parameter_source("data") is ParameterSource.COMMANDLINE:
+            context.obj = data
         return
 
     async def run(tables: Tables) -> tuple[Sequence[Cost], Mapping[str, str], str]:
@@ -67,6 +79,9 @@ def meter_group(
     if file is not None:
         _write_csv(file, costs, names)
         return
+    if as_json:
+        print_json([{**_view(cost, names), "currency": currency} for cost in costs])
+        return
     if not costs:
         click.echo("no usage recorded")
     for id_ in dict.fromkeys(cost.project_id for cost in costs):
@@ -74,6 +89,7 @@ def meter_group(
 
 
 @meter_group.command()
+@data_option
 @click.option(
     "--head",
     "known_head",
@@ -82,13 +98,14 @@ def meter_group(
     help="The head that an earlier run printed; checks that the ledger still contains it.",
 )
 @click.pass_obj
-def verify(data: Path, known_head: str) -> None:
+def verify(data_of_group: Path | None, data: Path, known_head: str) -> None:
     """Find readings that were changed, removed or inserted since they were sealed."""
 
     async def run(tables: Tables) -> tuple[Verifier, str]:
         return await tables.verify(known_head), tables.signer.public_key
 
-    verifier, key = _run(data, run)
+    with progress("Verifying the ledger"):
+        verifier, key = _run(data_of_group or data, run)
     for problem in verifier.problems:
         click.echo(problem)
     dropped = f", {verifier.dropped} more are no longer kept" if verifier.dropped else ""
@@ -105,9 +122,15 @@ def _write_csv(file: Any, costs: Sequence[Cost], names: Mapping[str, str]) -> No
     rows = csv.writer(file)
     rows.writerow(COLUMNS)
     for cost in costs:
-        texts = (cost.month, names.get(cost.project_id, ""), cost.project_id, cost.metric)
-        numbers = (_number(cost.quantity), as_text(cost.unit), _number(cost.price))
-        rows.writerow((*map(as_text, texts), *numbers, _number(cost.amount)))
+        view = _view(cost, names)
+        rows.writerow(view[name] if name in _NUMBERS else as_text(view[name]) for name in COLUMNS)
+
+
+def _view(cost: Cost, names: Mapping[str, str]) -> dict[str, str]:
+    """Return a cost by the names of `COLUMNS`; numbers are decimal strings."""
+    texts = (cost.month, names.get(cost.project_id, ""), cost.project_id, cost.metric)
+    numbers = (_number(cost.quantity), cost.unit, _number(cost.price), _number(cost.amount))
+    return dict(zip(COLUMNS, (*texts, *numbers), strict=True))
 
 
 def _show(costs: Sequence[Cost], name: str, currency: str) -> None:

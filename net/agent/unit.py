@@ -15,7 +15,7 @@ import trio
 from atoll import log
 from atoll.cluster import read_cluster
 from atoll.config import Config, LogSettings, load_config
-from atoll.errors import OperatorError
+from atoll.errors import NotRunningError, OperatorError
 from atoll.roles import RoleContext
 from atoll.supervisor.lock import HeldError, Lock
 from atoll.world import World
@@ -52,7 +52,7 @@ def run_unit(data: Path, config: Config, world: World) -> None:
     """
     cluster = read_cluster(world.disk, data)
     if cluster is None:
-        raise OperatorError(f"{data}: there is no cloud yet; start it first: atoll up")
+        raise NotRunningError(data)
     if os.geteuid():
         raise OperatorError("only root can create networks")
     if problem := check_programs():

@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import json
-import os
+from pathlib import Path
 from typing import Any
 
 import click
+
+from atoll.commands import data_option
 
 EXIT_UNREACHABLE = 1
 _PORT = click.IntRange(1, 65_535)
 
 
 @click.command()
+@data_option
 @click.argument("source")
 @click.argument("destination")
 @click.option("--tcp", type=_PORT, metavar="PORT", help="Check a TCP port instead of ping.")
@@ -20,6 +23,7 @@ _PORT = click.IntRange(1, 65_535)
 @click.option("--as", "address", metavar="ADDRESS", help="The address that SOURCE sends from.")
 @click.option("--json", "as_json", is_flag=True, help="Print the API's response.")
 def reach(
+    data: Path,
     source: str,
     destination: str,
     tcp: int | None,
@@ -30,18 +34,22 @@ def reach(
     """Check whether one server can reach another, and show what blocks it.
 
     SOURCE and DESTINATION are servers or ports, by name or id, or IP addresses. The command logs in
-    with the OS_* variables, changes nothing, and exits with 0 only if DESTINATION is reachable.
+    with the OS_* variables or else those of the data folder. It changes nothing, and exits with 0
+    only if DESTINATION is reachable.
     """
     import trio
 
+    from atoll.client.local import cloud_variables
     from atoll.world import real_world
     from net.reach.client import Client
 
     if tcp and udp:
         raise click.UsageError("give --tcp or --udp, not both")
 
+    variables = cloud_variables(data)
+
     async def check() -> Any:
-        client = Client(os.environ, real_world())
+        client = Client(variables, real_world())
         await client.log_in()
         packet = {"protocol": "tcp" if tcp else "udp" if udp else "icmp", "port": tcp or udp}
         return await client.check(source, destination, packet, address)

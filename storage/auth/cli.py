@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, TypeVar
 
 import click
 
-from atoll.commands import data_option
+from atoll.commands import data_option, json_option
+from atoll.console import print_listing
 from atoll.errors import OperatorError
 
 if TYPE_CHECKING:  # imported when a command runs, so that `atoll --help` is fast
@@ -48,14 +49,25 @@ def create(data: Path, user: str | None) -> None:
 
 @key_group.command("list")
 @data_option
-def list_keys(data: Path) -> None:
+@json_option
+def list_keys(data: Path, as_json: bool) -> None:
     """Show all keys, with their owners and dates of creation."""
     from storage.model.dates import iso
 
     async def work(keys: AccessKeys, users: dict[str, User]) -> None:
-        for key in await keys.keys():
-            made = "in users.toml" if key.created is None else iso(key.created)
-            click.echo(f"{key.access_key}  {key.user}  {made}")
+        views = [
+            {
+                "key": one.access_key,
+                "user": one.user,
+                "created": None if one.created is None else iso(one.created),
+            }
+            for one in await keys.keys()
+        ]
+        print_listing(
+            views,
+            lambda one: f"{one['key']}  {one['user']}  {one['created'] or 'in users.toml'}",
+            as_json=as_json,
+        )
 
     _run(data, work)
 

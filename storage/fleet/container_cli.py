@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 import click
 
 from atoll.commands import data_option
+from atoll.console import progress
 from atoll.errors import OperatorError
 from storage.fleet.device_cli import timeout_option
 
@@ -75,7 +76,8 @@ async def carry_out(
         raise OperatorError(
             f"{container} is on its way to storage policy {other!r}; wait for its end"
         )
-    await _follow(running, order, as_json=as_json)
+    with progress("Moving objects"):
+        await _follow(running, order, as_json=as_json)
 
 
 async def _follow(running: Running, order: Order, *, as_json: bool) -> None:

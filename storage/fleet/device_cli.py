@@ -10,8 +10,9 @@ from typing import TYPE_CHECKING
 
 import click
 
-from atoll.commands import data_option
+from atoll.commands import data_option, json_option
 from atoll.config.settings import DEVICE_CLASSES
+from atoll.console import progress
 
 if TYPE_CHECKING:  # imported when a command runs, so that `atoll --help` is fast
     from storage.fleet.devices import Change, Preview
@@ -19,7 +20,6 @@ if TYPE_CHECKING:  # imported when a command runs, so that `atoll --help` is fas
 
 CANCEL_DEADLINE_S = 60.0
 preview_option = click.option("--preview", is_flag=True, help="Show what would move; do nothing.")
-json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 timeout_option = click.option(
     "--timeout",
     "timeout_s",
@@ -186,7 +186,7 @@ def replace(
         if device in running.node.follower.rings.out:
             change = Change(running, edit_devices({device: take_back}))
             await change.begin()
-            await change.follow(lambda line: _say(as_json, line))
+            await _follow(change, as_json)
         await prove_whole(running, lambda line: _say(as_json, line))
         click.echo(json.dumps({"device": device, "short": 0}) if as_json else "0 partitions short")
 
@@ -263,7 +263,12 @@ async def carry_out(
         return
     prepare()
     await change.begin()
-    await change.follow(lambda line: _say(as_json, line))
+    await _follow(change, as_json)
+
+
+async def _follow(change: Change, as_json: bool) -> None:
+    with progress("Moving data"):
+        await change.follow(lambda line: _say(as_json, line))
 
 
 def _show(facts: dict[str, object], found: Preview, as_json: bool) -> None:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 import click
 
 from atoll.commands import data_option
+from atoll.console import progress
 from storage.fleet.device_cli import timeout_option
 from storage.fleet.host_cli import empty_host
 
@@ -132,6 +133,7 @@ async def _remove(running: Running, name: str | None) -> None:
     if numbers := devices_of(running, address):
         change = await plan_removal(running, numbers, click.echo)
         await change.begin()
-        await change.follow(click.echo)
+        with progress("Moving data"):
+            await change.follow(click.echo)
     await forget_node(running, address)
     await prove_whole(running, click.echo)

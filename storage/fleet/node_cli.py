@@ -57,6 +57,7 @@ TimeoutStopSec=900
 Slice=atoll.slice
 User={user}
 """
+LISTEN = "0.0.0.0:8080"
 SLICE = "/sys/fs/cgroup/atoll.slice"
 _address_option = click.option(
     "--address", required=True, metavar="HOST:PORT", help="Where other nodes reach this one."
@@ -65,7 +66,7 @@ _name_option = click.option(
     "--name", default="", help="Name of the node; by default the host name."
 )
 _listen_option = click.option(
-    "--listen", default="0.0.0.0:8080", show_default=True, help="Address of the front doors."
+    "--listen", default=LISTEN, show_default=True, help="Address of the front doors."
 )
 _devices_option = click.option(
     "--devices",
@@ -219,7 +220,11 @@ for _command in (change_address, host, leave, maintenance, remove, rename):
 
 @node_group.command()
 @data_option
-@_listen_option
+@click.option(
+    "--listen",
+    metavar="HOST:PORT",
+    help=f"Address of S3 and Swift; by default that of atoll.toml, or else {LISTEN}.",
+)
 @click.option("--user", default="root", show_default=True, help="User that runs the node.")
 @click.option(
     "--folder",
@@ -229,7 +234,9 @@ for _command in (change_address, host, leave, maintenance, remove, rename):
     help="Where systemd looks for units.",
 )
 @click.argument("options", nargs=-1, type=click.UNPROCESSED)
-def install(data: Path, listen: str, user: str, folder: Path, options: tuple[str, ...]) -> None:
+def install(
+    data: Path, listen: str | None, user: str, folder: Path, options: tuple[str, ...]
+) -> None:
     """Write systemd units that start the node in DIR at boot, and shut its guests down in time.
 
     Files in DIR that belong to root are given to the user. OPTIONS after "--" are passed to
@@ -237,10 +244,12 @@ def install(data: Path, listen: str, user: str, folder: Path, options: tuple[str
     """
     from atoll.units import command, quoted, write_unit
 
+    if listen is None and not _sets_address(data, options):
+        listen = LISTEN
     if user != "root" and os.geteuid() == 0 and data.exists():
         _hand_over(data.absolute(), user)
     program, root = str(Path(sys.argv[0]).absolute()), str(data.absolute())
-    words = (program, "up", "--data", root, "--listen", listen, *options)
+    words = (program, "up", "--data", root, *(("--listen", listen) if listen else ()), *options)
     start, reload = map(command, (words, (program, "reload", "--data", root)))
     text = UNIT.format(folder=quoted(root), command=start, reload=reload, user=user)
     down = command((program, "down", "--data", root))
@@ -248,6 +257,19 @@ def install(data: Path, listen: str, user: str, folder: Path, options: tuple[str
     wrote, _ = write_unit(folder / "atoll-guests.service", guests)
     for line in (wrote, *write_unit(folder / "atoll.service", text)):
         click.echo(line)
+
+
+def _sets_address(data: Path, options: tuple[str, ...]) -> bool:
+    """Return whether `atoll up` with these options gets `server.listen` from them or its file."""
+    from atoll.config import load_config
+    from atoll.data_folder import DataFolder
+    from atoll.up.cli import up
+
+    params = up.make_context("up", list(options)).params
+    default = DataFolder(data).config_file
+    file = params["config_file"] or (default if default.exists() else None)
+    assigned = [assignment.partition("=")[0] for assignment in params["assignments"]]
+    return bool(params["listen"]) or "server.listen" in (*assigned, *load_config(file).explicit())
 
 
 def _hand_over(data: Path, user: str) -> None:

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import click
 
-from atoll.commands import data_option
+from atoll.commands import data_option, json_option
 from atoll.config.settings import DEVICE_CLASSES
-from storage.fleet.device_cli import carry_out, json_option, preview_option, timeout_option
+from storage.fleet.device_cli import carry_out, preview_option, timeout_option
 from storage.model.policies import Policies, PolicyError, parse_policy
 
 _ANY = "any"

@@ -156,6 +156,7 @@ def _device(rings: Rings, number: int, report: Report | None) -> dict[str, Any]:
         "objects": facts.get("objects", 0),
         "free_bytes": facts.get("free_bytes", 0),
         "total_bytes": facts.get("total_bytes", 0),
+        "file_system": facts.get("file_system", ""),
         "available_bytes": space_in(facts).available_bytes,
         "is_nearly_full": space_in(facts).is_nearly_full,
         "is_full": facts.get("is_full", False),

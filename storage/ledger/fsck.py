@@ -102,6 +102,7 @@ class Fsck:
         others: devices of other nodes, by number; they are asked for their entries.
         pause: is called before a range that seems short is counted again. In a running cloud, the
             cause may be a write that is not complete yet.
+        on_progress: is called with a ring's name and the fraction of it that has been counted.
     """
 
     def __init__(
@@ -112,6 +113,7 @@ class Fsck:
         reads_payloads: bool = True,
         others: Mapping[int, Elsewhere] | None = None,
         pause: Callable[[], None] = lambda: None,
+        on_progress: Callable[[str, float], None] = lambda _ring, _done: None,
     ) -> None:
         self._placement = placement
         self._devices = {one.number: one for one in devices}
@@ -119,6 +121,7 @@ class Fsck:
         self._others = dict(others or {})
         self._used: set[int] = set()
         self._pause = pause
+        self._on_progress = on_progress
         self._buffer = memoryview(bytearray(PIECE_BLOCKS * BLOCK_SIZE_BYTES))
         self._findings = Findings()
         self._damages: list[tuple[int, Mutation]] = []
@@ -140,6 +143,7 @@ class Fsck:
         self._used = set().union(*self._each_other(lambda one: one.ranges(key)).values())
         number = self._next_range(table, prefix, 0)
         while number is not None:
+            self._on_progress(name, number / (1 << _RANGE_BITS))
             for look in range(LOOKS_MAX):
                 if look:
                     self._pause()

@@ -13,7 +13,7 @@ import trio
 from atoll import log
 from atoll.config import Config, LogSettings, load_config
 from atoll.data_folder import DataFolder
-from atoll.errors import OperatorError
+from atoll.errors import NotRunningError, OperatorError
 from atoll.registry import load_registry
 from atoll.supervisor.lock import holder
 from atoll.supervisor.nodes import read_nodes
@@ -69,7 +69,7 @@ def find_node(data: Path) -> DataFolder:
     for one in several or [folder]:
         if holder(one.lock) is not None:
             return one
-    raise OperatorError(f"no cloud runs on {folder.root}; start it with: atoll up")
+    raise NotRunningError(folder.root)
 
 
 def run_on_cloud(

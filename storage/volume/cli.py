@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, BinaryIO, TypeVar
 import click
 
 from atoll.commands import data_option
+from atoll.console import progress
 from atoll.errors import OperatorError
 from storage.volume.errors import ERRORS, InUseError, MissingError, NoRoomError
 from storage.volume.model import DEFAULT_ATTACHMENT, Limits, Mode, Rate, VolumeInfo
@@ -229,6 +230,7 @@ def delete(data: Path, source: str, as_json: bool) -> None:
 @data_option
 @click.argument("name")
 @_json_option
+@progress("Flattening the volume")
 def flatten(data: Path, name: str, as_json: bool) -> None:
     """Write a volume again in order, so that it shares nothing and reads fast."""
     _show(_do(data, lambda client: client.flatten(name)), as_json)
@@ -300,6 +302,7 @@ def policy(data: Path, name: str, as_json: bool) -> None:
 @click.argument("backup")
 @click.option("--full", "is_full", is_flag=True, help="Store again what other backups have.")
 @_json_option
+@progress("Backing up the volume")
 def backup(data: Path, source: str, backup: str, is_full: bool, as_json: bool) -> None:
     """Store a volume as objects; only what no other backup has takes room."""
     new_bytes = _archive(data, lambda it: it.make(*_split(source), backup, is_full=is_full))
@@ -323,6 +326,7 @@ def backups(data: Path, as_json: bool) -> None:
 @click.argument("new")
 @click.option("--partial", "is_partial", is_flag=True, help="Leave zeroes for bad chunks.")
 @_json_option
+@progress("Restoring the volume")
 def restore(data: Path, backup: str, new: str, is_partial: bool, as_json: bool) -> None:
     """Make a volume NEW of a backup, also one that another node made.
 
@@ -343,6 +347,7 @@ def restore(data: Path, backup: str, new: str, is_partial: bool, as_json: bool) 
 @data_option
 @click.argument("backup")
 @_json_option
+@progress("Rehearsing the backup")
 def rehearse(data: Path, backup: str, as_json: bool) -> None:
     """Restore a backup to a scratch volume, and compare all of it."""
     _archive(data, lambda it: it.rehearse(backup))
@@ -371,6 +376,7 @@ def forget(data: Path, backup: str, as_json: bool) -> None:
 @click.argument("file", type=click.File("rb"))
 @_format_option
 @_json_option
+@progress("Importing the image")
 def import_(data: Path, name: str, file: BinaryIO, format_: str | None, as_json: bool) -> None:
     """Make a volume NAME of a raw or qcow2 image; the FILE - is standard input."""
     _do(data, lambda _: _images(data).load(name, file, format_))
@@ -383,6 +389,7 @@ def import_(data: Path, name: str, file: BinaryIO, format_: str | None, as_json:
 @click.argument("file", type=click.Path(allow_dash=True, path_type=Path))
 @_format_option
 @_json_option
+@progress("Exporting the volume")
 def export(data: Path, source: str, file: Path, format_: str | None, as_json: bool) -> None:
     """Write a volume, which may be in use, to a new FILE; - is standard output."""
     chosen = format_ or ("qcow2" if file.suffix.lower() == ".qcow2" else "raw")

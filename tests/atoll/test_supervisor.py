@@ -74,9 +74,10 @@ def test_second_start_finds_the_folder_as_it_was(cloud: Cloud) -> None:
 def test_status_shows_what_roles_report(cloud: Cloud) -> None:
     cloud.up()
     wait_for(lambda: cloud.role("disk-0")["status"] == {"objects": 7})
-    lines = cloud.atoll("status").stdout.splitlines()
-    assert lines[0].startswith("up for ")
-    assert re.search(r"disk-0 +running +\d+ .* objects=7", lines[2])
+    lines = cloud.atoll("status", "--verbose").stdout
+    assert lines.startswith("OK: up for ")
+    assert re.search(r"disk-0 +running +\d+ ", lines)
+    assert "disk-0: objects=7" in lines
 
 
 def test_dead_worker_comes_back_with_its_queue(cloud: Cloud) -> None:

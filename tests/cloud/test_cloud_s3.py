@@ -89,4 +89,4 @@ def test_keys_need_a_running_cloud(cloud: RunningCloud) -> None:
     done = cloud.atoll("key", "create")
     assert done.returncode == 2
     assert len(done.stderr.splitlines()) == 1
-    assert "no cloud runs" in done.stderr
+    assert "no cloud is running" in done.stderr

@@ -59,7 +59,7 @@ def test_status_and_down(cloud: RunningCloud) -> None:
     with SwiftClient(cloud) as client:
         client.put("/c")
         client.put("/c/o", b"")
-    wait_for(lambda: " objects=1 " in cloud.atoll("status").stdout)
+    wait_for(lambda: "objects=1" in cloud.atoll("status", "--verbose").stdout.split())
     assert cloud.atoll("down").stdout == "stopped\n"
     assert cloud.role_pids() == []
     assert "Traceback" not in cloud.folder.log.read_text()

@@ -32,4 +32,4 @@ def test_a_host_is_drained(tmp_path: Path, tiny_image: Path) -> None:
         assert cloud.atoll("compute", "drift").stdout == "no drift\n"
         assert cloud.atoll("compute", "mend").stdout == "nothing to mend\n"
         assert "there is no host three" in cloud.atoll("compute", "drain", "three").stderr
-    assert "does not answer" in cloud.atoll("compute", "hosts").stderr
+    assert "no cloud is running" in cloud.atoll("compute", "hosts").stderr

@@ -61,6 +61,7 @@ ROOMS = {
         "volume",
         "durability_cli",
         "health_cli",
+        "status_cli",
         "salvage_cli",
         "processes",
         "simulation",

@@ -111,7 +111,7 @@ def test_a_cloud_that_cannot_be_examined_is_critical(tmp_path, monkeypatch):
         raise ExceptionGroup("nursery", [trio.TooSlowError()])
 
     monkeypatch.setattr("storage.node.running.keep_quiet", lambda _: None)  # logs are global
-    assert run() == (3, ["CRITICAL", f"  critical: no cloud runs on {tmp_path}"])
+    assert run() == (3, ["CRITICAL", f"  critical: no cloud is running in {tmp_path}"])
 
     monkeypatch.setattr("storage.fleet.status_query.look_at_fleet", time_out)
     monkeypatch.setattr("storage.node.running.find_node", DataFolder)

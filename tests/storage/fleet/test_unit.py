@@ -31,6 +31,18 @@ def test_words_arrive_as_they_were_given(tmp_path: Path) -> None:
     assert shlex.split(lines["RequiresMountsFor"].replace("%%", "%")) == [DATA]
 
 
+def test_the_address_in_the_file_is_not_overridden(tmp_path: Path) -> None:
+    def start_line(*more: str) -> str:
+        command = ["install", "--data", str(tmp_path), "--folder", str(tmp_path), *more]
+        assert CliRunner().invoke(node_group, command).exit_code == 0
+        return (tmp_path / "atoll.service").read_text().partition("ExecStart=")[2].splitlines()[0]
+
+    assert "--listen" not in start_line("--", "--set", "server.listen=10.0.0.1:80")
+    (tmp_path / "atoll.toml").write_text("[server]\nlisten = '10.0.0.1:80'\n")
+    assert "--listen" not in start_line()
+    assert start_line("--listen", "10.0.0.2:80").endswith("--listen 10.0.0.2:80")
+
+
 def test_a_restart_ends_no_guest(tmp_path: Path) -> None:
     """Guests and their dnsmasq are in the unit's control group, and go on without it."""
     command = ["install", "--data", DATA, "--folder", str(tmp_path)]

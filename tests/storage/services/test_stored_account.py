@@ -115,7 +115,7 @@ async def test_half_an_object_is_none(
 async def test_without_a_running_store_each_request_says_so(tmp_path: Path) -> None:
     async with open_store(real_world(), tmp_path, Config()) as store:
         for _ in range(2):
-            with pytest.raises(UnavailableError, match="no cloud runs"):
+            with pytest.raises(UnavailableError, match="no cloud is running"):
                 await store.project("p").delete_all()
 
 

@@ -1,0 +1,66 @@
+"""The one screen that `atoll status` prints. Its length does not grow with the cluster. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, Final
+
+from atoll.agent import census
+from atoll.console import format_size, printable
+from atoll.status import DUTIES, NOTES, state_text
+from storage.fleet.health import Reason, verdict
+from storage.fleet.status import FILLING, UP
+
+REASONS_MAX: Final = 8
+
+
+def summary_lines(
+    answer: Mapping[str, Any], reasons: Sequence[Reason], addresses: Sequence[tuple[str, str]]
+) -> list[str]:
+    """Return the verdict with its worst reasons, then capacity, nodes, guests and addresses.
+
+    Args:
+        answer: what `atoll status --json` prints.
+        reasons: the findings of `atoll health`.
+        addresses: label and URL of each.
+    """
+    worst_first = sorted(reasons, key=lambda one: -one.severity)
+    lines = [f"{verdict(reasons).name}: {state_text(answer)}"]
+    lines += [f"  {one.severity.name.lower()}: {one.message}" for one in worst_first[:REASONS_MAX]]
+    if len(reasons) > REASONS_MAX:
+        lines.append(f"  and {len(reasons) - REASONS_MAX} more; atoll health lists all")
+    rows = [*_store(answer), *_guests(answer["roles"]), *addresses]
+    rows += [("Note", warning) for warning in answer.get("warnings", ())]
+    return [*map(printable, lines), "", *(f"{label:10} {text}" for label, text in rows)]
+
+
+def _store(answer: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+    running = sum(role["phase"] == "running" for role in answer["roles"])
+    processes = f"{running} of {len(answer['roles'])} processes running here"
+    if (fleet := answer.get("fleet")) is None:
+        yield "Nodes", processes
+        return
+    devices = [one for one in fleet["devices"] if one["state"] in (UP, FILLING)]
+    # Devices that share a file system each report all of its space.
+    disks = {one.get("file_system") or one["device"]: one for one in devices}.values()
+    available, total = (
+        sum(one[key] for one in disks) for key in ("available_bytes", "total_bytes")
+    )
+    space = f"{format_size(available)} available of {format_size(total)}, before copies"
+    yield "Capacity", f"{space}; {len(devices)} of {len(fleet['devices'])} devices up"
+    up = sum(node["state"] == UP for node in fleet["nodes"])
+    yield "Nodes", f"{up} of {len(fleet['nodes'])} up; {processes}"
+    if (rings := fleet["rings"])["stage"] != "rest":
+        yield "Rings", f"changing ({rings['stage']}): {rings['waiting']}"
+
+
+def _guests(roles: Sequence[Mapping[str, Any]]) -> Iterator[tuple[str, str]]:
+    statuses = {role["role"]: role["status"] for role in roles}
+    counts = statuses.get("control", {}).get(DUTIES, {}).get(f"compute.{census.NAME}", {})
+    agent = statuses.get("compute", {})
+    emulated = "; emulated here, without KVM" if agent.get(NOTES) else ""
+    if "servers" in counts:
+        hosts = f"{counts['agents_up']} of {counts['agents_up'] + counts['agents_down']} hosts up"
+        yield "Guests", f"{counts['active']} of {counts['servers']} active; {hosts}{emulated}"
+    elif "guests" in agent:
+        yield "Guests", f"{agent['running']} of {agent['guests']} running on this host{emulated}"
