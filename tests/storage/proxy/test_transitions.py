@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 
 import pytest
 import trio
@@ -16,6 +16,7 @@ from storage.model.row import STORAGE_CLASS
 from storage.model.tiers import tier_object_of
 from storage.model.version_rows import VersionQuery
 from storage.proxy.engine import Attributes, Versioning
+from storage.proxy.objects.tier_reading import TierReader
 from storage.proxy.settings import EngineSettings
 from storage.proxy.store import Store
 from storage.reaper.due import settle_due
@@ -71,6 +72,22 @@ async def test_a_reader_that_found_the_old_record_gets_the_bytes(env):
             assert b"".join([bytes(one) async for one in payload.read(0, len(data))]) == data
     assert env.faults(["small", "large"]) == []
     assert env.unnamed() == set()
+
+
+async def test_a_reader_whose_file_vanishes_continues_at_its_offset(env):
+    container, record, store = await env.container(), await env.put("k", BIG), env.store
+
+    class Vanishing:
+        whole = None
+
+        async def read(self, start, _):
+            yield BIG[start:1000]
+            await store.transitions.move(container, record, "GLACIER", COLD)
+            raise FileNotFoundError
+
+    reader = TierReader(env.memory.placement, store.containers, store.objects)
+    async with reader.open(container, record, nullcontext(Vanishing())) as payload:
+        assert b"".join([bytes(one) async for one in payload.read(7, 99_999)]) == BIG[7:99_999]
 
 
 @pytest.mark.parametrize("survivor", [NEW, None], ids=["overwrite", "delete"])

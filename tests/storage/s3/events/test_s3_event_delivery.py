@@ -9,6 +9,7 @@ import trio
 from trio.testing import MockClock
 
 from storage.model.container import ContainerRecord
+from storage.model.event import TRANSITION, occasion
 from storage.proxy.engine import Attributes
 from storage.s3.configuration import Configurations
 from storage.s3.events.configuration import NOTIFICATION
@@ -337,3 +338,17 @@ async def test_a_redis_list_takes_events(
     assert b"*3\r\n$5\r\nRPUSH\r\n$8\r\nhappened\r\n" in asked
     assert left_events(s3) == 0
     await listener.aclose()
+
+
+async def test_a_transition_is_reported(
+    s3: S3, tester: Client, hook: Hook, autojump_clock: MockClock
+) -> None:
+    await listen(tester, rule(WEBHOOK, "s3:LifecycleTransition"))
+    await tester.call("PutObject", Bucket="photos", Key="a")
+    store = s3.memory.store
+    bucket = await store.container("AUTH_test", "photos")
+    occasion.set(TRANSITION)
+    await store.transitions.move(bucket, await store.object(bucket, "a"), "GLACIER", bucket.policy)
+    async with keeper(s3):
+        await trio.sleep(1)
+    assert hook.told == [("LifecycleTransition", "a")]

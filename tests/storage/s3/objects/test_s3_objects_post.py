@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from tests.storage.s3.objects.s3_objects import body_of
-from tests.storage.s3.s3_harness import REGION, S3, Answer, Client
+from tests.storage.s3.s3_harness import REGION, S3, Answer, Client, s3_api
 
 BUCKET = "bucket"
 BOUNDARY = "----boundary"
@@ -238,3 +238,14 @@ async def test_bodies_that_are_no_form(s3: S3, client: Client) -> None:
     assert (answer.status, answer.code) == (400, "MalformedPOSTRequest")
     listed = await client.call("ListObjectsV2", Bucket=BUCKET)
     assert listed["KeyCount"] == 0
+
+
+async def test_a_form_selects_the_policy_by_storage_class() -> None:
+    async with s3_api(policies=("hot=1", "cold=1,class=GLACIER")) as s3:
+        client, store = s3.clients["test:tester"], s3.memory.store
+        await client.call("CreateBucket", Bucket=BUCKET)
+        policy = policy_of(s3, {"x-amz-storage-class": "GLACIER"})
+        await post(s3, form(signed(client, policy, x_amz_storage_class="GLACIER")))
+        assert await body_of(client, BUCKET, "foo.txt") == b"bar"
+        account, _ = await store.account("AUTH_test")
+        assert (await store.counters_by_policy(account))[1].size_bytes == 3
