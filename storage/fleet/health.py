@@ -65,6 +65,9 @@ def check_copies(stock: Stock) -> Iterator[Reason]:
 
 def check_fleet(fleet: Mapping[str, Any], clock_drift_s_max: float) -> Iterator[Reason]:
     """Yield what is wrong with the nodes and devices of `storage.fleet.status.fleet_status`."""
+    # These come first, because `atoll status` shows only the first few warnings.
+    for check, sentence in repair_findings(fleet):
+        yield _warning(check, sentence)
     for node in fleet["nodes"]:
         name = f"node {node['name']}" if len(fleet["nodes"]) > 1 else "this node"
         if node["state"] != UP:
@@ -81,8 +84,6 @@ def check_fleet(fleet: Mapping[str, Any], clock_drift_s_max: float) -> Iterator[
         yield from _check_device(device)
     if obstacle := fleet.get("weights_obstacle"):
         yield _warning("weights", obstacle)
-    for check, sentence in repair_findings(fleet):
-        yield _warning(check, sentence)
 
 
 def _check_device(device: Mapping[str, Any]) -> Iterator[Reason]:
