@@ -168,15 +168,19 @@ def _device(rings: Rings, number: int, report: Report | None) -> dict[str, Any]:
     }
 
 
+def rings_line(rings: Mapping[str, Any]) -> str:
+    """Format the epoch of the rings, and what a running change waits for."""
+    moving = "" if rings["stage"] == "rest" else f", {rings['stage']}: {rings['waiting']}"
+    return f"rings of epoch {rings['epoch']}{moving}"
+
+
 def fleet_lines(fleet: Mapping[str, Any]) -> list[str]:
     """Format the status of the cluster as text."""
-    rings = fleet["rings"]
-    moving = "" if rings["stage"] == "rest" else f", {rings['stage']}: {rings['waiting']}"
     short = fleet["under_replicated"]
     short = "nothing is known of copies yet" if short is None else f"{short} partitions short"
     owed = f"{fleet['outbox']} reports owed, {fleet['quarantined']} payloads in quarantine"
     return [
-        f"rings of epoch {rings['epoch']}{moving}",
+        rings_line(fleet["rings"]),
         f"{short}, {owed}",
         *(sentence for _, sentence in repair_findings(fleet)),
         *_table(

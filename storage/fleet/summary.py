@@ -9,7 +9,7 @@ from atoll.agent import census
 from atoll.console import format_size, printable
 from atoll.status import DUTIES, NOTES, state_text
 from storage.fleet.health import Reason, verdict
-from storage.fleet.status import FILLING, UP
+from storage.fleet.status import FILLING, UP, rings_line
 
 REASONS_MAX: Final = 8
 
@@ -29,6 +29,8 @@ def summary_lines(
     lines += [f"  {one.severity.name.lower()}: {one.message}" for one in worst_first[:REASONS_MAX]]
     if len(reasons) > REASONS_MAX:
         lines.append(f"  and {len(reasons) - REASONS_MAX} more; atoll health lists all")
+    if "fleet" in answer and answer["fleet"]["rings"]["stage"] != "rest":
+        lines.append(rings_line(answer["fleet"]["rings"]))
     rows = [*_store(answer), *_guests(answer["roles"]), *addresses]
     rows += [("Note", warning) for warning in answer.get("warnings", ())]
     return [*map(printable, lines), "", *(f"{label:10} {text}" for label, text in rows)]
@@ -50,8 +52,6 @@ def _store(answer: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     yield "Capacity", f"{space}; {len(devices)} of {len(fleet['devices'])} devices up"
     up = sum(node["state"] == UP for node in fleet["nodes"])
     yield "Nodes", f"{up} of {len(fleet['nodes'])} up; {processes}"
-    if (rings := fleet["rings"])["stage"] != "rest":
-        yield "Rings", f"changing ({rings['stage']}): {rings['waiting']}"
 
 
 def _guests(roles: Sequence[Mapping[str, Any]]) -> Iterator[tuple[str, str]]:
