@@ -222,6 +222,10 @@ COMMANDS: Mapping[str, tuple[str, str]] = MappingProxyType(
             "image.cli:image_group",
             "Upload and replicate images, and keep distributions current.",
         ),
+        "import": (
+            "storage.importer.cli:import_group",
+            "Move buckets in from S3, MinIO or Swift.",
+        ),
         "keeper": ("storage.durability_cli:keeper_group", "Pause and resume background work."),
         "meter": (
             "metering.cli:meter_group",

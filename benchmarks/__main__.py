@@ -28,6 +28,7 @@ SUITES = (
     "store",
     "s3",
     "swift",
+    "imports",
     "cluster",
     "overload",
     "guests",

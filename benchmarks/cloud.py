@@ -140,12 +140,16 @@ class Cloud:
 
 
 def request(
-    port: int, method: str, path: str, headers: Mapping[str, str] | None = None
+    port: int,
+    method: str,
+    path: str,
+    headers: Mapping[str, str] | None = None,
+    body: bytes | None = None,
 ) -> tuple[int, Mapping[str, str], bytes]:
     """Send one request on a connection of its own; return status, headers and body."""
     connection = http.client.HTTPConnection(HOST, port, timeout=START_DEADLINE_S)
     try:
-        connection.request(method, path, headers=dict(headers or {}))
+        connection.request(method, path, body, dict(headers or {}))
         response = connection.getresponse()
         return response.status, dict(response.headers.items()), response.read()
     finally:

@@ -29,7 +29,7 @@ from dashboard.pages import (
 )
 from dashboard.pages.networks import addresses, balancers, networks, reach, rules
 from dashboard.pages.objects import buckets, details, folders, transfers
-from dashboard.pages.operator import audit, hosts, nodes, users
+from dashboard.pages.operator import audit, hosts, imports, nodes, users
 from dashboard.pages.servers import consoles, listing, new, tabs
 from dashboard.rendering import Templates
 from dashboard.routing import show_error
@@ -47,7 +47,7 @@ _SUBJECTS = (
     *(reach, networks, addresses, rules, balancers),
     *(buckets, folders, details, transfers),
     *(stacks, usage, access),
-    *(nodes, hosts, users, audit),
+    *(nodes, hosts, imports, users, audit),
 )
 ROUTES = tuple(chain.from_iterable(subject.ROUTES for subject in _SUBJECTS))
 

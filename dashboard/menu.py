@@ -38,6 +38,7 @@ MENU: Final = (
     MenuEntry("node", "operator/nodes", "Nodes and devices", "admin", is_operators=True),
     MenuEntry("server", "operator/hosts", "Hosts and services", is_operators=True),
     MenuEntry("people", "operator/users", "Users and quotas", is_operators=True),
+    MenuEntry("download", "operator/imports", "Imports", "admin", is_operators=True),
     MenuEntry("list", "operator/audit", "Audit", "admin", is_operators=True),
 )
 

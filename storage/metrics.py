@@ -27,6 +27,13 @@ KEEPER_ACTIONS = Metric(
     "atoll_keeper_actions_total", "counter", "What the keeper did.", ("action",)
 )
 
+IMPORTS = Metric(
+    "atoll_imports",
+    "gauge",
+    "Imports that this node runs, by state; `incomplete` ones could not copy some versions.",
+    ("state",),
+)
+
 KEEPER_ROUND_ENDED = Metric(
     "atoll_keeper_round_ended_seconds",
     "gauge",
@@ -202,6 +209,7 @@ METRICS = (
     RECEIVED_BYTES,
     SENT_BYTES,
     KEEPER_ACTIONS,
+    IMPORTS,
     KEEPER_ROUND_ENDED,
     KEEPER_ROUND_SECONDS,
     PARTITIONS_SHORT,

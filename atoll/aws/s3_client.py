@@ -133,6 +133,7 @@ class S3Client:
         timeout_s: limit for a request, or for each piece of a long body or answer.
         connections_max: further requests wait for a free connection.
         answer_size_bytes_max: limit for an answer that is not read with `download`.
+        answer_s_max: how long such an answer may keep arriving.
 
     Raises:
         ValueError: the endpoint's certificate authority is invalid.
@@ -146,6 +147,7 @@ class S3Client:
         *,
         connections_max: int = 8,
         answer_size_bytes_max: int = ANSWER_SIZE_BYTES_MAX,
+        answer_s_max: float = ANSWER_S_MAX,
     ) -> None:
         self._clock = world.clock
         self._pool = HttpPool(
@@ -155,7 +157,7 @@ class S3Client:
             trusting(endpoint.ca_pem),
             connections_max=connections_max,
             answer_size_bytes_max=answer_size_bytes_max,
-            answer_s_max=ANSWER_S_MAX,
+            answer_s_max=answer_s_max,
         )
         self.host = self._pool.host
         self._signer = Signer(
@@ -230,12 +232,18 @@ class S3Client:
 
     @asynccontextmanager
     async def download(
-        self, bucket: str, key: str, query: Strings | None = None, headers: Strings | None = None
+        self,
+        bucket: str,
+        key: str,
+        query: Strings | None = None,
+        headers: Strings | None = None,
+        *,
+        is_short: bool = False,
     ) -> AsyncIterator[Download]:
         """Read an object of any size as a stream; see `HttpPool.download`."""
         target, signed = self._sign("GET", bucket, key, query, headers or {})
         try:
-            async with self._pool.download(target, signed.items()) as download:
+            async with self._pool.download(target, signed.items(), is_short=is_short) as download:
                 self._check(download.answer)
                 yield download
         except HttpFailedError as error:

@@ -98,15 +98,22 @@ class HttpPool:
 
     @asynccontextmanager
     async def download(
-        self, target: str, headers: Iterable[tuple[str, str]]
+        self, target: str, headers: Iterable[tuple[str, str]], *, is_short: bool = False
     ) -> AsyncIterator[Download]:
         """Send a GET, and read its answer as a stream. Leaving early closes the connection.
+
+        Args:
+            is_short: read the whole answer first, which is cheaper but limits its size.
 
         Raises:
             HttpFailedError: there is no answer, or its body breaks off. This cancels the block, so
                 a short body never appears to be complete.
         """
         send, receive = trio.open_memory_channel[HttpAnswer](1)
+        if is_short:
+            send.close()
+            yield Download(await self.request("GET", target, headers), receive)
+            return
         collected: list[bytes] = []
         size_bytes = 0
 

@@ -49,6 +49,13 @@ use = egg:swift#tempauth
 user_{user}_{user} = {secret} .admin
 [filter:slo]
 use = egg:swift#slo
+[filter:dlo]
+use = egg:swift#dlo
+[filter:versioned_writes]
+use = egg:swift#versioned_writes
+allow_object_versioning = true
+[filter:symlink]
+use = egg:swift#symlink
 """
 _SWIFT_MAIN = """
 import sys
@@ -85,17 +92,20 @@ def install() -> list[Peer]:
         packages = (f"minio-server={MINIO}", f"seaweedfs={SEAWEEDFS}")
         subprocess.run([*create, "-c", "conda-forge", *packages], check=True)
     return [
-        Peer(f"MinIO {MINIO[:10]}", _minio, ("DELETE",)),
+        Peer(f"MinIO {MINIO[:10]}", run_minio, ("DELETE",)),
         Peer(f"SeaweedFS {SEAWEEDFS}", _seaweedfs, ("PUT", "DELETE")),
-        Peer(f"Swift {version('swift')}", _swift),
+        Peer(f"Swift {version('swift')}", run_swift),
     ]
 
 
 @contextmanager
-def _minio(folder: Path) -> Iterator[Signer]:
+def run_minio(
+    folder: Path, prefix: Path = PREFIX, more: Mapping[str, str] | None = None
+) -> Iterator[Signer]:
+    """Run the MinIO that is installed below a prefix, with further environment variables."""
     port = free_port()
-    command = (PREFIX / "bin" / "minio", "server", "--quiet", f"--address={HOST}:{port}", "drive")
-    variables = {"MINIO_ROOT_USER": USER, "MINIO_ROOT_PASSWORD": SECRET}
+    command = (prefix / "bin" / "minio", "server", "--quiet", f"--address={HOST}:{port}", "drive")
+    variables = {"MINIO_ROOT_USER": USER, "MINIO_ROOT_PASSWORD": SECRET, **(more or {})}
     variables |= dict.fromkeys(("MINIO_BROWSER", "MINIO_UPDATE"), "off")
     with _serving(command, folder, port, variables):
         yield Signer(USER, SECRET, port)
@@ -119,7 +129,8 @@ def _seaweedfs(folder: Path) -> Iterator[Signer]:
 
 
 @contextmanager
-def _swift(folder: Path) -> Iterator[Signer]:
+def run_swift(folder: Path, filters: str = "cache s3api tempauth slo") -> Iterator[Signer]:
+    """Run Swift with these middlewares in its proxy."""
     (folder / "d").mkdir()
     (folder / "swift.conf").write_text("[swift-hash]\nswift_hash_path_suffix = bench\n")
     cache_port, owner = free_port(), getpass.getuser()
@@ -135,7 +146,7 @@ def _swift(folder: Path) -> Iterator[Signer]:
                     workers=os.cpu_count(),
                     owner=owner,
                     folder=folder,
-                    filters="cache s3api tempauth slo" if kind == "proxy" else "",
+                    filters=filters if kind == "proxy" else "",
                     kind=kind,
                     cache_port=cache_port,
                     user=USER,

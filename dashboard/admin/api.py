@@ -108,6 +108,14 @@ async def get_ledger(admin: Admin, _call: Call[None]) -> ResponseBody:
         return {"ledger": await fleet.ledger(await admin.running())}
 
 
+async def list_imports(admin: Admin, _call: Call[None]) -> ResponseBody:
+    """List imports from other stores, each with the first versions that it could not copy."""
+    from storage.importer.catalog import Catalog
+
+    with _as_failure():
+        return {"imports": await Catalog((await admin.running()).node.store).views()}
+
+
 async def get_safety(admin: Admin, _call: Call[None]) -> ResponseBody:
     """Show how many device failures would lose data; null until that is known."""
     from dashboard.admin import fleet
@@ -168,6 +176,7 @@ _RECORDS: Final = Listing(filters=("project_id", "user_id", "refused"), sort=("t
 ROUTES = (
     Route("GET", "/v1/fleet", get_fleet, "admin:get_fleet"),
     Route("GET", "/v1/ledger", get_ledger, "admin:get_fleet"),
+    Route("GET", "/v1/imports", list_imports, "admin:get_fleet"),
     Route("GET", "/v1/safety", get_safety, "admin:get_safety"),
     Route("POST", "/v1/drain", drain, "admin:drain_devices", body=Drain, status=202),
     Route(

@@ -25,6 +25,7 @@ DUTIES: Mapping[str, str] = {
     "auditor": "reads and verifies everything once in an interval",
     "expirer": "deletes what has expired, forgets old marks of deletions",
     "healer": "marks dead devices out, and takes returning ones back",
+    "importer": "copies buckets from the sources of imports",
     "inventory": "writes lists of objects that buckets want",
     "lifecycle": "applies the lifecycle rules of buckets",
     "messenger": "tells targets of events, and sends objects on to other clusters",

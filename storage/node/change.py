@@ -38,8 +38,9 @@ from storage.placement.voters import Placement, Way
 from storage.proxy.agreement.quorum import majority
 
 HEALING = "healing"
+IMPORTING = "importing"
 TIERS = "tiers"
-FEATURES: tuple[str, ...] = (HEALING, TIERS)
+FEATURES: tuple[str, ...] = (HEALING, IMPORTING, TIERS)
 """What this release can do that older ones cannot; each keeper reports it."""
 
 

@@ -25,6 +25,7 @@ from storage.auth.chain import Authenticators, SeveralKeys
 from storage.auth.static_users import StaticUsers
 from storage.auth.users_file import read_users_file
 from storage.data_folder import StorageFolder
+from storage.importer.fall_through import FallThrough
 from storage.model.path import PathHasher
 from storage.node.node import Node
 from storage.processes.front import Front
@@ -107,6 +108,7 @@ def _open(
     keyring = open_keyring(node.cluster.encryption_secrets, s3_settings.kms_key_file, world)
     realms = Realms.load(swift_settings.sync_realms_file, swift_settings.sync_cluster)
     node.store.keys = keyring
+    node.store.imports = FallThrough(node.store, keyring, secret)
     configurations = Configurations(node.store)
     veto = Veto(configurations)
     hasher = PathHasher(bytes.fromhex(node.cluster.hash_salt))

@@ -24,8 +24,12 @@ from storage.fleet.healer import Healer
 from storage.fleet.mover import Mover
 from storage.fleet.registrar import Registrar
 from storage.fleet.reweighting import Reweighting
+from storage.importer import runner
+from storage.importer.copier import Copier
+from storage.importer.fall_through import FallThrough
+from storage.importer.sources import Sources
 from storage.ledger.ledger import Ledger
-from storage.metrics import KEEPER_ACTIONS
+from storage.metrics import IMPORTS, KEEPER_ACTIONS
 from storage.model.container import ContainerRecord
 from storage.model.errors import StoreError
 from storage.model.event import EXPIRATION, TRANSITION, occasion
@@ -101,7 +105,9 @@ async def _work(context: RoleContext, changed: trio.Event) -> None:
     """Work until the set of devices changes, files are to be read again, or the role stops."""
     await fail_deadly(context)
     async with open_node(context.world, context.data, context.config, KEEPER_SLOT) as node:
-        node.store.keys = _read_keys(context, node.cluster.encryption_secrets)
+        node.store.keys = keyring = _read_keys(context, node.cluster.encryption_secrets)
+        secret = bytes.fromhex(node.cluster.token_secret)
+        node.store.imports = FallThrough(node.store, keyring, secret)
         keeper = Keeper(context, node)
         context.status = keeper.status
         context.ready()
@@ -232,6 +238,7 @@ class Keeper:
         yield "mover", self.move_containers
         yield "messenger", self.replicate_existing
         yield "messenger", self.synchronize_existing
+        yield "importer", self.run_imports
         yield "inventory", self.write_inventories
         yield "auditor", self.audit
         yield "reconstructor", self.reconstruct
@@ -384,6 +391,24 @@ class Keeper:
             self._count("names_cleared", mover.removed - removed)
 
         await self._every(MOVE_INTERVAL_S, once, is_long=True)
+
+    async def run_imports(self) -> None:
+        """The importer: copy buckets from the sources that an administrator has configured."""
+        node, duty = self._node, self.duties["importer"]
+
+        async def spend(size_bytes: int, operations: int) -> None:
+            self._count("imported_bytes", size_bytes)
+            await duty.spend(size_bytes, operations)
+
+        key_file = self._s3_settings.kms_key_file
+        keyring = open_keyring(node.cluster.encryption_secrets, key_file, self._world)
+        importer = runner.Importer(
+            Copier(node.store, keyring, spend, node.epochs.request),
+            Sources(node.store, bytes.fromhex(node.cluster.token_secret)),
+            self._count,
+            self._metrics.gauge(IMPORTS).set_all,
+        )
+        await self._every(runner.INTERVAL_S, importer.run_once, is_long=True)
 
     async def write_inventories(self) -> None:
         """The inventory worker: write the lists of objects that buckets ask for."""

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 from storage.model.container import ContainerRecord
-from storage.model.errors import UnavailableError
+from storage.model.errors import ObjectMissingError, StoreError, UnavailableError
+from storage.model.listing import Query
 from storage.proxy.engine import Engine
+
+_PAGE = 256
 
 
 async def ensure_container(
@@ -22,3 +25,13 @@ async def ensure_container(
     if found is None:
         raise UnavailableError(f"{container!r} of {account!r} vanished")
     return found
+
+
+async def delete_prefix(engine: Engine, container: ContainerRecord, prefix: str) -> None:
+    """Delete the objects whose names begin with a prefix. On cancel: some are deleted."""
+    query = Query(_PAGE, prefix=prefix)
+    while page := await engine.list_objects(container, query):
+        for result in await engine.delete_objects(container, [entry.name for entry in page]):
+            if isinstance(result, StoreError) and not isinstance(result, ObjectMissingError):
+                raise result
+        query = query._replace(marker=page[-1].name)

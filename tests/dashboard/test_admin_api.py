@@ -7,6 +7,9 @@ import requests
 
 from atoll.bus import Message
 from dashboard.admin import capacity
+from storage.importer.catalog import Catalog, Failure, Import, ImportState
+from storage.importer.source import SourceAddress
+from storage.node.running import Running, run_on_cloud
 from tests.cloud.running_cloud import wait_for
 from tests.dashboard.dashboard_cloud import DashboardCloud
 from tests.dashboard.walking import real_store
@@ -65,4 +68,23 @@ def test_the_nodes_of_a_real_cloud(tmp_path: Path) -> None:
         wait_for(lambda: "only one replica" in browser.get(url).text or None)
         assert "disk-1" in browser.get(f"{url}operator/hosts").text
         assert cloud.fleet()["rings"]["stage"] == "rest", "a preview changes nothing"
+        assert "There are no imports" in browser.get(f"{url}operator/imports").text
+        run_on_cloud(cloud.folder.root, store_an_import)
+        imports = browser.get(f"{url}operator/imports").text
+        for text in ("http://old into AUTH_test", "Incomplete", "photos/cat", "wrong content"):
+            assert text in imports
+        assert "SEALED" not in imports
     assert cloud.surprises() == []
+
+
+async def store_an_import(running: Running) -> None:
+    job = Import(
+        name="old",
+        source=SourceAddress(kind="s3", url="http://old", user="key"),
+        sealed_secret="SEALED",
+        account="AUTH_test",
+        state=ImportState.INCOMPLETE,
+    )
+    catalog = Catalog(running.node.store)
+    await catalog.change(job.name, lambda _: job)
+    await catalog.add_failure(job, Failure("photos", "cat", "null", "wrong content"))

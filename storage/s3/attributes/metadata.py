@@ -40,7 +40,7 @@ def read_metadata(headers: RequestHeaders) -> dict[str, str]:
     for name, value in headers.items():
         if not name.startswith(PREFIX):
             continue
-        key, text = decode(name[len(PREFIX) :]), _decode_value(value)
+        key, text = decode(name[len(PREFIX) :]), decode_value(value)
         size_bytes += len(key.encode()) + len(text.encode())
         found[key] = text
     if size_bytes > SIZE_BYTES_MAX:
@@ -72,7 +72,8 @@ def _header_name(name: str) -> bytes | None:
     return PREFIX + name.encode("ascii") if _TOKEN.fullmatch(name) else None
 
 
-def _decode_value(value: bytes) -> str:
+def decode_value(value: bytes) -> str:
+    """Return the text of a header with user metadata."""
     text = decode(value)
     if "=?" not in text or not _ENCODED_WORD.search(text):
         return text

@@ -27,7 +27,8 @@ GROUP_ID: Final = "AGPA"
 ROLE_ID: Final = "AROA"
 POLICY_ID: Final = "ANPA"
 KEY_ID: Final = "AKIA"
-KEY_ID_FORM: Final = re.compile(r"AKIA[A-Z2-7]{16}")
+KEY_ID_FORM: Final = re.compile(r"[\w+.@-]{3,128}", re.ASCII)
+"""Wider than the ids that IAM creates, because imported keys keep theirs."""
 SESSION_KEY_ID: Final = "ASIA"
 
 

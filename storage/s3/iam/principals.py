@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from atoll.sealer import Sealer
-from atoll.world import World, wall_s
+from atoll.world import Random, World, wall_s
 from storage.auth.authenticator import Identity
 from storage.auth.keys import AccessKey, Keys, TokenExpiredError
 from storage.auth.static_users import NEVER_S, identity_of
@@ -59,7 +59,7 @@ class Principals:
         self._directories = directories
         self._clock = world.clock
         self.tokens = SessionTokens(secret, world.random)
-        self.sealer = Sealer(secret, _CONTEXT, world.random)
+        self.sealer = key_sealer(secret, world.random)
 
     async def find(self, access_key: str) -> AccessKey | None:
         """Return the access key with an id, or None if it is not valid."""
@@ -72,13 +72,23 @@ class Principals:
         if account is None:
             return None
         snapshot = await self._directories.get(account)
-        known = snapshot.bearers.get(access_key)
-        if known is not None:
-            return known
-        found = self._look_up(snapshot, account, access_key)
-        if found is not None and len(snapshot.bearers) < BEARERS_KNOWN_MAX:
-            snapshot.bearers[access_key] = found
-        return found
+        key = snapshot.bearers.get(access_key)
+        if key is None:
+            key = await self._with_limits(self._look_up(snapshot, account, access_key))
+            if key is not None and len(snapshot.bearers) < BEARERS_KNOWN_MAX:
+                snapshot.bearers[access_key] = key
+        if key is None or key.session_policies is None:
+            return key
+        return key if key.identity.expires_s > wall_s(self._clock) else None
+
+    async def _with_limits(self, key: AccessKey | None) -> AccessKey | None:
+        limits = None if key is None else await self._directories.limits(key.access_key)
+        if key is None or limits is None:
+            return None
+        if not limits.policy:
+            return key
+        identity = key.identity._replace(expires_s=limits.expires_s or NEVER_S)
+        return key._replace(identity=identity, session_policies=(limits.policy,))
 
     async def open(self, access_key: str, token: str) -> AccessKey | None:
         """Return the key of a session, or None if key and token are not a valid pair.
@@ -173,6 +183,11 @@ class Principals:
             id=user.id,
             tags=user.tags,
         )
+
+
+def key_sealer(secret: bytes, random: Random) -> Sealer:
+    """Return what encrypts the secrets of IAM's access keys, given the cluster's secret."""
+    return Sealer(secret, _CONTEXT, random)
 
 
 def is_federated(session: Session) -> bool:

@@ -15,7 +15,7 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, field
-from typing import Final, TypeVar
+from typing import Final, NamedTuple, TypeVar
 
 from storage.auth.account_ids import account_id
 from storage.auth.authenticator import ACCOUNT_PREFIX
@@ -37,9 +37,23 @@ ATTEMPTS_MAX: Final = 8
 """How often a change is tried if others keep changing the directory."""
 
 _ACCOUNT: Final = "account"
+_POLICY: Final = "policy"
+_EXPIRES: Final = "expires"
 _PAGE_SIZE: Final = 1000
 
 T = TypeVar("T")
+
+
+class KeyLimits(NamedTuple):
+    """Restricts an imported access key. It is stored with the record of the key's account.
+
+    Attributes:
+        policy: works like the policy of a session; empty for no restriction.
+        expires_s: in seconds since 1970; 0 for never. It needs a policy.
+    """
+
+    policy: str = ""
+    expires_s: int = 0
 
 
 @dataclass(slots=True, eq=False)
@@ -165,13 +179,24 @@ class DirectoryStore:
             self._holders.popitem(last=False)
         return account
 
-    async def add_key(self, key: str, account: str) -> None:
+    async def limits(self, key: str) -> KeyLimits | None:
+        """Return the restrictions of an access key; None if it has been removed."""
+        container = await self._engine.container(SYSTEM_ACCOUNT, IAM_KEYS)
+        record = None if container is None else await self._engine.object(container, key)
+        if record is None:
+            return None
+        return KeyLimits(record.system.get(_POLICY, ""), int(record.system.get(_EXPIRES, 0)))
+
+    async def add_key(self, key: str, account: str, limits: KeyLimits | None = None) -> None:
         """Record the account of a new access key.
 
         The account's directory must already contain the key.
         """
         container = await ensure_container(self._engine, SYSTEM_ACCOUNT, IAM_KEYS)
-        attributes = Attributes("", {}, {_ACCOUNT: account})
+        system = {_ACCOUNT: account}
+        if limits is not None and limits.policy:
+            system |= {_POLICY: limits.policy, _EXPIRES: str(limits.expires_s)}
+        attributes = Attributes("", {}, system)
         await self._engine.put_object(
             container, key, attributes, BytesBody(b""), size_bytes=0, condition=_is_still(b"")
         )

@@ -172,7 +172,7 @@ def _user_session(ask: Ask, action: str, duration_s: int) -> Session:
     Raises:
         IamError: AccessDenied, the caller uses a session.
     """
-    if ask.is_session:
+    if ask.is_session or ask.key.session_policies is not None:  # the session would lack them
         raise IamError("AccessDenied", f"Cannot call {action} with session credentials")
     identity = ask.key.identity
     origin = Origin.FIXED if ask.key.identity_policies is None else Origin.USER

@@ -19,6 +19,7 @@ from storage.model.errors import (
     LockedError,
     ObjectMissingError,
     PreconditionFailedError,
+    UnavailableError,
 )
 from storage.model.object import ObjectRecord
 from storage.model.reserved import SYSTEM_ACCOUNT
@@ -116,7 +117,12 @@ class Lifecycle:
             async for bucket in buckets:
                 start = progress.key if bucket.name == progress.bucket else ""
                 calendar = Calendar(wall_s(self._clock), self._day_s)
-                stopped = await self._walk(bucket, start, calendar, report, versions_max)
+                try:
+                    stopped = await self._walk(bucket, start, calendar, report, versions_max)
+                except UnavailableError:
+                    if not bucket.is_importing:
+                        raise
+                    continue  # a source that is down must not hold up other buckets
                 if stopped is not None:
                     await self._keep(Progress(bucket.name, stopped))
                     return report

@@ -16,7 +16,7 @@ from typing import NamedTuple
 from storage.model.object import ObjectRecord
 from storage.proxy.engine import Condition
 from storage.s3.access.authorization import Resource
-from storage.s3.attributes.versions import version_header, version_id
+from storage.s3.attributes.versions import show_version, version_header
 from storage.s3.errors import S3Error
 from storage.s3.marks import REPLICA
 from storage.s3.request import Request
@@ -52,7 +52,7 @@ def origin_of(record: ObjectRecord) -> Origin:
     """Return the original write of a record."""
     held = record.system.get(REPLICA)
     known = None if held is None else Origin.parse(held)
-    return Origin(record.created, version_id(record)) if known is None else known
+    return Origin(record.created, show_version(record.version_id)) if known is None else known
 
 
 class Receiver:

@@ -23,6 +23,7 @@ from storage.model.event import Event
 from storage.model.object import NULL_VERSION, ObjectRecord
 from storage.proxy.engine import Attributes, Engine
 from storage.s3.attributes.tags import tags_of
+from storage.s3.attributes.versions import parse_version_id
 from storage.s3.configuration import Configurations
 from storage.s3.events.task import Errand, ErrandRefusedError
 from storage.s3.marks import REPLICA
@@ -99,7 +100,7 @@ class Replicator:
         rules = await self._configurations.get_sound(bucket, REPLICATION, parse_replication)
         if not rules:
             return []
-        record = await self._engine.object(bucket, event.name, _version(event))
+        record = await self._engine.object(bucket, event.name, _version(bucket, event))
         if record is None or record.is_data is is_marker or REPLICA in record.system:
             return []
         tags = {} if is_marker else tags_of(record)
@@ -109,7 +110,9 @@ class Replicator:
             Errand(
                 f"replication {arn}",
                 partial(self._run, bucket, event, arn, arns),
-                None if is_marker else partial(self.fail, bucket, event.name, _version(event)),
+                None
+                if is_marker
+                else partial(self.fail, bucket, event.name, _version(bucket, event)),
                 _track_of(event.name),
             )
             for arn in arns
@@ -174,7 +177,7 @@ class Replicator:
         if event.kind == _MARKER:
             await self._send_marker(bucket, event, arn)
         elif event.kind.startswith(_CREATED):
-            await self.send(bucket, event.name, _version(event), arn, wanted)
+            await self.send(bucket, event.name, _version(bucket, event), arn, wanted)
         else:
             await self._send_change(bucket, event, arn)
 
@@ -192,7 +195,7 @@ class Replicator:
         """Send a change of a version's metadata, if the version itself was sent."""
         sender, turn = self._tracks[arn][_track_of(event.name)]
         async with turn:
-            record = await self._engine.object(bucket, event.name, _version(event))
+            record = await self._engine.object(bucket, event.name, _version(bucket, event))
             became = SUPERSEDED if record is None else sent_to(record.system).get(arn, SUPERSEDED)
             if record is None or became == SUPERSEDED:
                 return
@@ -216,8 +219,8 @@ class Replicator:
             return  # deleted meanwhile, so there is nothing to record
 
 
-def _version(event: Event) -> bytes:
-    return bytes.fromhex(event.version) if event.version not in ("", "null") else NULL_VERSION
+def _version(bucket: ContainerRecord, event: Event) -> bytes:
+    return parse_version_id(event.version, bucket) if event.version else NULL_VERSION
 
 
 def _track_of(name: str) -> int:

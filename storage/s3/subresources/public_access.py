@@ -23,7 +23,7 @@ from storage.s3.routes import Handler
 from storage.s3.services import Services
 
 _BLOCK_ROOT = "PublicAccessBlockConfiguration"
-_BLOCK_ELEMENTS = (
+BLOCK_ELEMENTS = (
     "BlockPublicAcls",
     "IgnorePublicAcls",
     "BlockPublicPolicy",
@@ -60,13 +60,13 @@ class PublicAccess:
         if not stored:
             raise S3Error("NoSuchPublicAccessBlockConfiguration", BucketName=request.bucket)
         block = parse_public_block(stored)
-        return document(_BLOCK_ROOT, zip(_BLOCK_ELEMENTS, block, strict=True))
+        return document(_BLOCK_ROOT, zip(BLOCK_ELEMENTS, block, strict=True))
 
     async def put_block(self, request: Request) -> Response:
         """PutPublicAccessBlock."""
         root = parse_document(await read_body(request, self._size_bytes_max), _BLOCK_ROOT)
-        allow_only(root, *_BLOCK_ELEMENTS)
-        block = PublicBlock(*(boolean(only(root, name)) for name in _BLOCK_ELEMENTS))
+        allow_only(root, *BLOCK_ELEMENTS)
+        block = PublicBlock(*(boolean(only(root, name)) for name in BLOCK_ELEMENTS))
         return await self._set(request, PUBLIC_BLOCK, block.format())
 
     async def delete_block(self, request: Request) -> Response:

@@ -46,7 +46,7 @@ from storage.swift.target import Level, Target
 from storage.swift.writes import Writes
 
 CONCURRENCY = 128
-_NESTED = "x-static-large-object-nested"
+NESTED = "x-static-large-object-nested"
 """Key in system metadata: a segment is itself a static large object, or a symbolic link."""
 _JSON = "application/json; charset=utf-8"
 
@@ -182,7 +182,7 @@ class StaticLargeObjects:
             for path, record in ((piece.place, found[piece.path]) for piece in pieces if piece.path)
         )
         if draft.is_nested or is_linked:
-            system[_NESTED] = "yes"
+            system[NESTED] = "yes"
         return await self._writes.put_composite(
             container,
             name,
@@ -322,7 +322,7 @@ class StaticLargeObjects:
         if depth > NESTING_MAX:
             raise SwiftError(409)
         manifest = await self.manifest(container, record)
-        is_nested = _NESTED in record.system
+        is_nested = NESTED in record.system
         for segment, start, stop in manifest.spans(*span):
             if segment.is_inline:
                 continue

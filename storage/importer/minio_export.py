@@ -1,0 +1,196 @@
+"""Reads MinIO's IAM export, the archive of `mc admin cluster iam export`. No I/O."""
+
+from __future__ import annotations
+
+import json
+import re
+import zlib
+from dataclasses import dataclass, field
+from datetime import datetime
+from io import BytesIO
+from typing import Any, Final
+from zipfile import BadZipFile, ZipFile
+
+from atoll.errors import OperatorError
+from storage.s3.policy import Kind, PolicyError, parse_new_policy
+
+FILE_BYTES_MAX: Final = 32 * 1024 * 1024
+ROOT_POLICY: Final = "minio-root"
+_S3: Final = "arn:aws:s3:::"
+_ALL_OBJECTS: Final = re.compile(r"(arn:aws:s3:::[^/]+)/\*")
+_IMPLIED: Final = {
+    "s3:GetObject": "s3:GetObjectVersion",
+    "s3:DeleteObject": "s3:DeleteObjectVersion",
+    "s3:ListBucket": "s3:ListBucketVersions",
+}
+"""At MinIO, these actions cover versions too."""
+
+
+def _everything(effect: str) -> str:
+    statement = {"Effect": effect, "Action": "s3:*", "Resource": "*"}
+    return json.dumps({"Version": "2012-10-17", "Statement": [statement]})
+
+
+@dataclass(frozen=True, slots=True)
+class ExportedKey:
+    """An access key: that of a user, or a service account.
+
+    Attributes:
+        policy: restricts the key to less than its user may do; empty if it has the same rights.
+        expires_s: in seconds since 1970; 0 for never.
+    """
+
+    user: str
+    secret: str = field(repr=False)
+    is_active: bool = True
+    policy: str = ""
+    expires_s: int = 0
+
+
+@dataclass(slots=True)
+class IamExport:
+    """What can be carried over from an export, and a sentence for everything else.
+
+    Attributes:
+        policies: documents by name.
+        users: the names of each one's policies.
+        groups: the same for groups.
+        members: the users of each group.
+        keys: by access key id.
+    """
+
+    policies: dict[str, str] = field(default_factory=dict)
+    users: dict[str, list[str]] = field(default_factory=dict)
+    groups: dict[str, list[str]] = field(default_factory=dict)
+    members: dict[str, list[str]] = field(default_factory=dict)
+    keys: dict[str, ExportedKey] = field(default_factory=dict)
+    omissions: list[str] = field(default_factory=list)
+
+
+def read_export(archive: bytes, requester: tuple[str, str] | None = None) -> IamExport:
+    """Return the content of an export.
+
+    Args:
+        requester: the access key and secret for which MinIO has just written the export. If it
+            does not contain that key, the key is the root user's.
+
+    Raises:
+        OperatorError: it is not an export, or is damaged.
+    """
+    try:
+        with ZipFile(BytesIO(archive)) as files:
+            return _read(files, requester)
+    except (BadZipFile, zlib.error, EOFError, NotImplementedError, RuntimeError, OSError) as error:
+        raise OperatorError(f"the IAM export is not a valid ZIP archive: {error}") from error
+    except (KeyError, TypeError, ValueError, AttributeError, OverflowError) as error:
+        kind = type(error).__name__  # the error's text could contain a secret
+        raise OperatorError(f"the IAM export does not have MinIO's format ({kind})") from error
+
+
+def _file(files: ZipFile, name: str) -> dict[str, Any]:
+    path = f"iam-assets/{name}.json"
+    if path not in files.namelist():
+        raise OperatorError(f"the IAM export has no {path}")
+    with files.open(path) as file:
+        data = file.read(FILE_BYTES_MAX + 1)
+    if len(data) > FILE_BYTES_MAX:
+        raise OperatorError(f"{path} in the IAM export is larger than {FILE_BYTES_MAX} bytes")
+    return dict(json.loads(data) or {})
+
+
+def _read(files: ZipFile, requester: tuple[str, str] | None) -> IamExport:
+    export = IamExport()
+    for name, document in _file(files, "policies").items():
+        if text := _policy(f"policy {name}", document, export.omissions):
+            export.policies[name] = text
+    mappings, accounts = _file(files, "user_mappings"), _file(files, "svcaccts")
+    for name, user in _file(files, "users").items():
+        export.users[name] = _attached(export, mappings.pop(name, None))
+        export.keys[name] = ExportedKey(name, _text(user["secretKey"]), user["status"] == "enabled")
+    if requester is not None and requester[0] not in {*export.users, *accounts}:
+        export.policies[ROOT_POLICY] = _everything("Allow")
+        export.users[requester[0]] = [ROOT_POLICY]
+        export.keys[requester[0]] = ExportedKey(*requester)
+    group_mappings = _file(files, "group_mappings")
+    for name, group in _file(files, "groups").items():
+        attached = _attached(export, group_mappings.pop(name, None))
+        export.groups[name] = attached if group["status"] == "enabled" else []
+        export.members[name] = [user for user in group["members"] or () if user in export.users]
+    for name, account in accounts.items():
+        _add_service_account(export, name, account)
+    external = [*mappings, *group_mappings]
+    if "iam-assets/stsuser_mappings.json" in files.namelist():
+        external += _file(files, "stsuser_mappings")
+    export.omissions += [f"the policies of {name}, who signs in elsewhere" for name in external]
+    return export
+
+
+def _text(value: object) -> str:
+    if not isinstance(value, str) or not value.encode():
+        raise TypeError
+    return value
+
+
+def _attached(export: IamExport, mapping: dict[str, Any] | None) -> list[str]:
+    names = [] if mapping is None else mapping["policy"].split(",")
+    return [name.strip() for name in names if name.strip() in export.policies]
+
+
+def _add_service_account(export: IamExport, name: str, account: dict[str, Any]) -> None:
+    parent = export.keys.get(account["parent"])
+    if parent is None or parent.user != account["parent"]:
+        export.omissions.append(
+            f"access key {name}: its user {account['parent']} is not in the export"
+        )
+        return
+    policy, expiration = "", account.get("expiration")
+    if (account.get("sessionPolicy") or {}).get("Statement"):
+        policy = _policy(
+            f"the policy of access key {name}", account["sessionPolicy"], export.omissions
+        )
+        policy = policy or _everything("Deny")
+    expires_s = max(int(datetime.fromisoformat(expiration).timestamp()), 0) if expiration else 0
+    if expires_s and not policy:
+        policy = _everything("Allow")  # a key with a policy cannot get a session that outlives it
+    is_active = parent.is_active and account["status"] in ("on", "enabled")
+    secret = _text(account["secretKey"])
+    export.keys[name] = ExportedKey(parent.user, secret, is_active, policy, expires_s)
+
+
+def _policy(subject: str, document: dict[str, Any], omissions: list[str]) -> str:
+    """Return a document that means here what it means at MinIO; empty if nothing is left of it."""
+    statements = [_statement(statement) for statement in _list(document["Statement"])]
+    if None in statements:
+        omissions.append(f"{subject}: its statements about the administration of MinIO")
+    kept = [statement for statement in statements if statement is not None]
+    text = json.dumps({"Version": "2012-10-17", "Statement": kept}) if kept else ""
+    try:
+        if text:
+            parse_new_policy(text, Kind.IDENTITY)
+    except PolicyError as error:
+        denies = any(statement.get("Effect") == "Deny" for statement in kept)
+        result = "denies everything" if denies else "allows nothing"
+        omissions.append(f"{subject}: {error}; here it {result}")
+        return _everything("Deny") if denies else ""
+    return text
+
+
+def _statement(statement: dict[str, Any]) -> dict[str, Any] | None:
+    """Return a statement for S3 alone; None if it has no action of S3."""
+    result = {name: value for name, value in statement.items() if name != "Sid" and value}
+    for name in {"Action", "NotAction"} & result.keys():
+        actions = ["s3:*" if action == "*" else action for action in _list(result[name])]
+        actions += [_IMPLIED[action] for action in actions if action in _IMPLIED]
+        result[name] = sorted({action for action in actions if action.startswith("s3:")})
+        if not result[name]:
+            return None
+    for name in {"Resource", "NotResource"} & result.keys():
+        resources = [f"{_S3}*" if resource == "*" else resource for resource in _list(result[name])]
+        # At MinIO, "bucket/*" also matches the bucket itself.
+        resources += [match[1] for match in map(_ALL_OBJECTS.fullmatch, resources) if match]
+        result[name] = sorted(set(resources))
+    return result
+
+
+def _list(value: Any) -> list[Any]:
+    return value if isinstance(value, list) else [value]

@@ -1,0 +1,296 @@
+"""What an administrator does with an import: plan, start, verify, cancel and finish it."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Final
+
+from atoll.errors import OperatorError
+from storage.auth.keys import Keys
+from storage.importer.buckets import (
+    BASELINE,
+    find_obstacle,
+    prepare_account,
+    prepare_bucket,
+    was_deleted,
+)
+from storage.importer.catalog import (
+    IMPORTS_MAX,
+    Catalog,
+    Failure,
+    Import,
+    ImportState,
+    RunProgress,
+)
+from storage.importer.deletions import DeletionLog
+from storage.importer.history import SourceBucket
+from storage.importer.identities import import_identities, without_conflicts
+from storage.importer.links import import_link
+from storage.importer.minio_export import IamExport, read_export
+from storage.importer.runner import stop_falling_through
+from storage.importer.s3_source import S3Source
+from storage.importer.source import Settings, Source, SourceAddress, SourceError, retrying
+from storage.importer.sources import open_source
+from storage.importer.survey import BucketPlan, Verification, Verifier, plan_bucket
+from storage.importer.swift_client import sign_in
+from storage.model.container import IMPORT, RECORD_VERSION, ContainerRecord
+from storage.model.errors import AccountMissingError, ContainerMissingError
+from storage.model.imports import IMPORTED
+from storage.model.listing import Query
+from storage.model.timestamp import ZERO
+from storage.proxy.store import Store
+from storage.s3.iam.principals import key_sealer
+from storage.s3.marks import VERSIONING
+
+DELAYS_S: Final = (0.0, 0.5, 2.0)
+"""An administrator is waiting."""
+
+
+@dataclass(frozen=True, slots=True)
+class Operations:
+    """The imports of one cluster. The methods raise `OperatorError` for what they refuse.
+
+    Attributes:
+        keys: the cluster's access keys that are not in IAM.
+    """
+
+    store: Store
+    cluster_secret: bytes
+    keys: Keys
+
+    @property
+    def catalog(self) -> Catalog:
+        """The stored imports."""
+        return Catalog(self.store)
+
+    async def existing(self, name: str) -> Import:
+        """Return a stored import."""
+        job = await self.catalog.find(name)
+        if job is None:
+            raise OperatorError(f"there is no import {name!r}; create it with --from")
+        return job
+
+    async def define(self, name: str, address: SourceAddress, secret: str, account: str) -> Import:
+        """Return a new import, or a stored one with new credentials. Nothing is stored yet."""
+        stored = await self.catalog.find(name)
+        if stored is None and len(await self.catalog.imports()) >= IMPORTS_MAX:
+            raise OperatorError(f"there are {IMPORTS_MAX} imports already; finish some first")
+        if address.kind == "swift":
+            try:
+                _, url = await retrying(
+                    DELAYS_S, partial(sign_in, self.store.world, address, secret)
+                )
+            except SourceError as error:
+                raise OperatorError(f"cannot sign in at the source: {error}") from error
+            address = replace(address, storage_url=url)
+        sealed = self.catalog.seal(self.cluster_secret, name, secret)
+        if stored is None:
+            return Import(name=name, source=address, sealed_secret=sealed, account=account)
+        old = stored.source
+        if (old.url, old.storage_url, stored.account) != (
+            address.url,
+            address.storage_url,
+            account,
+        ):
+            raise OperatorError(
+                f"import {name} is from {old.url} into {stored.account}; choose another name"
+            )
+        return replace(stored, source=address, sealed_secret=sealed)
+
+    @asynccontextmanager
+    async def _source(self, job: Import) -> AsyncIterator[Source]:
+        secret = self.catalog.unseal(self.cluster_secret, job)
+        source = open_source(self.store.world, job.source, secret)
+        try:
+            yield source
+        except SourceError as error:
+            raise OperatorError(f"cannot read the source: {error}") from error
+        finally:
+            await source.aclose()
+
+    async def iam_export(self, job: Import, archive: bytes | None) -> IamExport:
+        """Read MinIO's IAM export: the given archive, or else one from the source."""
+        requester = None
+        if archive is None:
+            async with self._source(job) as source:
+                if not isinstance(source, S3Source):
+                    raise OperatorError("only MinIO has an IAM export")
+                archive = await retrying(DELAYS_S, source.iam_export)
+            requester = job.source.user, self.catalog.unseal(self.cluster_secret, job)
+        export = read_export(archive, requester)
+        return await without_conflicts(self.store, self.keys, job.account, export)
+
+    async def _settings(self, job: Import, source: Source) -> dict[str, Settings]:
+        """Read the configuration of the selected buckets; skip those deleted here."""
+        settings: dict[str, Settings] = {}
+        names = list(job.selection) or await retrying(DELAYS_S, source.buckets)
+        for name in sorted(set(names)):
+            if not await was_deleted(self.store, job, name):
+                try:
+                    read = partial(source.settings, name, self.store.policies)
+                    settings[name] = await retrying(DELAYS_S, read)
+                except SourceError as error:
+                    raise OperatorError(f"cannot read bucket {name!r}: {error}") from error
+        return settings
+
+    async def _bucket(
+        self, job: Import, source: Source, name: str, settings: Settings
+    ) -> SourceBucket:
+        """Return a bucket as the import would see it, even if it does not exist here."""
+        container = await self.store.container(job.account, name) or ContainerRecord(
+            RECORD_VERSION, job.account, name, ZERO, 0, ZERO, ZERO, ZERO, 0, {}
+        )
+        container = container._replace(metadata={**container.metadata, IMPORTED: ("yes", ZERO)})
+        return SourceBucket(source, container, VERSIONING in settings.values, DELAYS_S)
+
+    async def plan(self, job: Import) -> list[BucketPlan]:
+        """Return what a run would copy, and what it could not. Nothing is changed."""
+        plans: list[BucketPlan] = []
+        async with self._source(job) as source:
+            for name, settings in (await self._settings(job, source)).items():
+                bucket = await self._bucket(job, source, name, settings)
+                plans.append(await plan_bucket(self.store, bucket, settings))
+                if obstacle := await find_obstacle(self.store, job, name):
+                    plans[-1].omissions.insert(0, f"the whole bucket: {obstacle}")
+        return plans
+
+    async def start(
+        self,
+        job: Import,
+        export: IamExport | None,
+        *,
+        owner: str,
+        deletes: bool = False,
+    ) -> list[str]:
+        """Prepare buckets and identities, and order a run. Clients can switch once this returns.
+
+        If the same run is under way, it continues. On cancel: repeat it.
+
+        Args:
+            owner: the user who owns new S3 buckets.
+
+        Returns:
+            A sentence for each thing that is not carried over.
+        """
+        async with self._source(job) as source:
+            account = await retrying(DELAYS_S, source.account)
+            settings = await self._settings(job, source)
+        for name in settings:
+            if obstacle := await find_obstacle(self.store, job, name):
+                raise OperatorError(
+                    f"bucket {name!r} cannot be imported: {obstacle}; select others with --bucket"
+                )
+        deleted = [name for name in job.containers if await was_deleted(self.store, job, name)]
+        run = tuple(settings), deletes
+        is_running = job.state is ImportState.RUNNING and (job.buckets, job.deletes) == run
+        await self.catalog.change(
+            job.name,
+            lambda stored: replace(
+                stored or job,
+                source=job.source,
+                sealed_secret=job.sealed_secret,
+                selection=job.selection,
+            ),
+        )
+        if export is not None:
+            sealer = key_sealer(self.cluster_secret, self.store.world.random)
+            known = await import_identities(self.store, sealer, job.account, export, job.identities)
+            await self._update(job, lambda stored: replace(stored, identities=tuple(sorted(known))))
+        if not is_running:
+            await prepare_account(self.store, job.account, account)
+            await self._start_run(job, settings, owner, deletes=deletes)
+        return [
+            *account.omissions,
+            *(f"bucket {name}: it was deleted here" for name in deleted),
+            *(f"bucket {name}: {text}" for name in settings for text in settings[name].omissions),
+            *(() if export is None else export.omissions),
+        ]
+
+    async def _start_run(
+        self, job: Import, settings: dict[str, Settings], owner: str, *, deletes: bool
+    ) -> None:
+        # An earlier run must stop first, or it could end the fall-through of a prepared bucket.
+        await self._update(job, lambda stored: replace(stored, state=ImportState.PREPARING))
+        ids: dict[str, str] = {}
+        for name in settings:
+            ids[name] = (
+                await prepare_bucket(self.store, job, name, settings[name], owner)
+            ).id.hex()
+        await self._update(
+            job,
+            lambda stored: replace(
+                stored,
+                buckets=tuple(settings),
+                deletes=deletes,
+                containers=stored.containers | ids,
+                run=stored.run + 1,
+                state=ImportState.RUNNING,
+                progress=RunProgress(),
+            ),
+        )
+
+    async def _update(self, job: Import, change: Callable[[Import], Import]) -> Import:
+        def of_existing(stored: Import | None) -> Import:
+            if stored is None:
+                raise OperatorError(f"import {job.name} was finished meanwhile")
+            return change(stored)
+
+        return await self.catalog.change(job.name, of_existing)
+
+    async def verify(self, job: Import, report: Callable[[Failure], None]) -> Verification:
+        """Compare both sides by content, and report each difference."""
+        verifier = Verifier(self.store, report)
+        async with self._source(job) as source:
+            for name, settings in (await self._settings(job, source)).items():
+                if await self.store.container(job.account, name) is None:
+                    verifier.differs(Failure(name, "", "", "the bucket is missing here"))
+                else:
+                    await verifier.verify(await self._bucket(job, source, name, settings), settings)
+        return verifier.result
+
+    async def cancel(self, job: Import) -> None:
+        """Stop copying, and stop reading from the source. What was copied stays."""
+
+        def cancelled(stored: Import) -> Import:
+            is_active = stored.state in (ImportState.PREPARING, ImportState.RUNNING)
+            return replace(stored, state=ImportState.CANCELLED) if is_active else stored
+
+        await self._update(job, cancelled)
+        for container in await self._containers(job):
+            await stop_falling_through(self.store, container)
+
+    async def finish(self, job: Import, *, force: bool) -> None:
+        """Forget an import, with its secret and the record of deletions. On cancel: repeat it."""
+        containers = await self._containers(job)
+        links = [import_link(container) for container in containers]
+        is_partial = any(link is not None and link.falls_through for link in links)
+        if not force and (job.state is not ImportState.COMPLETE or is_partial):
+            raise OperatorError(
+                f"import {job.name} has not copied everything, and cannot be repeated once it is "
+                "finished; run it again, or use --force"
+            )
+        await self.cancel(job)
+        for container in containers:
+            with suppress(ContainerMissingError):
+                values = {IMPORT: "", BASELINE: ""}
+                await self.store.update_container(container.account, container.name, values)
+        for container_id in {*job.containers.values(), *(one.id.hex() for one in containers)}:
+            await DeletionLog(self.store).clear(container_id)
+        await self.catalog.delete(job.name)
+
+    async def _containers(self, job: Import) -> list[ContainerRecord]:
+        """Return the buckets of an import, including those of an interrupted preparation."""
+        containers: list[ContainerRecord] = []
+        query = Query()
+        with suppress(AccountMissingError):
+            while page := await self.store.list_containers(job.account, query):
+                for entry in page:
+                    container = await self.store.container(job.account, entry.name)
+                    link = None if container is None else import_link(container)
+                    if container is not None and link is not None and link.name == job.name:
+                        containers.append(container)
+                query = Query(marker=page[-1].name)
+        return containers

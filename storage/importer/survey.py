@@ -1,0 +1,229 @@
+"""Reads a source without changing anything: what an import would copy, and whether it did."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import aclosing
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Final
+
+import trio
+from blake3 import blake3
+
+from atoll.together import together
+from storage.importer.buckets import BASELINE, merge_settings, settings_of
+from storage.importer.catalog import Failure
+from storage.importer.deletions import DeletionLog
+from storage.importer.fingerprints import fingerprint, is_same_write, is_untouched
+from storage.importer.history import History, SourceBucket, both_sides
+from storage.importer.source import (
+    CONNECTIONS_MAX,
+    NULL,
+    Scan,
+    Settings,
+    SourceDownError,
+    SourceError,
+    retrying,
+)
+from storage.model.errors import StoreError
+from storage.model.imports import is_imported, source_version
+from storage.model.link import STATIC_LARGE
+from storage.model.object import ObjectRecord
+from storage.proxy.store import Store
+
+OMISSIONS_MAX: Final = 1000
+"""How many versions of a bucket a plan names; it counts the others."""
+
+
+@dataclass(slots=True)
+class BucketPlan:
+    """What a bucket has at the source.
+
+    Attributes:
+        new_bytes: the size of the versions that are neither here nor were deleted here.
+        omissions: a sentence for each thing that cannot be carried over.
+    """
+
+    name: str
+    objects: int = 0
+    versions: int = 0
+    delete_markers: int = 0
+    size_bytes: int = 0
+    new_bytes: int = 0
+    omissions: list[str] = field(default_factory=list)
+
+
+async def plan_bucket(store: Store, bucket: SourceBucket, settings: Settings) -> BucketPlan:
+    """Count a bucket, and ask the source about each version that is not here yet.
+
+    Raises:
+        SourceError: the bucket cannot be listed, or the source is down.
+    """
+    container, deletions = bucket.container, DeletionLog(store)
+    plan, unreadable = BucketPlan(container.name, omissions=list(settings.omissions)), 0
+    send, receive = trio.open_memory_channel[ObjectRecord](0)
+
+    async def describe() -> None:
+        nonlocal unreadable
+        async for record in receive:
+            try:
+                await retrying(bucket.delays_s, partial(bucket.source.describe, record))
+            except SourceDownError:
+                raise
+            except SourceError as error:
+                unreadable += 1
+                if unreadable <= OMISSIONS_MAX:
+                    plan.omissions.append(f"{_label(record)} cannot be read: {error}")
+
+    scan = Scan(bucket.has_versions)
+    async with together() as nursery, send, aclosing(bucket.histories(scan)) as histories:
+        for _ in range(CONNECTIONS_MAX):
+            nursery.start_soon(describe)
+        async for name, records in histories:
+            plan.objects += bool(records) and records[0].is_data
+            for record in records:
+                plan.versions += record.is_data
+                plan.delete_markers += not record.is_data
+                plan.size_bytes += record.size_bytes
+                stored = await store.object(container.local, name, record.version_id)
+                if stored is not None and (
+                    is_same_write(stored, record) or not is_untouched(stored)
+                ):
+                    continue
+                if record.is_data and not await deletions.has(container, name, record.version_id):
+                    plan.new_bytes += record.size_bytes
+                    await send.send(record)
+    if unreadable > OMISSIONS_MAX:
+        plan.omissions.append(f"{unreadable - OMISSIONS_MAX} more versions cannot be read")
+    return plan
+
+
+def _label(record: ObjectRecord) -> str:
+    return repr(record.name) + ("" if record.is_null else f" (version {source_version(record)})")
+
+
+@dataclass(slots=True)
+class Verification:
+    """Counts the versions of a comparison.
+
+    Attributes:
+        changed_here: written, changed or deleted by clients of this store.
+        size_bytes: the content that was compared.
+    """
+
+    equal: int = 0
+    changed_here: int = 0
+    different: int = 0
+    size_bytes: int = 0
+
+
+class Verifier:
+    """Compares both sides of an import. It reads nothing here through the source.
+
+    Args:
+        report: gets each difference.
+    """
+
+    def __init__(self, store: Store, report: Callable[[Failure], None]) -> None:
+        self._store = store
+        self._deletions = DeletionLog(store)
+        self._report = report
+        self.result = Verification()
+
+    async def verify(self, bucket: SourceBucket, settings: Settings) -> None:
+        """Compare a bucket's configuration, and its versions with their attributes and content.
+
+        Raises:
+            SourceError: the bucket cannot be listed, or the source is down.
+        """
+        here = await settings_of(self._store, bucket.container, settings.values)
+        for name in sorted(merge_settings(here, settings.values).keys() - {BASELINE}):
+            self.differs(Failure(bucket.container.name, "", "", f"the setting {name} differs"))
+        send, receive = trio.open_memory_channel[tuple[History, list[bytes]]](0)
+
+        async def compare() -> None:
+            async for history, extra in receive:
+                await self._verify_name(bucket, history, extra)
+
+        async with together() as nursery, send, aclosing(both_sides(self._store, bucket)) as names:
+            for _ in range(CONNECTIONS_MAX):
+                nursery.start_soon(compare)
+            async for sides in names:
+                await send.send(sides)
+
+    def differs(self, difference: Failure) -> None:
+        """Count and report a difference."""
+        self.result.different += 1
+        self._report(difference)
+
+    async def _verify_name(
+        self, bucket: SourceBucket, history: History, extra: list[bytes]
+    ) -> None:
+        container, newer = bucket.container.local, None
+        for remote in history.records:
+            stored = await self._store.object(container, remote.name, remote.version_id)
+            try:
+                reason = await self._difference(bucket, stored, remote)
+            except SourceDownError:
+                raise
+            except StoreError as error:
+                reason = f"it cannot be compared: {error}"
+            if stored is not None and is_imported(stored):
+                if newer is not None and stored.created >= newer:
+                    reason = reason or "it is out of order"
+                newer = stored.created
+            if reason:
+                version = source_version(remote) or NULL
+                self.differs(Failure(container.name, remote.name, version, reason))
+        for write_id in extra:
+            stored = await self._store.object(container, history.name, write_id)
+            if stored is not None and is_untouched(stored):
+                version, reason = source_version(stored) or NULL, "it was deleted at the source"
+                self.differs(Failure(container.name, history.name, version, reason))
+            else:
+                self.result.changed_here += 1
+
+    async def _difference(
+        self, bucket: SourceBucket, stored: ObjectRecord | None, remote: ObjectRecord
+    ) -> str:
+        """Return how a version differs; if it does not, count it and return nothing."""
+        if stored is None:
+            if not await self._deletions.has(bucket.container, remote.name, remote.version_id):
+                return "it is missing here"
+        elif is_imported(stored):
+            if not is_same_write(stored, remote) or stored.written != remote.written:
+                if is_untouched(stored):
+                    return "its ETag, size or time differs"
+            elif stored.is_data:
+                reason = await retrying(
+                    bucket.delays_s, partial(self._compare, bucket, stored, remote)
+                )
+                if reason:
+                    return reason
+                self.result.size_bytes += remote.size_bytes
+        if stored is not None and is_untouched(stored):
+            self.result.equal += 1
+        else:
+            self.result.changed_here += 1
+        return ""
+
+    async def _compare(
+        self, bucket: SourceBucket, stored: ObjectRecord, remote: ObjectRecord
+    ) -> str:
+        here, there = blake3(), blake3()
+        is_joined = STATIC_LARGE in stored.system and remote.size_bytes > 0
+        listed = remote._replace(system={STATIC_LARGE: remote.etag, **remote.system})
+        span = (0, remote.size_bytes) if is_joined else None
+        async with bucket.source.read(listed if is_joined else remote, span) as content:
+            while data := await content.body.receive():
+                there.update(data)
+        async with self._store.open(bucket.container.local, stored) as payload:
+            async for piece in payload.read(0, stored.size_bytes):
+                here.update(piece)
+        if stored.size_bytes and here.digest() != there.digest():
+            return "its content differs"
+        description = content.description or await bucket.source.describe(remote)
+        if is_untouched(stored) and fingerprint(description.attributes) != fingerprint(stored):
+            return "its metadata, tags or lock differ"
+        return ""

@@ -1,0 +1,147 @@
+"""MinIO's IAM export: who may do what afterwards."""
+
+import json
+from io import BytesIO
+from pathlib import Path
+from typing import Any
+from zipfile import ZipFile
+
+import pytest
+import trio
+from click.testing import CliRunner
+from trio.testing import MockClock
+
+from atoll.errors import OperatorError
+from storage.importer.cli import import_group
+from storage.importer.minio_export import read_export
+from storage.s3.iam.store import DirectoryStore
+from tests.storage.importer.migration import BUCKET, Migration
+from tests.storage.s3.s3_harness import Client
+
+
+def policy(action: str, resource: str = "*", effect: str = "Allow", **more: Any) -> dict[str, Any]:
+    resources = [f"arn:aws:s3:::{resource}"]
+    statement = {"Effect": effect, "Action": [action], "Resource": resources, **more}
+    return {"Version": "2012-10-17", "Statement": [statement]}
+
+
+def service_account(parent: str, **more: Any) -> dict[str, Any]:
+    usual = {"sessionPolicy": None, "expiration": "1970-01-01T00:00:00Z", "status": "on"}
+    return {"parent": parent, "secretKey": "secret", **usual, **more}
+
+
+def archive(expiration: str = "2100-01-01T00:00:00Z", **changes: Any) -> bytes:
+    users = dict.fromkeys(("alice", "Alice", "bob", "carol", "TEST-TESTER"), "enabled")
+    unknown = {"Condition": {"StringEquals": {"jwt:email": ["x"]}}}
+    files = {
+        "policies": {
+            "write": policy("s3:*", f"{BUCKET}/*"),
+            "read": policy("s3:GetObject"),
+            "admin": policy("admin:*"),
+            "odd": policy("s3:PutObject", effect="Deny", **unknown),
+        },
+        "users": {
+            name: {"secretKey": "secret", "status": status}
+            for name, status in (users | {"off": "disabled"}).items()
+        },
+        "groups": {"devs": {"status": "enabled", "members": ["alice", "off", "carol"]}},
+        "group_mappings": {"devs": {"policy": "write"}},
+        "user_mappings": {"bob": {"policy": "read,admin"}, "carol": {"policy": "odd"}},
+        "svcaccts": {
+            "inherits": service_account("alice"),
+            "narrow": service_account("alice", sessionPolicy=policy("s3:GetObject")),
+            "wide": service_account("bob", sessionPolicy=policy("s3:*")),
+            "expires": service_account("alice", expiration=expiration),
+            "orphan": service_account("uid=x,dc=example"),
+        },
+    }
+    data = BytesIO()
+    with ZipFile(data, "w") as zipped:
+        for name, content in (files | changes).items():
+            zipped.writestr(f"iam-assets/{name}.json", json.dumps(content))
+    return data.getvalue()
+
+
+async def start(both: Migration, data: bytes) -> list[str]:
+    job = await both.job()
+    export = await both.operations.iam_export(job, data)
+    return await both.operations.start(job, export, owner="test:tester")
+
+
+async def rights(both: Migration, key: str) -> str:
+    client = Client(both.target, key, "secret")
+    requests = {"r": ("GET", "/a"), "w": ("PUT", "/b"), "l": ("GET", "")}
+    answers = {
+        right: await client.request(method, f"/{BUCKET}{path}")
+        for right, (method, path) in requests.items()
+    }
+    return "".join(right for right, answer in answers.items() if answer.status == 200)
+
+
+async def test_keys_keep_their_rights_and_gain_none(
+    both: Migration, autojump_clock: MockClock
+) -> None:
+    await both.create()
+    await both.old.put("a")
+    soon = both.target.now(remove_tzinfo=False).timestamp() + 60
+    expiration = both.target.now(remove_tzinfo=False).fromtimestamp(soon).astimezone().isoformat()
+    omissions = " ".join(await start(both, archive(expiration)))
+    for subject in ("policy admin", "policy odd", "access key orphan", "access key TEST-TESTER"):
+        assert subject in omissions
+    expected = {"alice": "rwl", "inherits": "rwl", "expires": "rwl", "narrow": "r", "bob": "r"}
+    expected |= {"wide": "r", "Alice": "", "off": "", "carol": "", "orphan": ""}
+    assert {key: await rights(both, key) for key in expected} == expected
+    await trio.sleep(61)
+    assert await rights(both, "expires") == ""
+
+
+async def test_a_repeat_adds_what_is_new_and_restores_nothing(
+    both: Migration, autojump_clock: MockClock
+) -> None:
+    await both.create()
+    await both.old.put("a")
+    await start(both, archive())
+
+    def change(directory: Any) -> None:
+        del directory.users["bob"]
+        directory.groups["devs"] = directory.groups["devs"]._replace(members=())
+
+    await DirectoryStore(both.target.memory.store).change("AUTH_test", change)
+    await start(
+        both, archive(user_mappings={"bob": {"policy": "read"}, "Alice": {"policy": "read"}})
+    )
+    assert [await rights(both, key) for key in ("bob", "alice", "Alice")] == ["", "", "r"]
+
+
+def test_only_the_key_that_fetched_an_export_can_be_its_root() -> None:
+    assert "root" not in read_export(archive()).keys
+    assert read_export(archive(), ("root", "secret")).users["root"] == ["minio-root"]
+    assert read_export(archive(), ("bob", "secret")).users["bob"] == ["read"]
+
+
+@pytest.mark.parametrize(
+    "data",
+    [b"", archive()[:-30], archive(users=[1]), archive(users={"u": {"secretKey": 5}})],
+    ids=["empty", "cut", "list", "secret"],
+)
+def test_a_damaged_export_is_refused(data: bytes) -> None:
+    with pytest.raises(OperatorError, match="the IAM export"):
+        read_export(data)
+
+
+@pytest.mark.parametrize(
+    ("flags", "message"),
+    [
+        ("--from http://key:secret@h --user u", "must not contain credentials"),
+        ("--from http://h", "--from needs --user"),
+        ("--from http://h --user u", "ATOLL_IMPORT_SECRET"),
+        ("--region r", "--region needs --from"),
+        ("--plan --verify", "cannot be combined"),
+        ("--from http://h --user u --account test", "such as AUTH_test"),
+    ],
+)
+def test_invalid_options_are_refused(tmp_path: Path, flags: str, message: str) -> None:
+    arguments = ["run", "old", "--data", str(tmp_path), *flags.split()]
+    error = CliRunner().invoke(import_group, arguments).exception
+    assert isinstance(error, OperatorError)
+    assert message in str(error)
