@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
 
 from blake3 import blake3
@@ -19,7 +20,7 @@ from atoll.control.addresses import (
 from atoll.errors import ConfigError
 from atoll.registry import SERVICES
 from atoll.roles import Bootstrap, RoleInstance, ScreenLine
-from atoll.world import World
+from atoll.world import DiskFullError, World
 from identity.credentials.sign_in_codes import SignInCodes
 from identity.defaults import ADMIN, DEFAULT_DOMAIN_ID, DEMO, NAME, Passwords
 from identity.roster.address import auth_url
@@ -80,7 +81,8 @@ def prepare(config: Config, data: Path, world: World) -> Bootstrap:
     write_if_changed(world, clouds_file(data), text.encode())
     screen = []
     if NAME in (names := enabled_services(config, SERVICES)):
-        world.disk.make_folder(IdentityFolder(data).sign_in_codes)  # now, so that it is ours
+        with suppress(DiskFullError):  # a start must not need free space
+            world.disk.make_folder(IdentityFolder(data).sign_in_codes)  # before root could
         if DASHBOARD not in names:
             screen.append(ScreenLine("OpenStack", auth_url(config), probe=auth_url(config)))
     return Bootstrap(

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import json
 import sys
-from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
 
@@ -38,7 +37,7 @@ def health(data: Path, as_json: bool) -> None:
 
     world = real_world()
     keep_quiet(world)
-    reasons = sorted(trio.run(examine, world, data.absolute()), key=lambda one: -one.severity)
+    reasons = sorted(trio.run(_examine, world, data.absolute()), key=lambda one: -one.severity)
     worst = verdict(reasons)
     if as_json:
         listed = [{**one._asdict(), "severity": one.severity.name.lower()} for one in reasons]
@@ -50,12 +49,8 @@ def health(data: Path, as_json: bool) -> None:
     sys.exit(worst.value)
 
 
-async def examine(world: World, data: Path, fleet: Mapping[str, Any] | None = None) -> list[Reason]:
-    """Return all findings. A cluster that cannot be examined is a finding too.
-
-    Args:
-        fleet: the state of all nodes, if the caller has asked them already.
-    """
+async def _examine(world: World, data: Path) -> list[Reason]:
+    """Return all findings. A cluster that cannot be examined is a finding too."""
     import trio
 
     from atoll.data_folder import DataFolder
@@ -79,7 +74,7 @@ async def examine(world: World, data: Path, fleet: Mapping[str, Any] | None = No
             if root != data:  # several nodes in one folder: their supervisor is not in the fleet
                 reasons += health.check_processes(roles)
             config = read_config(root)
-            fleet = fleet or await look_at_fleet(world, root, config)
+            fleet = await look_at_fleet(world, root, config)
             reasons += health.check_fleet(fleet, config[StorageSettings].clock_drift_ms_max / 1000)
             with open_below(world, data) as opened:
                 reasons += health.check_copies(await read_stock(world, data, opened))

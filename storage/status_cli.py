@@ -41,8 +41,7 @@ def status(data: Path, verbose: bool, as_json: bool) -> None:
         click.echo(f"atoll: {NotRunningError(folder.root)}", err=True)
         sys.exit(EXIT_NOT_RUNNING)
     with progress("Asking the nodes"):
-        _add_fleet(answer, world, folder)
-        reasons = [] if as_json else trio.run(_findings, answer, world, folder)
+        reasons = _examine(answer, world, folder)
     if as_json:
         print_json(answer)
         return
@@ -54,37 +53,39 @@ def status(data: Path, verbose: bool, as_json: bool) -> None:
     click.echo("\n".join(lines))
 
 
-def _has_store(folder: DataFolder) -> bool:
-    from atoll.cluster import FILE_NAME
+def _examine(answer: dict[str, Any], world: World, folder: DataFolder) -> list[Reason]:
+    """Add the state of all nodes to a supervisor's answer, and return what is wrong.
 
-    return (folder.root / FILE_NAME).exists()
-
-
-def _add_fleet(answer: dict[str, Any], world: World, folder: DataFolder) -> None:
-    """Add the state of all nodes to a supervisor's answer, unless it is starting or stopping."""
-    from contextlib import suppress
-
+    Unlike `atoll health`, it takes the count of copies from the keepers and opens no device, so
+    that it answers even while a disk hangs.
+    """
     import trio
 
+    from atoll.cluster import FILE_NAME
+    from storage.fleet import health
     from storage.fleet.key_backup import backup_warning
     from storage.fleet.status_query import look_at_fleet
     from storage.node.running import find_node, read_config
+    from storage.settings import StorageSettings
 
-    if _has_store(folder):
-        with suppress(OperatorError, ConnectionError):  # `_findings` reports the reason
-            root = find_node(folder.root).root
-            fleet = trio.run(look_at_fleet, world, root, read_config(root))
-            warning = backup_warning(world.disk, folder.root)
-            answer |= {"fleet": fleet, "warnings": [warning] if warning else []}
-
-
-async def _findings(answer: dict[str, Any], world: World, folder: DataFolder) -> list[Reason]:
-    from storage.fleet.health import check_processes
-    from storage.health_cli import examine
-
-    if _has_store(folder):
-        return await examine(world, folder.root, answer.get("fleet"))
-    return list(check_processes(answer["roles"]))
+    services = list(health.check_services(answer["roles"]))
+    processes = list(health.check_processes(answer["roles"]))
+    if not (folder.root / FILE_NAME).exists():
+        return processes
+    try:
+        root = find_node(folder.root).root
+        config = read_config(root)
+        fleet = trio.run(look_at_fleet, world, root, config)
+        warning = backup_warning(world.disk, folder.root)
+    except (OperatorError, ConnectionError) as error:  # it is just starting or stopping
+        return [health.critical("unknown", f"the cluster cannot be examined: {error}"), *processes]
+    answer |= {"fleet": fleet, "warnings": [warning] if warning else []}
+    return [
+        *health.check_objects(fleet["durability"]),
+        *health.check_fleet(fleet, config[StorageSettings].clock_drift_ms_max / 1000),
+        *services,
+        *(processes if root != folder.root else ()),  # the fleet has each node's own processes
+    ]
 
 
 async def _addresses(

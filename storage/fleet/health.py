@@ -45,15 +45,7 @@ def _warning(check: str, message: str) -> Reason:
 
 def check_copies(stock: Stock) -> Iterator[Reason]:
     """Yield what is wrong with the copies of objects and volumes."""
-    if stock.lost:
-        yield critical("objects_lost", f"objects without a readable copy: {stock.lost}")
-    if stock.unreadable:
-        yield critical("unreadable", f"partitions without a readable device: {stock.unreadable}")
-    # While all devices answer, an object with a single copy may just be a write in progress.
-    if stock.short and stock.silent and stock.distances[1]:
-        yield critical("last_copy", f"objects one failure from loss: {stock.distances[1]}")
-    if stock.short:
-        yield _warning("copies_missing", f"partitions that lack a copy or fragment: {stock.short}")
+    yield from check_objects(stock.summary())
     for volume, copies in sorted(stock.open.short.items()):
         if copies:
             yield _warning("volume_short", f"recent writes to volume {volume} lack a copy")
@@ -61,6 +53,19 @@ def check_copies(stock: Stock) -> Iterator[Reason]:
             yield critical("volume_lost", f"recent writes to volume {volume} have no readable copy")
     if stock.open.unknown:
         yield _warning("volumes_unknown", f"volumes cannot be checked: {stock.open.unknown}")
+
+
+def check_objects(counts: Mapping[str, Any]) -> Iterator[Reason]:
+    """Yield what is wrong with the copies of objects, given a `Stock.summary`."""
+    if lost := counts.get("lost"):
+        yield critical("objects_lost", f"objects without a readable copy: {lost}")
+    if unreadable := counts.get("unreadable"):
+        yield critical("unreadable", f"partitions without a readable device: {unreadable}")
+    if short := counts.get("short"):
+        # While all devices answer, an object with a single copy may just be a write in progress.
+        if counts["silent"] and (last := counts["failures_from_loss"].get("1")):
+            yield critical("last_copy", f"objects one failure from loss: {last}")
+        yield _warning("copies_missing", f"partitions that lack a copy or fragment: {short}")
 
 
 def check_fleet(fleet: Mapping[str, Any], clock_drift_s_max: float) -> Iterator[Reason]:
