@@ -83,7 +83,7 @@ async def _probe(world: World, url: str, server: ServerSettings) -> str:
     try:
         await client.request("HEAD", urlsplit(url).path or "/", ())
     except HttpFailedError as error:
-        return _reason(error)
+        return _reason(error).removeprefix(f"{client.host}: ")
     finally:
         await client.aclose()
     return ""

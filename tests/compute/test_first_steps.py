@@ -70,6 +70,7 @@ def test_first_steps(cloud: RunningCloud, tmp_path: Path) -> None:
     before = traces()
     cloud.start(*FLAGS)
     shell = Shell(cloud.atoll("up", "--detach").stdout, cloud.folder.root, tmp_path)
+    assert cloud.atoll("logs", "--level", "warning").stdout == ""
     shell.run(shell.create)
     assert shell.inside("hostname") == "web\n"
     address = shell.inside("wget -qO- http://169.254.169.254/latest/meta-data/public-ipv4")
