@@ -11,6 +11,7 @@ from urllib.parse import urlencode
 
 import trio
 
+from atoll.client.drain import move_server
 from atoll.client.session import CloudError, Session, read_credentials
 from atoll.data_folder import DataFolder
 from atoll.errors import NotRunningError, OperatorError
@@ -20,7 +21,7 @@ from storage.data_folder import StorageFolder
 
 VERSION = "2.87"
 """The last microversion that shows hypervisors' capacity."""
-TIMEOUT_S, MOVE_S, POLL_S = 60.0, 3900.0, 0.3
+TIMEOUT_S = 60.0
 
 
 class Operator:
@@ -79,37 +80,16 @@ class Operator:
         left, on_host = 0, partial(self.listing, "servers", "servers", host=host, all_tenants="1")
         for server in [*on_host(), *on_host(status="SOFT_DELETED")]:
             try:
-                outcome = self._move(f"servers/{server['id']}", host, service["state"] == "up")
+                outcome = trio.run(self._move, server["id"], host, service["state"] == "up")
             except OperatorError as error:
                 left, outcome = left + 1, f"stays: {error}"
             echo(f"{server['id']}  {server['name']}  {outcome}")
         if left:
             raise OperatorError(f"{host} is disabled, and still has {left} of its servers")
 
-    def _move(self, path: str, host: str, is_up: bool) -> str:
-        status = trio.run(self._wait_until_idle, path)["status"]
-        if status == "SHELVED":
-            action = "shelveOffload"
-        elif not is_up:
-            action = "evacuate"
-        else:
-            action = "migrate" if status == "SHUTOFF" else "os-migrateLive"
-        self.request("POST", f"{path}/action", {action: {}})
-        server = trio.run(self._wait_until_idle, path)
-        if (now := server["OS-EXT-SRV-ATTR:host"]) == host:
-            raise OperatorError(
-                server.get("fault", {}).get("message", "the server is still on the host")
-            )
-        if server["status"] == "VERIFY_RESIZE":
-            self.request("POST", f"{path}/action", {"confirmResize": None})
-        return f"is on {now or 'no host'}"
+    async def _move(self, server_id: str, host: str, is_up: bool) -> str:
+        async def request(method: str, path: str, body: object) -> Any:
+            return await self._request(method, f"{self._url}/{path}", body)
 
-    async def _wait_until_idle(self, path: str) -> Any:
-        """Wait until a server has no task state, and return it."""
-        with trio.move_on_after(MOVE_S):
-            while True:
-                server = (await self._request("GET", f"{self._url}/{path}"))["server"]
-                if not server["OS-EXT-STS:task_state"]:
-                    return server
-                await trio.sleep(POLL_S)
-        raise OperatorError(f"the server is still busy after {MOVE_S:g} s")
+        now = await move_server(request, server_id, host, is_host_up=is_up)
+        return f"is on {now or 'no host'}"
