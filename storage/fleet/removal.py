@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection
 from dataclasses import replace
+from functools import partial
 
 import trio
 
@@ -49,7 +50,8 @@ async def plan_removal(
         elif stage is not Stage.REST:
             waiting = f"the running change has to go on first; it is {stage.name.lower()}"
         if is_preview or not waiting:
-            return Change(running, remove_devices(numbers), rings, dead=dead, supersedes=True)
+            plan = partial(Change, dead=dead, supersedes=True)  # rebalancing can take seconds
+            return await running.world.threads.run(plan, running, remove_devices(numbers), rings)
         if dead & node.placement.joining and (back := step_back(rings.file)):
             await _decide(running, back)
         if waiting != told:

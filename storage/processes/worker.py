@@ -27,6 +27,7 @@ from atoll.world.direct import DirectDisk
 from atoll.world.real import SocketListener
 from storage.data_folder import StorageFolder
 from storage.device.probe import fail_deadly
+from storage.fleet.remote_replacement import replacement_handlers
 from storage.metrics import (
     METHODS,
     OPERATIONS,
@@ -40,6 +41,7 @@ from storage.metrics import (
 )
 from storage.node.node import Node, node_handlers, open_node
 from storage.node.report import ask_supervisor
+from storage.node.running import Running
 from storage.placement.epochs import Epochs
 from storage.processes.doors import Doors
 from storage.processes.front import is_monitoring
@@ -152,6 +154,7 @@ async def _serve_nodes(context: RoleContext, node: Node, listener: Listener) -> 
     """Serve this node's devices to the other nodes."""
     ask = ask_supervisor(context.world, DataFolder(context.data))
     handlers = node_handlers(node, context.world, ask)
+    handlers |= replacement_handlers(Running(context.world, context.data, context.config, node))
     tls = context.config[NodesSettings].server(context.world.clock)
     server = RpcServer(context.world, node.peers.identity, handlers, RpcSettings(), tls)
     await server.serve(listener, context.stopping)

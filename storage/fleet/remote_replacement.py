@@ -1,0 +1,85 @@
+"""Starts the replacement of a disk from any node, by asking the node that the disk is in."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any, NamedTuple
+
+import trio
+
+from atoll.errors import OperatorError
+from storage.data_folder import StorageFolder
+from storage.fleet.devices import Replacement
+from storage.node.planning import known_device
+from storage.node.running import Running
+from storage.placement.node_file import rpc_address
+from storage.rpc.connection import Reply
+from storage.rpc.errors import CallRefusedError, RpcError
+from storage.rpc.server import Handler
+from storage.rpc.session import Session
+
+REPLACE = "replace"
+"""The method that takes a device's number and whether to only check, and returns a `Slot`.
+
+A node of an older release refuses it, as it does every unknown method.
+"""
+START_S = 3.0
+"""How long a replacement is followed; the node's keeper finishes it afterwards."""
+DEADLINE_S = 20.0
+
+
+class Slot(NamedTuple):
+    """The data folder of a device's node, and the mount point of the device."""
+
+    data: str
+    folder: str
+
+
+async def start_replacement(running: Running, number: int, *, is_preview: bool) -> Slot:
+    """Format a device's new disk and start filling it. A preview only checks the device.
+
+    Raises:
+        OperatorError: the device is unknown or works, its folder is not empty, or its node does
+            not respond.
+    """
+    node = running.node
+    known_device(node.follower.rings, number)
+    device = node.follower.rings.devices[number]
+    if node.identity.owns(device):
+        return await _start_here(running, number, is_preview)
+    address = rpc_address(device)
+    try:
+        peer = node.peers.known[address].peer
+        return Slot(*(await peer.call(REPLACE, (number, is_preview), DEADLINE_S)).value)
+    except CallRefusedError as error:
+        raise OperatorError(f"the node at {address} refuses: {error}") from error
+    except (KeyError, RpcError) as error:
+        raise OperatorError(f"the node at {address} does not respond") from error
+
+
+async def _start_here(running: Running, number: int, is_preview: bool) -> Slot:
+    replacement = await running.world.threads.run(Replacement, running, number)
+    if not is_preview:
+        with trio.CancelScope() as scope:
+
+            def on_formatted(_line: str) -> None:
+                scope.deadline = trio.current_time() + START_S
+
+            await replacement.carry_out(on_formatted)
+    data = running.data.absolute()
+    return Slot(str(data), str(StorageFolder(data).device(number)))
+
+
+def replacement_handlers(running: Running) -> dict[str, Handler]:
+    """Return the handler for other nodes' calls."""
+    return {REPLACE: Handler(partial(_handle, running))}
+
+
+async def _handle(
+    running: Running, _session: Session, arguments: tuple[Any, ...], _data: bytes | memoryview
+) -> Reply:
+    number, is_preview = arguments
+    try:
+        return Reply(tuple(await _start_here(running, number, is_preview)))
+    except (OperatorError, OSError, trio.TooSlowError) as error:
+        raise CallRefusedError(str(error)) from error
