@@ -28,14 +28,15 @@ from dashboard.pages import (
     volumes,
 )
 from dashboard.pages.networks import addresses, balancers, networks, reach, rules
-from dashboard.pages.objects import buckets, details, folders, transfers
-from dashboard.pages.operator import audit, hosts, imports, nodes, users
+from dashboard.pages.objects import archives, buckets, details, folders, transfers
+from dashboard.pages.operator import audit, hosts, imports, nodes, resources, users
 from dashboard.pages.servers import consoles, listing, new, tabs
 from dashboard.rendering import Templates
 from dashboard.routing import show_error
 from dashboard.session import Sessions
 from dashboard.settings import DashboardSettings
 from dashboard.store.connections import Store
+from dashboard.tasks import Tasks
 from identity.facade import Identity
 
 if TYPE_CHECKING:
@@ -45,9 +46,9 @@ _SUBJECTS = (
     *(sign_in, sign_in_link, overview, search, files, extensions),
     *(listing, new, tabs, consoles, volumes, images),
     *(reach, networks, addresses, rules, balancers),
-    *(buckets, folders, details, transfers),
+    *(buckets, folders, details, transfers, archives),
     *(stacks, usage, access),
-    *(nodes, hosts, imports, users, audit),
+    *(resources, nodes, hosts, imports, users, audit),
 )
 ROUTES = tuple(chain.from_iterable(subject.ROUTES for subject in _SUBJECTS))
 
@@ -64,7 +65,8 @@ async def open_dashboard(context: ServiceContext) -> AsyncIterator[Dashboard]:
     added, site = extensions.Extensions(), context.config[DashboardSettings].site_folder
     if site is not None and not site.is_dir():
         raise ConfigError("dashboard", "site_folder", f"{site} is not a folder")
-    async with aclosing(Store(world, context.urls[STORE], certificate)) as store:
+    store = Store(world, context.urls[STORE], certificate)
+    async with aclosing(store), Tasks().running() as tasks:
         yield Dashboard(
             context.operations,
             store,
@@ -76,6 +78,8 @@ async def open_dashboard(context: ServiceContext) -> AsyncIterator[Dashboard]:
             world,
             context.config,
             context.stopping,
+            tasks,
+            context.data.absolute(),
         )
 
 

@@ -49,6 +49,11 @@ _TASKS: Final[Mapping[str, State]] = {
     "deleting": State("busy", "Deleting"),
     "powering-off": State("busy", "Stopping"),
     "powering-on": State("busy", "Starting"),
+    "shelving": State("busy", "Shelving"),
+    "shelving_image_pending_upload": State("busy", "Shelving"),
+    "shelving_image_uploading": State("busy", "Shelving"),
+    "shelving_offloading": State("busy", "Shelving"),
+    "unshelving": State("busy", "Unshelving"),
 }
 _THINGS: Final[Mapping[str, State]] = {
     "active": State("ok", "Ready"),
@@ -144,6 +149,16 @@ def called(thing: Mapping[str, Any]) -> str:
 def names(things: Iterable[Mapping[str, Any]]) -> dict[str, str]:
     """Return the display names of resources by id, sorted by name."""
     return {one["id"]: called(one) for one in sorted(things, key=called)}
+
+
+def address_choices(
+    unused: Iterable[Mapping[str, Any]], networks: Iterable[Mapping[str, Any]]
+) -> dict[str, str]:
+    """Return labels by id: of unused floating IPs, then of the networks that give new ones."""
+    return {
+        **{id_: f"{name} (yours, unused)" for id_, name in names(unused).items()},
+        **{id_: f"A new one from {name}" for id_, name in names(networks).items()},
+    }
 
 
 def words(name: str) -> str:

@@ -20,7 +20,7 @@ AGAIN_MS: Final = 3000
 """The delay before a browser reconnects."""
 
 RenderParts = Callable[[], Awaitable[Mapping[str, str]]]
-"""Returns the current HTML of each live part by element id; empty if the part was removed."""
+"""Returns the current HTML of each live part by element id; a removed part is empty or absent."""
 _PART: Final = re.compile(r"<!--live (\S+)-->(.*?)<!--/live-->", re.DOTALL)
 """The markers of the macro `live`. User text cannot imitate them because it is escaped."""
 
@@ -46,6 +46,7 @@ async def _changes(stopping: trio.Event, render: RenderParts) -> AsyncGenerator[
         except HttpError:  # signed out or deleted; the page learns which when it reconnects
             return
         changed = {id_: html for id_, html in parts.items() if sent.get(id_) != html}
+        changed |= dict.fromkeys(sent.keys() - parts.keys(), "")
         sent = dict(parts)
         for id_, html in changed.items():
             yield f"data: {to_json({'id': id_, 'html': html}).decode()}\n\n"

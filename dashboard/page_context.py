@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from http import HTTPStatus
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeAlias
 from urllib.parse import urlsplit
 
@@ -27,6 +28,7 @@ from dashboard.session import Session, Sessions
 from dashboard.store.connections import Store
 from dashboard.store.s3 import Bucket
 from dashboard.store.swift import Account
+from dashboard.tasks import Tasks
 from dashboard.urls import address, path_of, redirect, root_of
 
 if TYPE_CHECKING:
@@ -83,6 +85,7 @@ class Dashboard:
         consoles: None if the console service is not enabled.
         places: all menu entries.
         stopping: set when the cloud shuts down.
+        data: the node's data folder, for the commands that operators see.
     """
 
     operations: Operations
@@ -95,6 +98,8 @@ class Dashboard:
     world: World
     config: Config
     stopping: trio.Event
+    tasks: Tasks = field(default_factory=Tasks)
+    data: Path = field(default_factory=Path)
 
     def frame(self, request: Request, session: Session | None) -> dict[str, Any]:
         """Return the variables that every template receives."""
@@ -109,13 +114,15 @@ class Dashboard:
             "here": path + address(**{**query, "done": ""}),
             "query": query,
             "session": session,
+            "is_operator": is_operator,
+            "data_folder": str(self.data) if is_operator else "",
             "services": self.operations,
             "store_url": self.store.url,
             "places": places,
             "place": current(places, path),
             "done": done.removeprefix(_DONE) if done.startswith(_DONE) else "",
             "typed": QueryParams(),
-            **dict.fromkeys(("complaints", "panels", "buttons"), ()),
+            **dict.fromkeys(("complaints", "panels", "buttons", "alerts"), ()),
         }
 
 

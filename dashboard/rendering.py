@@ -67,6 +67,7 @@ class Templates:
         )
         self._environment.globals |= {
             "address": address,
+            "address_choices": formatting.address_choices,
             "called": formatting.called,
             "command": commands.command,
             "count": formatting.count,

@@ -22,7 +22,9 @@ from atoll.web import Call, HttpError, Limits, Problem, Route
 from atoll.web.app import read_body
 from atoll.web.route import NORMAL
 from dashboard import live
+from dashboard.alerts import find_alerts
 from dashboard.csrf import check_origin
+from dashboard.menu import current
 from dashboard.page_context import Act, Dashboard, PageContext, Show, View
 from dashboard.responses import UNPROCESSABLE, respond
 from dashboard.urls import address, path_of, redirect
@@ -88,7 +90,7 @@ async def serve(
     elif context.is_following:
         return live.follow(context, partial(_live_parts, context, show))
     if request.method != "POST" or context.errors:
-        result = await show(context)
+        result = await _with_alerts(context, show)
         result.variables.update(buttons=buttons, panels=await extensions.panels_on(path, context))
     if isinstance(result, str):
         query = address(**{**context.query, "done": context.seal(result)})
@@ -135,7 +137,17 @@ def render(context: PageContext, view: View) -> str:
 
 
 async def _live_parts(context: PageContext, show: Show) -> Mapping[str, str]:
-    return live.parts_of(render(context, await show(context)))
+    return live.parts_of(render(context, await _with_alerts(context, show)))
+
+
+async def _with_alerts(context: PageContext, show: Show) -> View:
+    """Return a page's view; an operator's overview and the operators' pages get the banner."""
+    view = await show(context)
+    if context.session.is_admin:
+        place = current(context.dashboard.places, path_of(context.request).lstrip("/"))
+        if place and (place.is_operators or not place.path):
+            view.variables["alerts"] = await find_alerts(context)
+    return view
 
 
 def _is_for_script(request: Request) -> bool:

@@ -5,10 +5,10 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 
 import trio
 from pydantic import BaseModel, Field, NonNegativeInt
@@ -23,6 +23,7 @@ from atoll.web.errors import plain_body
 from atoll.world import wall_s
 from dashboard.admin import capacity
 from dashboard.admin.audit import AuditIndex
+from dashboard.admin.faults import Faults
 from dashboard.admin.model import SCHEMA
 from storage.model.errors import StoreError
 
@@ -61,6 +62,7 @@ class Admin:
 
     context: ServiceContext
     audit: AuditIndex
+    faults: Faults
 
     async def running(self) -> Running:
         """Return the node that this process belongs to."""
@@ -94,10 +96,16 @@ async def get_fleet(admin: Admin, _call: Call[None]) -> ResponseBody:
 
     with _as_failure():
         status = await fleet.status(await admin.running())
+    admin.faults.record(status)
     growth = await admin.context.database.read(capacity.growth)
     for device in status["devices"]:
         device["growth_bytes_per_day"] = growth.get(device["device"])
     return {"fleet": status}
+
+
+async def get_faults(admin: Admin, _call: Call[None]) -> ResponseBody:
+    """List failed devices and silent nodes as last seen, without waiting for any node."""
+    return {"faults": await admin.faults.get()}
 
 
 async def get_ledger(admin: Admin, _call: Call[None]) -> ResponseBody:
@@ -144,7 +152,7 @@ async def preview_drain(admin: Admin, call: Call[Drain]) -> ResponseBody:
 
 
 async def replace(admin: Admin, call: Call[Replace], *, is_preview: bool = False) -> ResponseBody:
-    """Start filling a new disk that replaces a device of this node."""
+    """Start filling a new disk that replaces a device of any node."""
     from dashboard.admin import fleet
 
     with _as_failure():
@@ -175,6 +183,7 @@ async def list_events(admin: Admin, call: Call[None]) -> ResponseBody:
 _RECORDS: Final = Listing(filters=("project_id", "user_id", "refused"), sort=("time",))
 ROUTES = (
     Route("GET", "/v1/fleet", get_fleet, "admin:get_fleet"),
+    Route("GET", "/v1/faults", get_faults, "admin:get_fleet"),
     Route("GET", "/v1/ledger", get_ledger, "admin:get_fleet"),
     Route("GET", "/v1/imports", list_imports, "admin:get_fleet"),
     Route("GET", "/v1/safety", get_safety, "admin:get_safety"),
@@ -199,16 +208,21 @@ ROUTES = (
 @asynccontextmanager
 async def open_admin(context: ServiceContext) -> AsyncIterator[Admin]:
     """Start the service, which indexes the audit log and samples free space."""
-    admin = Admin(context, AuditIndex(context.database))
     begins_at = trio.current_time() + FIRST_SAMPLE_S
 
     async def sample() -> Report:
         return await admin.sample() if trio.current_time() > begins_at else {}
 
-    context.duties.add("admin.sample", sample, interval_s=capacity.HOUR_S)
-    context.duties.add("admin.index", admin.audit.flush, interval_s=FLUSH_INTERVAL_S)
-    context.duties.add("admin.trim", admin.audit.trim, interval_s=capacity.HOUR_S)
+    async def find_status() -> Mapping[str, Any]:
+        from dashboard.admin import fleet
+
+        return await fleet.status(await admin.running())
+
     async with trio.open_nursery() as nursery:
+        admin = Admin(context, AuditIndex(context.database), Faults(find_status, nursery))
+        context.duties.add("admin.sample", sample, interval_s=capacity.HOUR_S)
+        context.duties.add("admin.index", admin.audit.flush, interval_s=FLUSH_INTERVAL_S)
+        context.duties.add("admin.trim", admin.audit.trim, interval_s=capacity.HOUR_S)
         await nursery.start(context.bus.listen, "admin", "audit.#", admin.audit.handle_record)
         yield admin
         with trio.move_on_after(FLUSH_INTERVAL_S), suppress(DatabaseError):  # also in the log

@@ -10,18 +10,19 @@ from typing import Any, Final
 import trio
 
 from atoll.data_folder import DataFolder
+from atoll.errors import OperatorError
 from atoll.world import World
-from ring.builder import Builder
-from storage.data_folder import StorageFolder
-from storage.fleet.devices import Change, Replacement, estimate
+from storage.fleet.devices import estimate
+from storage.fleet.remote_replacement import start_replacement
+from storage.fleet.removal import plan_removal
 from storage.fleet.status import UP, fleet_status
 from storage.ledger.ledger import Ledger
 from storage.node.planning import known_device, plan_replacement
 from storage.node.report import ask_nodes, ask_supervisor
 from storage.node.running import Running, find_node
 
-BEGIN_S: Final = 3.0
-"""How long a request waits for a replacement; the keeper processes finish it afterwards."""
+PLAN_S: Final = 20.0
+"""How long a drain waits for a running change of the rings to reach a step that it can follow."""
 _OF_PROCESS: Final = ("name", "phase", "reason")
 
 
@@ -63,12 +64,12 @@ async def drain(running: Running, devices: Collection[int], *, is_preview: bool)
     """
     for number in devices:
         known_device(running.node.follower.rings, number)
-
-    def edit(builder: Builder) -> None:
-        for number in devices:
-            builder.remove_device(number)
-
-    change = await running.world.threads.run(Change, running, edit)
+    waiting = ["the nodes do not respond"]
+    try:
+        with trio.fail_after(PLAN_S):
+            change = await plan_removal(running, devices, waiting.append, is_preview=is_preview)
+    except trio.TooSlowError:
+        raise OperatorError(f"the drain cannot start yet: {waiting[-1]}") from None
     others = [one for one in (await status(running))["devices"] if one["device"] not in devices]
     preview = asdict(await change.preview())
     preview["free_bytes"] = sum(one["free_bytes"] for one in others if one["state"] == UP)
@@ -80,22 +81,14 @@ async def drain(running: Running, devices: Collection[int], *, is_preview: bool)
 async def replace(running: Running, device: int, *, is_preview: bool) -> dict[str, Any]:
     """Start filling a device's new disk, and return the estimated bytes and duration.
 
-    A device of another node can only be previewed; `folder` is then None.
+    The result also has the device's mount point as `folder`, and its node's data folder as `data`.
 
     Raises:
-        OperatorError: the device is healthy, belongs to another node, or its folder is not empty.
+        OperatorError: the device is healthy, its folder is not empty, or its node does not respond.
     """
     rings = running.node.follower.rings
-    known_device(rings, device)
-    if is_preview and not running.node.identity.owns(rings.devices[device]):
-        return {**asdict(await estimate(running, plan_replacement(rings, device))), "folder": None}
-    replacement = await running.world.threads.run(Replacement, running, device)
-    preview = asdict(await replacement.preview())
+    slot = await start_replacement(running, device, is_preview=True)
+    preview = asdict(await estimate(running, plan_replacement(rings, device)))
     if not is_preview:
-        with trio.CancelScope() as scope:
-
-            def on_formatted(_line: str) -> None:
-                scope.deadline = trio.current_time() + BEGIN_S
-
-            await replacement.carry_out(on_formatted)
-    return {**preview, "folder": str(StorageFolder(running.data).device(device))}
+        await start_replacement(running, device, is_preview=False)
+    return preview | slot._asdict()

@@ -203,6 +203,7 @@ function update(list, { id, html }) {
   if (now.matches("tr")) now.classList.add("fresh");
   now.querySelectorAll("form").forEach(fillTicked);
   begin(now);
+  now.querySelector("a[data-next]")?.click(); // what the user was waiting for has happened
 }
 
 /** Infinite scrolling: keep only the pages near the viewport, and all selected rows. */
@@ -406,6 +407,7 @@ document.addEventListener("uploaded", async ({ detail: { done, failure } }) => {
   if (failure) complain("Some files were not uploaded", failure);
 });
 document.addEventListener("change", ({ target }) => {
+  if (target.matches("[type=file][data-submits]") && target.value) target.form.requestSubmit();
   if (!target.matches(".tick input")) return;
   const ticks = "all" in target.dataset ? target.closest("table").querySelectorAll("tbody [type=checkbox]") : [];
   ticks.forEach((one) => (one.checked = target.checked));

@@ -2,9 +2,10 @@
 
 import socket
 import struct
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -25,6 +26,8 @@ from dashboard.declaration import SERVICE as DASHBOARD
 from storage.processes.front import Front
 from storage.proxy.multipart.multipart import Multipart, MultipartSettings
 from storage.s3.app import S3App
+from storage.s3.configuration import Configurations
+from storage.s3.encryption.by_default import EncryptionByDefault
 from storage.s3.encryption.keyring import Keyring
 from storage.s3.settings import S3Settings
 from storage.swift.app import SwiftApp
@@ -54,6 +57,7 @@ class DashboardCloud:
     url: str
     world: World
     demo: Person
+    start_host: Callable[[str], None]
 
     def api(self, service: str) -> Person:
         """Return the user demo at the API of a service."""
@@ -74,6 +78,11 @@ class DashboardCloud:
         page = await browser.submit("sign-in", user=user, password=password)
         assert page.status == 200, page.text
         return browser
+
+    async def add_host(self, name: str) -> None:
+        """Have another host."""
+        self.start_host(name)
+        await _host_is_known(self.identity, name)
 
     async def new_image(self, name: str = "tiny", **more: object) -> str:
         """Have an image that servers can start with."""
@@ -136,13 +145,14 @@ async def dashboard_cloud(
         app = BehindProxies(Gateway(identity.apps, {}), ("127.0.0.1",), "")
         for served, at in ((store, for_store), (app, for_all)):
             nursery.start_soon(_serve, served, at, world, stopping)
+        start_host = partial(_start_host, contexts[0], world, data, nursery, SimulatedDisks())
         if "compute" in services:
-            _have_host(contexts[0], world, data, nursery)
-            await _hosts_are_known(identity)
+            start_host(HOST)
+            await _host_is_known(identity, HOST)
         project = {"project": {"id": "demo"}}
         demo = await identity.person("demo", identity.passwords.demo, project)
         url = f"http://127.0.0.1:{for_all.getsockname()[1]}/dashboard/"
-        yield DashboardCloud(identity, app, url, world, demo)
+        yield DashboardCloud(identity, app, url, world, demo, start_host)
         contexts[0].stopping.set()
         nursery.cancel_scope.cancel()
 
@@ -150,11 +160,14 @@ async def dashboard_cloud(
 def _store(identity: IdentityCloud, world: World) -> Front:
     engine, users = identity.engine, identity.workers
     multipart = Multipart(world, engine.clock, engine, MultipartSettings())
-    s3 = S3App(
-        engine, multipart, users, S3Settings(), world, keyring=Keyring([bytes(32)]), tokens=[users]
-    )
+    engine.keys = keyring = Keyring([bytes(32)])
+    encryption = EncryptionByDefault(Configurations(engine), keyring, world)
+    s3 = S3App(engine, multipart, users, S3Settings(), world, keyring=keyring, tokens=[users])
     return Front(
-        SwiftApp(engine, users, SwiftSettings(), world), s3, s3.addressing.bucket_of_host, bytes
+        SwiftApp(engine, users, SwiftSettings(), world, encryption=encryption),
+        s3,
+        s3.addressing.bucket_of_host,
+        bytes,
     )
 
 
@@ -165,27 +178,40 @@ async def _serve(app: Any, at: socket.socket, world: World, stopping: trio.Event
     await serve(app, [at], world=world, stopping=stopping, on_error=fail)
 
 
-async def _hosts_are_known(identity: IdentityCloud) -> None:
-    """Wait until the host has told of itself."""
+async def _host_is_known(identity: IdentityCloud, name: str) -> None:
+    """Wait until a host has reported."""
     (project,) = (await identity.admin.get("/v3/projects?name=admin"))["projects"]
     volumes, servers = identity.admin_of("volume"), identity.admin_of("compute")
     with trio.fail_after(PATIENCE_S):
-        while not (await volumes.get(f"/v3/{project['id']}/os-services"))["services"]:
+        while name not in str(await volumes.get(f"/v3/{project['id']}/os-services")):
             await trio.sleep(0.01)
-        while not (await servers.get("/v2.1/os-services"))["services"]:
+        while name not in str(await servers.get("/v2.1/os-services")):
             await trio.sleep(0.01)
 
 
-def _have_host(context: ServiceContext, world: World, data: Path, nursery: trio.Nursery) -> None:
+def _start_host(
+    context: ServiceContext,
+    world: World,
+    data: Path,
+    nursery: trio.Nursery,
+    backend: SimulatedDisks,
+    name: str,
+) -> None:
     """Have a host that runs guests and keeps disks, none of which are real."""
     cluster = read_cluster(world.disk, data)
     assert cluster is not None
     cloud, bus, disk = cluster.cluster_id, context.bus, world.disk
     disks = VolumeAgent(
-        cloud, HOST, SimulatedDisks(), bus, disk, data / "volume-epoch", store=context.store
+        cloud,
+        name,
+        backend.on_another_host(),
+        bus,
+        disk,
+        data / f"volume-{name}",
+        store=context.store,
     )
     guests = SimulatedDriver(vcpus=512, memory_mib=2**20, boot_s=0.05, answer_s=0.02)
-    following = DesiredState(cloud, bus, disk, data / "compute-epoch")
+    following = DesiredState(cloud, bus, disk, data / f"compute-{name}")
     nursery.start_soon(disks.run)
-    door = HostListener(world, str(data / "door"))
-    nursery.start_soon(ComputeAgent(cloud, HOST, guests, no_tap, following, bus, door).run)
+    door = HostListener(world, str(data / name))
+    nursery.start_soon(ComputeAgent(cloud, name, guests, no_tap, following, bus, door).run)

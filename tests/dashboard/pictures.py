@@ -10,10 +10,13 @@ from itertools import product
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from tests.dashboard.furnishing import furnish
+import pytest
+
+from tests.dashboard.furnishing import TEMPLATE, furnish
 from tests.dashboard.walking import Walk, chromium, cloud_apart, real_store
 
 SIZES = {1280: 920, 390: 844}
+VOLUME = '{type: "OS::Cinder::Volume", properties: {size: 5}}'
 FOLDER, IS_ALL = Path(sys.argv[1]), "--all" in sys.argv
 
 
@@ -44,6 +47,17 @@ def of_servers(walk: Walk) -> None:
     take(walk, "map")
     walk.go("Objects", "photos", "dawn.svg")
     take(walk, "object")
+    walk.go("Stacks", "shop", "Update")
+    walk.fill("Template", TEMPLATE.replace("outputs:", f"  logs: {VOLUME}\noutputs:"))
+    walk.fill("size", "2")
+    walk.press("Preview changes")
+    take(walk, "stack-update")
+
+
+def of_operators(walk: Walk) -> None:
+    walk.go("All projects")
+    walk.tick("web-1")
+    take(walk, "all-servers")
 
 
 def of_nodes(walk: Walk) -> None:
@@ -58,16 +72,21 @@ def of_nodes(walk: Walk) -> None:
     take(walk, "nodes")
 
 
+async def no_alerts(_context: object) -> list[object]:
+    """The in-process cloud has neither storage nodes nor a network agent."""
+    return []
+
+
 def main() -> None:
     with TemporaryDirectory() as data, chromium() as browser:
-        with cloud_apart(Path(data)) as there:
+        with cloud_apart(Path(data)) as there, pytest.MonkeyPatch.context() as patches:
+            patches.setattr("dashboard.routing.find_alerts", no_alerts)
             cloud = there.cloud
             there.run(furnish, cloud)
-            for user, below in (("demo", ""), ("admin", "operator"))[: 1 + IS_ALL]:
+            for user, below in (("demo", ""), ("admin", "operator")):
                 walk = Walk(browser, cloud.url)
                 walk.sign_in(user, getattr(cloud.identity.passwords, user))
-                if not below:
-                    of_servers(walk)
+                (of_operators if below else of_servers)(walk)
                 reader = there.run(cloud.signed_in, user)
                 for page in (
                     there.run(partial(reader.crawl, below, once_a_kind=True)) if IS_ALL else ()

@@ -46,7 +46,7 @@ async def test_signing_in_and_out(small: DashboardCloud) -> None:
 async def test_a_server_from_the_form_to_its_end(cloud: DashboardCloud) -> None:
     get = (await cloud.signed_in()).get
     (await get("servers")).says("Start your first server")
-    (await get("servers/new")).says("There is no image yet")
+    (await get("servers/new")).says("Debian 13 Downloaded first")
     await cloud.new_image("Debian 13")
     form = (await get("servers/new")).says(
         "openstack server create server-1 \\ --image 'Debian 13'", "About € 14.60 a month"

@@ -42,7 +42,7 @@ def test_from_the_start_screen_to_a_server_that_serves(cloud: RunningCloud, walk
 
 def create_server(walk: Walk) -> None:
     walk.go("New server")
-    walk.unfold("User data and volumes")
+    walk.unfold("More")
     walk.fill("User data", BOOT)
     walk.press("Create server")
     for text in ("of 1 busy", "of 2048 MB", "user data ended with 3"):
@@ -84,7 +84,7 @@ def paste_into_both_consoles(walk: Walk) -> None:
 
 def serve_behind_a_balancer(walk: Walk) -> None:
     walk.go("Network")
-    walk.press("Allocate floating IP")
+    walk.press("Get address")
     walk.go("Summary")
     walk.sees("ssh -l root")
     walk.examine()
@@ -122,14 +122,14 @@ def test_another_nodes_disk_is_replaced_and_a_node_drained(walks: Begin, tmp_pat
         last.storage.device(3).rename(tmp_path / "pulled")
         walk.sees("Device 3 has failed")
         walk.examine()
-        walk.go("Replace device 3")
+        walk.go("Audit")
+        walk.sees("Device 3 has failed")
+        walk.go("Nodes and devices", "Replace device 3")
         walk.examine()
-        _, *words = walk.page.inner_text(".verdict pre").split()
-        walk.go("Watch progress")
-        walk.sees("the new disk is not in use")
-        assert last.atoll(*words, patience_s=400).returncode == 0
+        walk.sees(f"mount the new, empty disk at {last.storage.device(3)}")
+        walk.press("Replace now")
         walk.sees("The new disk is filled")
-        walk.go("Nodes and devices", f"Drain node {cloud.fleet()['devices'][2]['node']}")
+        walk.go("Nodes and devices", f"Drain node {cloud.fleet()['devices'][2]['node_name']}")
         walk.press("Drain now")
         walk.sees("Not done yet")
         walk.examine()

@@ -176,7 +176,7 @@ class Browser:
                 assert page.status == 200, page
                 links = (
                     urldefrag(urljoin(url, one)).url
-                    for one in page.tree.xpath("//a[not(@download)]/@href")
+                    for one in page.tree.xpath("//a[not(@download or @type)]/@href")
                 )
                 left += (one for one in links if one.startswith(self.root + below))
         return [one for one in found.values() if one.url.startswith(self.root + below)]

@@ -9,11 +9,14 @@ from email.utils import parsedate_to_datetime
 from typing import Final
 from urllib.parse import quote
 
+from starlette.responses import Response
+
 from atoll.web import HttpError
 from dashboard.page_context import PageContext, View, optional
 from dashboard.pages.objects.folders import BUCKET, crumbs
 from dashboard.pages.objects.transfers import medium_of
 from dashboard.routing import TRANSFER, page
+from dashboard.store.renaming import rename_object
 from dashboard.store.swift import is_deletion
 
 TEXT_BYTES_MAX: Final = 32 * 1024
@@ -93,6 +96,12 @@ async def _restore(context: PageContext) -> str:
     return "Version restored"
 
 
+async def _rename(context: PageContext) -> Response:
+    (bucket, name), new_name = _named(context), context.text("name")
+    await rename_object(context.objects, context.bucket, name, new_name)
+    return context.redirect("objects", bucket, "object", name=new_name, done="Object renamed")
+
+
 async def _link(context: PageContext) -> View:
     until_s = int(context.now_s) + context.number("seconds", 1, max(LIFETIMES))
     key = context.dashboard.world.random.randbytes(32).hex()
@@ -116,5 +125,12 @@ async def _untag(context: PageContext) -> str:
 
 
 ROUTES = page(
-    f"{BUCKET}/object", show_object, TRANSFER, restore=_restore, link=_link, tag=_tag, untag=_untag
+    f"{BUCKET}/object",
+    show_object,
+    TRANSFER,
+    rename=_rename,
+    restore=_restore,
+    link=_link,
+    tag=_tag,
+    untag=_untag,
 )

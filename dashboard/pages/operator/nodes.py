@@ -8,6 +8,7 @@ from starlette.responses import Response
 
 from atoll.web import HttpError
 from dashboard.page_context import PageContext, Resource, View, whole_number
+from dashboard.pages.operator.durability import DOWN, margins_of, repair_states, verdict_of
 from dashboard.routing import page
 
 NODES: Final = "/operator/nodes"
@@ -17,7 +18,7 @@ DAY_S: Final = 86_400
 async def show_nodes(context: PageContext) -> View:
     """Show the storage nodes and devices, replica counts and running repairs."""
     fleet = await context.get_one("admin", "fleet")
-    sized = [one for one in fleet["devices"] if one["total_bytes"]]
+    sized = [one for one in fleet["devices"] if one["total_bytes"] and one["state"] not in DOWN]
     watched = [one for one in sized if one["growth_bytes_per_day"] is not None]
     ends = (
         one["free_bytes"] / growth
@@ -30,6 +31,9 @@ async def show_nodes(context: PageContext) -> View:
         full_in_s=DAY_S * min(ends, default=-1),
         fullest=min(sized, key=lambda one: one["free_bytes"] / one["total_bytes"], default=None),
         is_watched=bool(watched),
+        margins=margins_of(fleet),
+        repairs=list(repair_states(fleet)),
+        verdict=verdict_of(fleet),
     )
 
 
@@ -63,7 +67,10 @@ async def show_change(context: PageContext) -> View:
         is_moved = not left if change == "drain" else all(one["state"] == "up" for one in left)
         is_over = is_moved and fleet["rings"]["stage"] == "rest"
         ledger = await context.get_one("admin", "ledger") if is_over else None  # proves completion
-        return View("operator/progress.html", ledger=ledger, left=left, **variables)
+        repairs = list(repair_states(fleet))
+        return View(
+            "operator/progress.html", ledger=ledger, left=left, repairs=repairs, **variables
+        )
     try:
         preview = await context.call("POST", "admin", change, "preview", body=body)
     except HttpError as error:

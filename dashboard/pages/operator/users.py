@@ -32,11 +32,14 @@ async def list_users(context: PageContext) -> View:
         users=sorted(await context.all(*USERS), key=called),
         domains=names(await context.all("identity", "domains")),
         homes=names(await context.all(*PROJECTS)),
+        roles=names(await context.all("identity", "roles")),
     )
 
 
 async def _create_user(context: PageContext) -> str:
     project = await context.get_one(*PROJECTS, context.text("project"))
+    role = context.text("role")
+    roles = [{"id": role}] if role else await context.all("identity", "roles", name="member")
     user = {
         "name": context.text("name"),
         "password": context.text("password"),
@@ -45,9 +48,9 @@ async def _create_user(context: PageContext) -> str:
     }
     user_id = (await context.call("POST", *USERS, body={"user": user}))["user"]["id"]
     async with undoing(lambda: context.call("DELETE", *USERS, user_id)):
-        for role in await context.all("identity", "roles", name="member"):
+        for one in roles:
             await context.call(
-                "PUT", *PROJECTS, project["id"], "users", user_id, "roles", role["id"]
+                "PUT", *PROJECTS, project["id"], "users", user_id, "roles", one["id"]
             )
     return "User created"
 

@@ -10,6 +10,7 @@ from typing import Final
 from dashboard.confirmations import Deletion
 from dashboard.formatting import SERVER_STATES, names
 from dashboard.page_context import PageContext, Resource, View
+from dashboard.pages.servers.launches import unfinished_launches
 from dashboard.routing import page
 from dashboard.urls import address
 
@@ -22,6 +23,8 @@ POWER: Final[Mapping[str, tuple[Resource, str]]] = {
     "reset": ({"reboot": {"type": "HARD"}}, "Rebooting"),
     "unpause": ({"unpause": None}, "Resuming"),
     "resume": ({"resume": None}, "Resuming"),
+    "shelve": ({"shelve": None}, "Shelving"),
+    "unshelve": ({"unshelve": None}, "Unshelving"),
     "keep": ({"confirmResize": None}, "Resize confirmed"),
     "revert": ({"revertResize": None}, "Reverting the resize"),
 }
@@ -41,7 +44,8 @@ async def list_servers(context: PageContext) -> View:
     )
     if context.is_following:
         changed = await context.all("compute", "servers", "detail", **{"changes-since": since})
-        return View("servers/rows.html", servers=await with_names(context, changed))
+        rows = await with_names(context, changed)
+        return View("servers/changes.html", launches=unfinished_launches(context), servers=rows)
     since = f"{datetime.fromtimestamp(context.now_s, UTC):%FT%TZ}"
     filters = {
         "limit": str(ROWS),
@@ -56,6 +60,7 @@ async def list_servers(context: PageContext) -> View:
     )
     return View(
         "servers/list.html",
+        launches=unfinished_launches(context),
         name=name,
         next=len(servers) == ROWS
         and address(name=name, state=state, sort=sort, after=servers[-1]["id"]),

@@ -5,19 +5,26 @@ from __future__ import annotations
 from base64 import b64encode
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
 from starlette.datastructures import QueryParams
 from starlette.responses import Response
 
-from dashboard.formatting import called, next_name
-from dashboard.page_context import PageContext, Resource, View
+from atoll.web import HttpError
+from dashboard.formatting import address_choices, called, next_name
+from dashboard.page_context import PageContext, Resource, View, optional, whole_number
+from dashboard.pages.networks.addresses import assign_address, unused_addresses
 from dashboard.pages.networks.networks import find_networks
+from dashboard.pages.servers import launches
 from dashboard.pages.usage import monthly_prices
 from dashboard.routing import page
+from dashboard.tasks import Task
 
 DEFAULT_MEMORY_MIB: Final = 2048
 """The memory of the default flavor, unless the image needs more."""
+CATALOG: Final = "catalog:"
+"""Marks the choice of a distribution that has to be downloaded first."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,11 +32,14 @@ class Choices:
     """The options that the form offers.
 
     Attributes:
+        images: the active ones, then the catalog's distributions that are not among them.
         sizes: flavors, smallest first.
         networks: internal networks, with their subnets' CIDRs as `ranges`.
         rules: security groups.
         keys: the user's key pairs.
         volumes: unattached volumes.
+        addresses: labels of the unused floating IPs and the external networks, by id.
+        unused: the ids of those floating IPs.
         names: existing server names, to suggest an unused one.
     """
 
@@ -39,12 +49,21 @@ class Choices:
     rules: Sequence[Resource]
     keys: Mapping[str, str]
     volumes: Sequence[Resource]
+    addresses: Mapping[str, str]
+    unused: frozenset[str]
     names: frozenset[str]
 
 
 @dataclass(frozen=True, slots=True)
 class Selection:
-    """The form's current values, as submitted or by default; `boot` is the user data."""
+    """The form's current values, as submitted or by default.
+
+    Attributes:
+        boot: the user data.
+        disk_gib: the size of the root disk; empty for the flavor's.
+        address: a key of `Choices.addresses`; empty for none.
+        public_key: a key to use instead of the key pair.
+    """
 
     image: Resource | None
     size: Resource | None
@@ -54,14 +73,18 @@ class Selection:
     rules: Resource | None
     volume: Resource | None
     boot: str
+    disk_gib: str
+    address: str
+    public_key: str
 
 
 async def _choices(context: PageContext) -> Choices:
     flavors = await context.all("compute", "flavors", "detail")
+    networks, unused = await find_networks(context), await unused_addresses(context)
     return Choices(
-        images=sorted(await context.all("image", "images", status="active"), key=called),
+        images=await _images(context),
         sizes=sorted(flavors, key=lambda one: (one["ram"], one["vcpus"], one["disk"])),
-        networks=await _networks(context),
+        networks=[one for one in networks if one["ranges"] and not one["router:external"]],
         rules=await context.all(
             "network", "security-groups", project_id=context.session.project_id
         ),
@@ -70,25 +93,37 @@ async def _choices(context: PageContext) -> Choices:
             for one in await context.all("compute", "os-keypairs")
         },
         volumes=await context.all("volume", "volumes", "detail", status="available"),
+        addresses=address_choices(unused, (one for one in networks if one["router:external"])),
+        unused=frozenset(one["id"] for one in unused),
         names=frozenset(
             one["name"] for one in await context.all("compute", "servers", name="^server-")
         ),
     )
 
 
-async def _networks(context: PageContext) -> list[Resource]:
-    """Return the internal networks that have a subnet."""
-    return [
-        one for one in await find_networks(context) if one["ranges"] and not one["router:external"]
+async def _images(context: PageContext) -> list[Resource]:
+    """Return the images and the distributions that the form offers, each with a `title`."""
+    entries = await optional(context.all("image", "catalog")) or ()
+    titles = {one["name"]: one["title"] or one["name"] for one in entries}
+    images: list[Resource] = [
+        {**one, "title": titles.get(one["name"]) or called(one)}
+        for one in await context.all("image", "images", status="active")
+    ]
+    taken = {one["title"] for one in images}
+    return sorted(images, key=lambda one: str(one["title"])) + [
+        {"id": CATALOG + name, "name": name, "title": title, "min_disk": 0, "min_ram": 0}
+        for name, title in titles.items()
+        if title not in taken
     ]
 
 
 def selection_of(form: QueryParams, choices: Choices) -> Selection:
     """Return the submitted values, with defaults for the missing ones."""
     image = _chosen(choices.images, form.get("image"))
-    if len(choices.images) == 1:
-        (image,) = choices.images
-    enough = [one for one in choices.sizes if image is None or _fits(image, one)]
+    stored = [one for one in choices.images if not one["id"].startswith(CATALOG)]
+    if image is None and len(stored) == 1:
+        (image,) = stored
+    enough = [one for one in choices.sizes if image is None or _fits(image, one, form.get("disk"))]
     # A suggested flavor is replaced if the image needs more; one that the user chose is kept.
     is_suggested = form.get("size") == form.get("suggested")
     size = _chosen(enough if is_suggested else choices.sizes, form.get("size"))
@@ -106,6 +141,9 @@ def selection_of(form: QueryParams, choices: Choices) -> Selection:
         rules=_chosen(choices.rules, form.get("rules")) or usual,
         volume=_chosen(choices.volumes, form.get("volume")),
         boot=form.get("boot", ""),
+        disk_gib=form.get("disk", "").strip(),
+        address=form.get("address", ""),
+        public_key=form.get("public", "").strip(),
     )
 
 
@@ -113,10 +151,10 @@ def _chosen(resources: Iterable[Resource], id_: str | None) -> Resource | None:
     return next((one for one in resources if one["id"] == id_), None)
 
 
-def _fits(image: Resource, size: Resource) -> bool:
-    """Return whether a flavor has enough memory and disk for an image."""
+def _fits(image: Resource, size: Resource, own_disk_gib: str | None) -> bool:
+    """Return whether a flavor has enough memory for an image, and enough disk if that is used."""
     disk_gib = max(image["min_disk"], (image.get("virtual_size") or 0) / 2**30)
-    is_large_enough: bool = disk_gib <= size["disk"] or not size["disk"]
+    is_large_enough: bool = disk_gib <= size["disk"] or not size["disk"] or bool(own_disk_gib)
     return is_large_enough and bool(image["min_ram"] <= size["ram"])
 
 
@@ -129,7 +167,10 @@ async def show_new_server(context: PageContext) -> View:
         "system": _called(selection.image, choices.images) or "IMAGE",
         "flavor": _called(selection.size, choices.sizes),
         "net": _called(selection.network, choices.networks),
-        "pair": selection.key,
+        "pair": "my-key" if selection.public_key else selection.key,
+        "address": selection.address if selection.address in choices.unused else "",
+        "outside": selection.address,
+        "root": selection.disk_gib,
         "group": _called(selection.rules, choices.rules),
         "script": selection.boot and "boot.sh",
         "disk": (selection.volume and f"uuid={selection.volume['id']},source_type=volume") or "",
@@ -153,11 +194,26 @@ def _called(resource: Resource | None, others: Sequence[Resource]) -> str:
 
 async def _create(context: PageContext) -> Response:
     form = dict(context.form)
+    if not form.get("image"):
+        raise HttpError(400, "Choose an image.")
+    if form.get("disk"):  # refused now, not after a download
+        form["disk"] = str(whole_number(form["disk"], 1))
+    if public_key := form.get("public", "").strip():
+        form["key"] = await launches.ensure_key_pair(context, public_key)
+    return await launches.start(context, context.text("name"), partial(_launch, context, form))
+
+
+async def _launch(context: PageContext, form: dict[str, str], task: Task) -> None:
+    """Download the image if needed, create the server, and give it its public address."""
+    if form["image"].startswith(CATALOG):
+        form["image"] = await launches.import_image(context, form["image"].removeprefix(CATALOG))
     if form.get("size") == form.get("suggested"):
-        size = selection_of(context.form, await _choices(context)).size
+        size = selection_of(QueryParams(form), await _choices(context)).size
         form["size"] = size["id"] if size else context.text("size")
     created = await context.call("POST", "compute", "servers", body=_body(form))
-    return context.redirect("servers", created["server"]["id"], done="Server created")
+    task.result = created["server"]["id"]
+    if choice := form.get("address"):
+        await assign_address(context, choice, await launches.wait_for_port(context, task.result))
 
 
 def _body(form: Mapping[str, str]) -> Mapping[str, object]:
@@ -173,12 +229,17 @@ def _body(form: Mapping[str, str]) -> Mapping[str, object]:
     server["networks"] = [{"uuid": network}] if network else "auto"
     if rules := form.get("rules"):
         server["security_groups"] = [{"name": rules}]
+    disks: list[Mapping[str, object]] = []
+    if size_gib := form.get("disk"):
+        root = {"boot_index": 0, "volume_size": int(size_gib), "delete_on_termination": True}
+        disks.append({"source_type": "image", "uuid": server.pop("imageRef"), **root})
     if volume := form.get("volume"):
-        disk = {"source_type": "volume", "destination_type": "volume", "uuid": volume}
-        server["block_device_mapping_v2"] = [disk]
+        disks.append({"source_type": "volume", "uuid": volume})
+    if disks:
+        server["block_device_mapping_v2"] = [{**one, "destination_type": "volume"} for one in disks]
     if boot := form.get("boot"):
         server["user_data"] = b64encode(boot.encode()).decode("ascii")
     return {"server": server}
 
 
-ROUTES = page("/servers/new", show_new_server, create=_create)
+ROUTES = (*page("/servers/new", show_new_server, create=_create), *launches.ROUTES)

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+import trio
 from starlette.responses import JSONResponse, Response
 
+from atoll.web import HttpError
 from compute.defaults.names import FIRST_KEY_PAIR
-from dashboard.formatting import plain
-from dashboard.page_context import PageContext, Resource, View, optional
-from dashboard.pages.networks.addresses import allocate_floating_ip
+from dashboard.confirmations import confirm
+from dashboard.formatting import called, names, plain
+from dashboard.page_context import PageContext, Resource, View, optional, undoing
+from dashboard.pages.networks.addresses import assign_address, unused_addresses
 from dashboard.pages.networks.rules import lets_in
 from dashboard.pages.servers.listing import POWER_ACTIONS
 from dashboard.responses import HEADERS
@@ -18,6 +21,10 @@ from dashboard.routing import page, route
 SERVER: Final = "/servers/{server_id}"
 LAST_LINES: Final = 15
 BOOT_LINES: Final = 2000
+VOLUME_S: Final = 20.0
+"""How long a new volume may take to become available."""
+POLL_S: Final = 0.1
+_REBUILDS_VOLUMES: Final = {"openstack-api-version": "compute 2.93"}
 
 
 def _path(context: PageContext) -> tuple[str, ...]:
@@ -27,10 +34,19 @@ def _path(context: PageContext) -> tuple[str, ...]:
 async def _find(context: PageContext) -> Resource:
     body = await context.get(*_path(context), query={"with_first_boot": "true"})
     server = {"fault": None, "security_groups": (), **body["server"]}
-    image = server["image"] and await optional(
-        context.get("image", "images", server["image"]["id"])
-    )
-    return {**server, "system": image}
+    image_id = server["image"]["id"] if server["image"] else await _origin(context, server)
+    return {
+        **server,
+        "system": image_id and await optional(context.get("image", "images", image_id)),
+    }
+
+
+async def _origin(context: PageContext, server: Resource) -> str:
+    """Return the id of the image that a server's root volume was created from, if any."""
+    for attached in server["os-extended-volumes:volumes_attached"][:1]:
+        volume = await optional(context.get_one("volume", "volumes", attached["id"])) or {}
+        return str(volume.get("volume_image_metadata", {}).get("image_id", ""))
+    return ""
 
 
 async def _action(context: PageContext, name: str, /, **arguments: object) -> Any:
@@ -49,6 +65,9 @@ async def show_server(context: PageContext) -> View:
         "servers/summary.html",
         server=await _find(context),
         first_key=FIRST_KEY_PAIR,
+        images={}
+        if context.is_following  # the form is not a live part
+        else names(await context.all("image", "images", status="active")),
         output=await _output(context, LAST_LINES),
         sizes=await context.all("compute", "flavors", "detail"),
     )
@@ -72,6 +91,17 @@ async def get_load(context: PageContext) -> Response:
 async def _resize(context: PageContext) -> str:
     await _action(context, "resize", flavorRef=context.text("size"))
     return "Resizing"
+
+
+async def _rebuild(context: PageContext) -> View | str:
+    if not context.text("sure"):
+        server = await context.get_one(*_path(context))
+        image = await context.get("image", "images", context.text("image"))
+        text = f"Its root disk is erased, and recreated from {called(image)}. This can't be undone."
+        return confirm([called(server)], "server", text, "Rebuild")
+    body = {"rebuild": {"imageRef": context.text("image")}}
+    await context.call("POST", *_path(context), "action", body=body, headers=_REBUILDS_VOLUMES)
+    return "Rebuilding"
 
 
 async def _rename(context: PageContext) -> str:
@@ -107,11 +137,31 @@ async def show_disks(context: PageContext) -> View:
 
 async def attach(context: PageContext) -> str:
     """Attach the form's volume to the form's server."""
-    body = {"volumeAttachment": {"volumeId": context.text("volume")}}
+    await _attach(context, context.text("volume"))
+    return "Attaching"
+
+
+async def _attach(context: PageContext, volume_id: str) -> None:
+    body = {"volumeAttachment": {"volumeId": volume_id}}
     await context.call(
         "POST", "compute", "servers", context.text("server"), "os-volume_attachments", body=body
     )
-    return "Attaching"
+
+
+async def _create_volume(context: PageContext) -> str:
+    """Create a volume and attach it; delete it again if the server refuses it."""
+    body = {"volume": {"name": context.text("name"), "size": context.number("size", 1)}}
+    volume = (await context.call("POST", "volume", "volumes", body=body))["volume"]
+    path = "volume", "volumes", volume["id"]
+    with trio.move_on_after(VOLUME_S):
+        while (volume := await context.get_one(*path))["status"] == "creating":
+            await trio.sleep(POLL_S)
+    if volume["status"] != "available":
+        text = f"The volume was not attached, because its status is {volume['status']}."
+        raise HttpError(409, f"{text} Its page under Volumes has the details.")
+    async with undoing(lambda: context.call("DELETE", *path)):
+        await _attach(context, volume["id"])
+    return "Volume created; attaching"
 
 
 async def detach(context: PageContext) -> str:
@@ -144,7 +194,13 @@ async def show_network(context: PageContext) -> View:
         others=[one for one in groups if one["id"] not in used],
         outside=await context.all("network", "networks", **{"router:external": "true"}),
         ports=ports,
+        unused=await unused_addresses(context),
     )
+
+
+async def _get_address(context: PageContext) -> str:
+    address = await assign_address(context, context.text("outside"), context.text("port"))
+    return f"Associated {address}"
 
 
 async def _join(context: PageContext) -> str:
@@ -175,13 +231,28 @@ async def show_boot(context: PageContext) -> View:
 
 
 ROUTES = (
-    *page(SERVER, show_server, resize=_resize, rename=_rename, image=_make_image, **POWER_ACTIONS),
+    *page(
+        SERVER,
+        show_server,
+        resize=_resize,
+        rebuild=_rebuild,
+        rename=_rename,
+        image=_make_image,
+        **POWER_ACTIONS,
+    ),
     *page(f"{SERVER}/console", show_console, **POWER_ACTIONS),
-    *page(f"{SERVER}/disks", show_disks, attach=attach, detach=detach, **POWER_ACTIONS),
+    *page(
+        f"{SERVER}/disks",
+        show_disks,
+        attach=attach,
+        create=_create_volume,
+        detach=detach,
+        **POWER_ACTIONS,
+    ),
     *page(
         f"{SERVER}/network",
         show_network,
-        address=allocate_floating_ip,
+        address=_get_address,
         join=_join,
         leave=_leave,
         **POWER_ACTIONS,
