@@ -1,5 +1,7 @@
 """Statuses of a cluster of four nodes, made by the store's own code from the nodes' reports."""
 
+from types import SimpleNamespace
+
 from dashboard.admin import fleet as admin_fleet
 from dashboard.admin.api import Admin
 from storage.fleet.status import fleet_status
@@ -37,11 +39,11 @@ def fleet(ledger=WHOLE, failed=(), silent=(), **repair):
     return status
 
 
-def use_fleet(monkeypatch, find_status):
+def use_fleet(monkeypatch, cloud, find_status):
     """Give the in-process cloud, which has no storage nodes, the status that a function returns."""
 
-    async def no_node(_admin):
-        return None
+    async def running(_admin):
+        return SimpleNamespace(node=SimpleNamespace(store=cloud.identity.engine))
 
-    monkeypatch.setattr(Admin, "running", no_node)
+    monkeypatch.setattr(Admin, "running", running)
     monkeypatch.setattr(admin_fleet, "status", lambda _running: find_status())

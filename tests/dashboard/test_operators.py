@@ -107,7 +107,7 @@ async def test_a_failed_device_is_on_every_page_and_its_usage_on_none(cloud, mon
     async def ledger(_running):
         return {**SHORT, "rings": []}
 
-    use_fleet(monkeypatch, find_status)
+    use_fleet(monkeypatch, cloud, find_status)
     monkeypatch.setattr("dashboard.admin.fleet.replace", replace)
     monkeypatch.setattr("dashboard.admin.fleet.drain", drain)
     monkeypatch.setattr("dashboard.admin.fleet.ledger", ledger)
@@ -124,6 +124,7 @@ async def test_a_failed_device_is_on_every_page_and_its_usage_on_none(cloud, mon
     assert command["data"] == Path("/srv/my cloud")
     for path, wanted in (
         ("operator/nodes", [("status", None)]),
+        ("operator/imports", [("status", None)]),
         ("operator/nodes/ledger", [("durability", None)]),
         ("operator/nodes/drain?devices=1,3", [("drain", 1), ("drain", 3)]),
     ):
