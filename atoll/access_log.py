@@ -26,8 +26,8 @@ _THOUSANDTHS: Final = [f"{number:03d}" for number in range(1000)]
 """Formatted once, because a look-up is faster than formatting a number."""
 CLIENTS_KNOWN_MAX: Final = 1024
 _SECRET_PARAMETER: Final = re.compile(
-    r"(?i)(^|(?<=[&?]))((?:x-amz-|temp_url_|auth_)?"
-    r"(?:signature|sig|security-token|token|credential|password|secret|key))=[^&]*"
+    r"(?i)(^|(?<=[&?]))((?:x-amz-|temp_url_|auth_|webidentity)?"
+    r"(?:signature|sig|security-token|token|credential|password|secret|key|code))=[^&]*"
 )
 
 

@@ -146,6 +146,7 @@ CONFIG_SECTIONS: Mapping[str, str] = MappingProxyType(
         "bus": "atoll.bus.settings:BusSettings",
         "control": "atoll.control.settings:ControlSettings",
         "database": "atoll.config.database:DatabaseSettings",
+        "oidc": "atoll.oidc.settings:OidcSettings",
         "storage": "storage.settings:StorageSettings",
         "cache": "storage.proxy.settings:CacheSettings",
         "nodes": "atoll.node_tls:NodesSettings",

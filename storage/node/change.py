@@ -40,7 +40,8 @@ from storage.proxy.agreement.quorum import majority
 HEALING = "healing"
 IMPORTING = "importing"
 TIERS = "tiers"
-FEATURES: tuple[str, ...] = (HEALING, IMPORTING, TIERS)
+OIDC = "oidc"
+FEATURES: tuple[str, ...] = (HEALING, IMPORTING, TIERS, OIDC)
 """What this release can do that older ones cannot; each keeper reports it."""
 
 

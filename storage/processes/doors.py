@@ -16,6 +16,8 @@ from atoll.http import App
 from atoll.metrics import exposition
 from atoll.metrics import read as read_metric
 from atoll.metrics.access import read_access
+from atoll.oidc import load_providers
+from atoll.oidc.settings import OidcSettings
 from atoll.registry import USERS, load
 from atoll.roles import RoleContext
 from atoll.world import World
@@ -27,7 +29,9 @@ from storage.auth.users_file import read_users_file
 from storage.data_folder import StorageFolder
 from storage.importer.fall_through import FallThrough
 from storage.model.path import PathHasher
+from storage.node.change import OIDC
 from storage.node.node import Node
+from storage.node.report import ask_nodes, ask_supervisor, facts_of_all
 from storage.processes.front import Front
 from storage.proxy.engine import Engine
 from storage.proxy.multipart.multipart import Multipart, MultipartSettings
@@ -130,7 +134,9 @@ def _open(
     keys = SeveralKeys([AccessKeys(node.store, users, secret, world), *others])
     directories = DirectoryStore(node.store)
     principals = Principals(keys, users, directories, secret, world)
-    iam = IamApp(principals, directories, users, s3_settings, world)
+    providers = load_providers(config[OidcSettings], world)
+    is_upgraded = partial(_all_nodes_have, OIDC, context, node)
+    iam = IamApp(principals, directories, users, s3_settings, world, providers, is_upgraded)
     multipart = Multipart(world, node.clock, node.store, config[MultipartSettings])
     s3 = S3App(
         node.store,
@@ -166,6 +172,16 @@ def _with_aliases(front: Front, settings: SwiftSettings, world: World) -> App:
     from storage.swift.hosts.cname import CnameLookup, name_servers
 
     return CnameLookup(front, settings, world.clock, name_servers(settings))
+
+
+async def _all_nodes_have(feature: str, context: RoleContext, node: Node) -> bool:
+    """Return whether every node responds, and reports a feature."""
+    ask = ask_supervisor(context.world, DataFolder(context.data))
+    try:
+        reports = await ask_nodes(node.identity, node.follower.rings, node.peers, ask)
+    except (ConnectionError, trio.TooSlowError):
+        return False
+    return all(one and feature in (one.features or ()) for one in facts_of_all(reports).values())
 
 
 def _rate_limits(engine: Engine, context: RoleContext, salt: str) -> RateLimits | None:

@@ -8,5 +8,5 @@ changed.
 
 `app` implements AWS's Query protocol (`parameters`, `response`). `operations` lists all operations.
 `principals` finds the owner of a key and the owner's rights. `tokens` creates and reads the tokens
-of sessions, and `sts` issues them.
+of sessions, and `sts` issues them. `web_identity` identifies callers by OpenID Connect.
 """

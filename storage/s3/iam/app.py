@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from hashlib import sha256
 from typing import Final
 
 from atoll.http.admission import SHED
 from atoll.http.asgi import Receive, Scope, Send
 from atoll.log import get_logger, request_id
+from atoll.oidc import Providers
+from atoll.oidc.errors import ExpiredIdTokenError, InvalidIdTokenError, ProviderUnavailableError
 from atoll.world import World, wall_s
 from storage.auth.keys import AccessKey
 from storage.auth.users_file import User as FixedUser
@@ -39,6 +41,7 @@ from storage.s3.iam.store import DirectoryStore
 from storage.s3.iam.sts import Ask, Sts
 from storage.s3.iam.tagging import tags_of
 from storage.s3.ids import RequestIds
+from storage.s3.policy import ANONYMOUS
 from storage.s3.settings import S3Settings
 from storage.s3.signing.request import SignedRequest
 from storage.s3.signing.scheme import read_claim
@@ -57,6 +60,12 @@ _CODE_OF_S3_ERROR: Final = {
 }
 """IAM's codes for errors in signatures. All others become IncompleteSignature."""
 
+_CODE_OF_OIDC_ERROR: Final[Mapping[type[Exception], str]] = {
+    ExpiredIdTokenError: "ExpiredTokenException",
+    InvalidIdTokenError: "InvalidIdentityToken",
+    ProviderUnavailableError: "IDPCommunicationError",
+}
+
 log = get_logger(part="iam")
 
 
@@ -69,6 +78,8 @@ class IamApp:
         users: name → user, from the file of users.
         settings: the region.
         world: provides clock and random numbers.
+        providers: the OpenID Connect providers that the administrator has configured.
+        are_nodes_upgraded: tells whether all nodes can read a directory with such providers.
     """
 
     def __init__(
@@ -78,11 +89,16 @@ class IamApp:
         users: Mapping[str, FixedUser],
         settings: S3Settings,
         world: World,
+        providers: Providers | None = None,
+        are_nodes_upgraded: Callable[[], Awaitable[bool]] | None = None,
     ) -> None:
         self._principals = principals
         self._directories = directories
         self._fixed = FixedUsers(users.values())
-        self._sts = Sts(directories, principals.tokens)
+        providers = providers or {}
+        self._issuers = [provider.settings.issuer for provider in providers.values()]
+        self._are_nodes_upgraded = are_nodes_upgraded
+        self._sts = Sts(directories, principals.tokens, providers)
         self._regions = (settings.region, GLOBAL_REGION)
         self._world = world
         self._ids = RequestIds(world)
@@ -120,12 +136,15 @@ class IamApp:
         self, scope: Scope, parameters: Parameters, body: bytes, version: str
     ) -> Fields:
         service = "sts" if version == STS_VERSION else "iam"
+        action, now_s = parameters.get("Action"), self._now_s()
+        if (service, action) == ("sts", "AssumeRoleWithWebIdentity"):
+            situation = Situation(scope, ANONYMOUS, None, now_s, self._regions[0], "")
+            keys = ConditionKeys(situation, parameters)
+            return await self._sts.assume_role_with_web_identity(parameters, keys, now_s)
         key, is_session = await self._identify(scope, body, service)
         scope["atoll"]["user"] = key.identity.user
-        action = parameters.get("Action")
         if not action:
             raise IamError("MissingAction", "The request must have an Action.")
-        now_s = self._now_s()
         caller = caller_of_key(key)
         situation = Situation(scope, caller, key, now_s, self._regions[0], caller.account)
         keys = ConditionKeys(situation, parameters)
@@ -143,9 +162,17 @@ class IamApp:
         if not may_call(key, f"iam:{action}", resource, keys):
             who = f"User: {caller.arn} is not authorized to perform: iam:{action}"
             raise IamError("AccessDenied", f"{who} on resource: {resource}")
+        if action == "CreateOpenIDConnectProvider" and not snapshot.directory.oidc_providers:
+            await self._check_upgraded()
         if operation.is_write:
             return await self._change(operation, parameters, key, now_s)
         return operation.handler(call)
+
+    async def _check_upgraded(self) -> None:
+        """Refuse to write a directory with providers while an older node might have to read it."""
+        if self._issuers and self._are_nodes_upgraded and not await self._are_nodes_upgraded():
+            message = "An account's first provider needs all nodes to be upgraded and running."
+            raise IamError("ServiceUnavailable", message)
 
     async def _change(
         self, operation: Operation, parameters: Parameters, key: AccessKey, now_s: int
@@ -183,6 +210,7 @@ class IamApp:
             now_s,
             self._world.random,
             self._principals.sealer,
+            self._issuers,
         )
 
     async def _identify(self, scope: Scope, body: bytes, service: str) -> tuple[AccessKey, bool]:
@@ -247,6 +275,8 @@ def _explain(error: Exception) -> IamError:
     if isinstance(error, S3Error):
         code = _CODE_OF_S3_ERROR.get(error.code, "IncompleteSignature")
         return IamError(code, error.message)
+    if type(error) in _CODE_OF_OIDC_ERROR:
+        return IamError(_CODE_OF_OIDC_ERROR[type(error)], str(error))
     if isinstance(error, BodyIncompleteError):
         return IamError("IncompleteSignature", "The body broke off.")
     if isinstance(error, StoreError):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final, Protocol, TypeVar
 
@@ -49,6 +49,7 @@ class Call:
         now_s: in seconds since 1970.
         random: random numbers for ids and secrets.
         sealer: encrypts secrets.
+        issuers: the OpenID Connect issuers that the administrator has configured.
         made_keys: ids of access keys that the operation created.
         gone_keys: ids of access keys that it deleted.
     """
@@ -62,6 +63,7 @@ class Call:
     now_s: int
     random: Random
     sealer: Sealer
+    issuers: Collection[str] = ()
     made_keys: list[str] = field(default_factory=list)
     gone_keys: list[str] = field(default_factory=list)
 

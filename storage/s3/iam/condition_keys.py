@@ -19,6 +19,7 @@ _PARAMETERS: Mapping[str, str] = {
 }
 _DURATIONS_S = {
     "AssumeRole": ROLE_DURATION_S,
+    "AssumeRoleWithWebIdentity": ROLE_DURATION_S,
     "GetFederationToken": SESSION_DURATION_S,
     "GetSessionToken": SESSION_DURATION_S,
 }

@@ -7,13 +7,25 @@ from typing import Any, TypeVar
 
 import msgpack
 
-from storage.s3.iam.model import Directory, Group, Key, ManagedPolicy, PolicyVersion, Role, User
+from storage.s3.iam.model import (
+    Directory,
+    Group,
+    Key,
+    ManagedPolicy,
+    OidcProvider,
+    PolicyVersion,
+    Role,
+    User,
+)
 
 MAGIC = b"ATIAM"
-VERSION = 2
-"""Version 1 had no access keys for users in the file of users."""
+VERSION = 3
+"""Version 2 has no OpenID Connect providers, and 1 no access keys for users in the file of users.
 
-T = TypeVar("T", User, Group, Role, ManagedPolicy)
+A directory without providers is written as version 2, which nodes of older releases can read.
+"""
+
+T = TypeVar("T", User, Group, Role, ManagedPolicy, OidcProvider)
 
 
 class DirectoryFormatError(Exception):
@@ -24,8 +36,10 @@ def encode(directory: Directory) -> bytes:
     """Return a directory's stored form. Equal directories have equal stored forms."""
     parts = (directory.users, directory.groups, directory.roles, directory.policies)
     fields = [[entry for _, entry in sorted(part.items())] for part in parts]
-    packed: bytes = msgpack.packb([*fields, sorted(directory.fixed_keys.items())])
-    return MAGIC + bytes([VERSION]) + packed
+    providers = [entry for _, entry in sorted(directory.oidc_providers.items())]
+    version, more = (VERSION, [providers]) if providers else (2, [])
+    packed: bytes = msgpack.packb([*fields, sorted(directory.fixed_keys.items()), *more])
+    return MAGIC + bytes([version]) + packed
 
 
 def decode(data: bytes) -> Directory:
@@ -35,7 +49,7 @@ def decode(data: bytes) -> Directory:
         DirectoryFormatError: it is not a directory, or has a later version.
     """
     start = len(MAGIC)
-    if data[:start] != MAGIC or data[start : start + 1] not in (b"\x01", b"\x02"):
+    if data[:start] != MAGIC or data[start : start + 1] not in (b"\x01", b"\x02", b"\x03"):
         raise DirectoryFormatError(f"not a directory of version {VERSION} or before")
     users, groups, roles, policies, *more = msgpack.unpackb(data[start + 1 :], use_list=False)
     return Directory(
@@ -44,6 +58,7 @@ def decode(data: bytes) -> Directory:
         _by_name(roles, lambda fields: Role(*fields)),
         _by_name(policies, _policy),
         {name: _keys(keys) for name, keys in (more[0] if more else ())},
+        _by_name(more[1] if len(more) > 1 else (), lambda fields: OidcProvider(*fields)),
     )
 
 

@@ -15,6 +15,9 @@ KEYS_MAX: Final = 2
 """Access keys of a user."""
 GROUPS_OF_USER_MAX: Final = 10
 TAGS_MAX: Final = 50
+CLIENT_IDS_MAX: Final = 100
+THUMBPRINTS_MAX: Final = 5
+"""Of one OpenID Connect provider, as is the number of client ids."""
 
 MANAGED_POLICY_SIZE_MAX: Final = 6144
 """Characters, not counting white space, as for all limits of policies."""

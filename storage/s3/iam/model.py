@@ -126,6 +126,24 @@ class ManagedPolicy(NamedTuple):
         return next(one.text for one in self.versions if one.number == self.default)
 
 
+class OidcProvider(NamedTuple):
+    """An account's registration of an OpenID Connect provider.
+
+    Attributes:
+        name: the issuer's URL without its scheme.
+        created_s: in seconds since 1970.
+        client_ids: the audiences that the account accepts.
+        thumbprints: kept for clients. TLS is verified with the administrator's authorities.
+        tags: key → value.
+    """
+
+    name: str
+    created_s: int
+    client_ids: tuple[str, ...]
+    thumbprints: tuple[str, ...]
+    tags: Mapping[str, str]
+
+
 Bearer: TypeAlias = User | Group | Role
 """Entities that can have policies."""
 
@@ -140,6 +158,7 @@ class Directory:
         roles: the roles.
         policies: the managed policies.
         fixed_keys: access keys created through IAM for users in the file of users.
+        oidc_providers: the OpenID Connect providers.
     """
 
     users: dict[str, User] = field(default_factory=dict)
@@ -147,6 +166,7 @@ class Directory:
     roles: dict[str, Role] = field(default_factory=dict)
     policies: dict[str, ManagedPolicy] = field(default_factory=dict)
     fixed_keys: dict[str, tuple[Key, ...]] = field(default_factory=dict)
+    oidc_providers: dict[str, OidcProvider] = field(default_factory=dict)
 
     def copy(self) -> Directory:
         """Return a copy that can be changed without changing this directory."""
@@ -157,6 +177,7 @@ class Directory:
             roles=dict(self.roles),
             policies=dict(self.policies),
             fixed_keys=dict(self.fixed_keys),
+            oidc_providers=dict(self.oidc_providers),
         )
 
     def bearers(self) -> list[Bearer]:

@@ -18,6 +18,9 @@ _ARN: Final = re.compile(
     re.ASCII,
 )
 
+OIDC_PROVIDER: Final = "oidc-provider"
+_PROVIDER_ARN: Final = re.compile(rf"arn:aws:iam::([^:/]{{1,256}}):{OIDC_PROVIDER}/([!-~]+)")
+
 _ARN_BEGIN: Final = "arn:aws:iam::"
 EVERYBODY: Final = "aws"
 """Stands for the account in the ARNs of AWS managed policies."""
@@ -39,7 +42,7 @@ class Arn(NamedTuple):
 
     Attributes:
         account: name or id; "aws" for AWS managed policies.
-        kind: "user", "group", "role" or "policy".
+        kind: "user", "group", "role", "policy" or "oidc-provider".
         path: begins and ends with a slash.
     """
 
@@ -63,6 +66,12 @@ def read_arn(text: str) -> Arn | None:
     """Return the parts of an ARN, or None if it is not an ARN of an IAM entity."""
     found = _ARN.fullmatch(text)
     return None if found is None else Arn(*found.groups())
+
+
+def read_provider_arn(text: str) -> Arn | None:
+    """Return the parts of an OpenID Connect provider's ARN, whose name may contain slashes."""
+    match = _PROVIDER_ARN.fullmatch(text)
+    return None if match is None else Arn(match[1], OIDC_PROVIDER, "/", match[2])
 
 
 def own_arn(account: str, text: str) -> str:

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Mapping
 from types import MappingProxyType
 from typing import Final, NamedTuple, TypeAlias
 
-from storage.s3.iam import absent, account, groups, policies, roles, tagging, users
+from storage.s3.iam import absent, account, groups, oidc_providers, policies, roles, tagging, users
 from storage.s3.iam.attached_policies import KINDS
 from storage.s3.iam.call import Call, Fields, Named, show_arn
 
@@ -63,12 +63,14 @@ def _arn(call: Call, kind: str, found: Named | None, name: str) -> str:
     return call.arn(kind, call.parameters.get("Path", "/"), name)
 
 
+_provider: Final = oidc_providers.resource
 _RESOURCES: Final = {"User": _user, "Group": _group, "Role": _role}
 
 _READS: Final[Mapping[str, tuple[Handler, Callable[[Call], str]]]] = {
     "GetAccessKeyLastUsed": (account.get_access_key_last_used, _everything),
     "GetAccountSummary": (account.get_account_summary, _everything),
     "GetGroup": (groups.get_group, _group),
+    "GetOpenIDConnectProvider": (oidc_providers.get_provider, _provider),
     "GetPolicy": (policies.get_policy, _policy),
     "GetPolicyVersion": (policies.get_policy_version, _policy),
     "GetRole": (roles.get_role, _role),
@@ -77,6 +79,8 @@ _READS: Final[Mapping[str, tuple[Handler, Callable[[Call], str]]]] = {
     "ListEntitiesForPolicy": (policies.list_entities_for_policy, _policy),
     "ListGroups": (groups.list_groups, _everything),
     "ListGroupsForUser": (groups.list_groups_for_user, _user),
+    "ListOpenIDConnectProviderTags": (tagging.list_tags(oidc_providers.requested), _provider),
+    "ListOpenIDConnectProviders": (oidc_providers.list_providers, _everything),
     "ListPolicies": (policies.list_policies, _everything),
     "ListPolicyTags": (tagging.list_tags(policies.any_policy), _policy),
     "ListPolicyVersions": (policies.list_policy_versions, _policy),
@@ -87,30 +91,37 @@ _READS: Final[Mapping[str, tuple[Handler, Callable[[Call], str]]]] = {
 }
 
 _WRITES: Final[Mapping[str, tuple[Handler, Callable[[Call], str]]]] = {
+    "AddClientIDToOpenIDConnectProvider": (oidc_providers.add_client_id, _provider),
     "AddUserToGroup": (groups.add_user_to_group, _group),
     "CreateAccessKey": (users.create_access_key, _user),
     "CreateGroup": (groups.create_group, _group),
+    "CreateOpenIDConnectProvider": (oidc_providers.create_provider, oidc_providers.new_resource),
     "CreatePolicy": (policies.create_policy, _policy),
     "CreatePolicyVersion": (policies.create_policy_version, _policy),
     "CreateRole": (roles.create_role, _role),
     "CreateUser": (users.create_user, _user),
     "DeleteAccessKey": (users.delete_access_key, _user),
     "DeleteGroup": (groups.delete_group, _group),
+    "DeleteOpenIDConnectProvider": (oidc_providers.delete_provider, _provider),
     "DeletePolicy": (policies.delete_policy, _policy),
     "DeletePolicyVersion": (policies.delete_policy_version, _policy),
     "DeleteRole": (roles.delete_role, _role),
     "DeleteUser": (users.delete_user, _user),
+    "RemoveClientIDFromOpenIDConnectProvider": (oidc_providers.remove_client_id, _provider),
     "RemoveUserFromGroup": (groups.remove_user_from_group, _group),
     "SetDefaultPolicyVersion": (policies.set_default_policy_version, _policy),
+    "TagOpenIDConnectProvider": (tagging.tag_provider, _provider),
     "TagPolicy": (tagging.tag_policy, _policy),
     "TagRole": (tagging.tag_role, _role),
     "TagUser": (tagging.tag_user, _user),
+    "UntagOpenIDConnectProvider": (tagging.untag_provider, _provider),
     "UntagPolicy": (tagging.untag_policy, _policy),
     "UntagRole": (tagging.untag_role, _role),
     "UntagUser": (tagging.untag_user, _user),
     "UpdateAccessKey": (users.update_access_key, _user),
     "UpdateAssumeRolePolicy": (roles.update_assume_role_policy, _role),
     "UpdateGroup": (groups.update_group, _group),
+    "UpdateOpenIDConnectProviderThumbprint": (oidc_providers.update_thumbprints, _provider),
     "UpdateRole": (roles.update_role, _role),
     "UpdateRoleDescription": (roles.update_role_description, _role),
     "UpdateUser": (users.update_user, _user),

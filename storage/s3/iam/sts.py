@@ -6,21 +6,23 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import Final, NamedTuple, TypeAlias
 
 from atoll.aws.xml import Content
+from atoll.oidc import Providers
 from storage.auth.keys import AccessKey
 from storage.s3.access.owner import display_name, id_of
-from storage.s3.iam import limits
+from storage.s3.iam import limits, web_identity
 from storage.s3.iam.authorization import caller_of_key, may_assume, may_call
 from storage.s3.iam.call import Fields, date
 from storage.s3.iam.condition_keys import ConditionKeys
 from storage.s3.iam.documents import check_document
 from storage.s3.iam.errors import IamError, invalid
-from storage.s3.iam.model import Directory
+from storage.s3.iam.model import Directory, Role
 from storage.s3.iam.names import USER_ID, Arn, fixed_id, own_arn, read_arn
 from storage.s3.iam.parameters import Parameters
 from storage.s3.iam.rights import find_policy
 from storage.s3.iam.store import DirectoryStore
 from storage.s3.iam.tokens import Issued, Origin, Session, SessionTokens, TokenTooLongError
 from storage.s3.policy import BYTE_ORDER_MARK, account_text
+from storage.s3.policy.actions import WEB_IDENTITY_ACTION
 
 _POLICY_ARNS_MAX: Final = 10
 _EXTERNAL_ID_LENGTH_MAX: Final = 1224
@@ -47,18 +49,39 @@ class Ask(NamedTuple):
 Handler: TypeAlias = Callable[[Ask], Awaitable[Fields]]
 
 
+class _RoleRequest(NamedTuple):
+    """The validated parameters of a request to assume a role; `title` names the session."""
+
+    parameters: Parameters
+    arn: Arn
+    title: str
+    duration_s: int
+    now_s: int
+
+    def role_in(self, directory: Directory) -> Role | None:
+        role = directory.roles.get(self.arn.name.lower())
+        return role if role and (role.path, role.name) == (self.arn.path, self.arn.name) else None
+
+    def resource(self, account: str) -> str:
+        return self.arn._replace(account=display_name(account)).shown
+
+
 class Sts:
     """Issues sessions.
 
     Args:
         directories: the IAM directories.
         tokens: creates their tokens.
+        providers: the OpenID Connect providers that the administrator has configured.
 
     Attributes:
-        handlers: name of an operation → its handler.
+        handlers: name of an operation that needs a signature → its handler.
     """
 
-    def __init__(self, directories: DirectoryStore, tokens: SessionTokens) -> None:
+    def __init__(
+        self, directories: DirectoryStore, tokens: SessionTokens, providers: Providers
+    ) -> None:
+        self._providers = providers
         self._directories = directories
         self._tokens = tokens
         self.handlers: Mapping[str, Handler] = {
@@ -104,38 +127,57 @@ class Sts:
         """AssumeRole: returns a session with a role's rights."""
         parameters = ask.parameters
         parameters.refuse("SerialNumber", "TokenCode", "Tags", "SourceIdentity")
-        given = parameters.required("RoleArn")
-        arn = read_arn(given)
-        if arn is None or arn.kind != "role":
-            raise invalid("RoleArn", given, "Member must be the ARN of a role")
-        title = parameters.name("RoleSessionName", 64, 2)
+        request = _role_request(parameters, ask.now_s)
         parameters.text("ExternalId", _EXTERNAL_ID_LENGTH_MAX)
-        duration_s = parameters.number(
-            "DurationSeconds",
-            limits.ROLE_DURATION_S,
-            limits.DURATION_S_MIN,
-            limits.ROLE_DURATION_S_MAX,
-        )
-        account = await self._directories.find(arn.account)
+        account = await self._directories.find(request.arn.account)
         directory = (await self._directories.get(account)).directory
-        role = directory.roles.get(arn.name.lower())
-        if role is None or (role.path, role.name) != (arn.path, arn.name):
-            raise _denied(ask, "sts:AssumeRole", given)
-        name, owner = display_name(account), id_of(account)
-        resource = Arn(name, "role", role.path, role.name).shown
-        keys = ask.keys.about(owner, role.tags)
-        if not may_assume(ask.key, owner, resource, role.trust, keys):
-            raise _denied(ask, "sts:AssumeRole", given)
-        duration_s_max = role.duration_s_max
+        role = request.role_in(directory)
+        owner, resource = id_of(account), request.resource(account)
+        if role is None or not may_assume(
+            ask.key, owner, resource, role.trust, ask.keys.about(owner, role.tags)
+        ):
+            raise _denied(ask, "sts:AssumeRole", str(request.arn))
         if ask.key.role_arn:
-            duration_s_max = min(duration_s_max, limits.CHAINED_DURATION_S_MAX)
-        if duration_s > duration_s_max:
+            duration_s_max = min(role.duration_s_max, limits.CHAINED_DURATION_S_MAX)
+            role = role._replace(duration_s_max=duration_s_max)
+        return self._role_session(request, account, directory, role)
+
+    async def assume_role_with_web_identity(
+        self, parameters: Parameters, keys: ConditionKeys, now_s: int
+    ) -> Fields:
+        """AssumeRoleWithWebIdentity: returns a role's session for a token; it is not signed."""
+        parameters.refuse("ProviderId")  # it announces an opaque token of OAuth 2.0
+        request = _role_request(parameters, now_s)
+        # The token comes first, so that strangers cannot make the store search for accounts.
+        text = parameters.required("WebIdentityToken").strip()
+        token = await web_identity.verify(self._providers, text)
+        account = await self._directories.find(request.arn.account)
+        directory = (await self._directories.get(account)).directory
+        caller = web_identity.identify(token, display_name(account), directory)
+        role = request.role_in(directory)
+        if role is None or not caller.may_assume(
+            request.resource(account), role.trust, keys.about(id_of(account), role.tags)
+        ):
+            raise IamError("AccessDenied", f"Not authorized to perform {WEB_IDENTITY_ACTION}")
+        return [
+            *self._role_session(request, account, directory, role),
+            ("SubjectFromWebIdentityToken", token.subject),
+            ("Provider", caller.provider_arn),
+            ("Audience", caller.audience),
+        ]
+
+    def _role_session(
+        self, request: _RoleRequest, account: str, directory: Directory, role: Role
+    ) -> Fields:
+        """Issue a role's session to a caller who may assume it."""
+        parameters, _, title, duration_s, now_s = request
+        if duration_s > role.duration_s_max:
             message = "The requested DurationSeconds exceeds the MaxSessionDuration set for this "
             raise IamError("ValidationError", message + "role.")
+        name = display_name(account)
         texts, arns = _session_policies(parameters, directory, name)
-        expires_s = ask.now_s + duration_s
         session = Session(
-            Origin.ROLE, account, role.name, role.id, title, expires_s, texts, arns, ask.now_s
+            Origin.ROLE, account, role.name, role.id, title, now_s + duration_s, texts, arns, now_s
         )
         who: Fields = [
             ("AssumedRoleId", f"{role.id}:{title}"),
@@ -155,6 +197,18 @@ class Sts:
 def user_id(key: AccessKey) -> str:
     """Return the unique id of a key's owner."""
     return key.id or fixed_id(USER_ID, key.identity.user)
+
+
+def _role_request(parameters: Parameters, now_s: int) -> _RoleRequest:
+    text = parameters.required("RoleArn")
+    arn = read_arn(text)
+    if arn is None or arn.kind != "role":
+        raise invalid("RoleArn", text, "Member must be the ARN of a role")
+    title = parameters.name("RoleSessionName", 64, 2)
+    duration_s = parameters.number(
+        "DurationSeconds", limits.ROLE_DURATION_S, limits.DURATION_S_MIN, limits.ROLE_DURATION_S_MAX
+    )
+    return _RoleRequest(parameters, arn, title, duration_s, now_s)
 
 
 def _user_duration_s(ask: Ask) -> int:

@@ -1,17 +1,18 @@
-"""Operations on the tags of users, roles and policies, as pure functions of a call."""
+"""Operations on the tags of users, roles, policies and providers, as pure functions of a call."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
+from storage.s3.iam import oidc_providers
 from storage.s3.iam.call import Call, Fields
 from storage.s3.iam.errors import exceeded
 from storage.s3.iam.limits import TAGS_MAX
-from storage.s3.iam.model import Directory, ManagedPolicy, Role, User
-from storage.s3.iam.names import read_arn
+from storage.s3.iam.model import Directory, ManagedPolicy, OidcProvider, Role, User
+from storage.s3.iam.names import OIDC_PROVIDER, read_arn, read_provider_arn
 from storage.s3.iam.policies import own_policy
 
-Tagged = User | Role | ManagedPolicy
+Tagged = User | Role | ManagedPolicy | OidcProvider
 
 
 def tag_user(call: Call) -> Fields:
@@ -56,6 +57,20 @@ def untag_policy(call: Call) -> Fields:
     return []
 
 
+def tag_provider(call: Call) -> Fields:
+    """TagOpenIDConnectProvider."""
+    provider = oidc_providers.requested(call)
+    oidc_providers.store(call, provider._replace(tags=_added(call, provider)))
+    return []
+
+
+def untag_provider(call: Call) -> Fields:
+    """UntagOpenIDConnectProvider."""
+    provider = oidc_providers.requested(call)
+    oidc_providers.store(call, provider._replace(tags=_left(call, provider)))
+    return []
+
+
 def list_tags(find: Callable[[Call], Tagged]) -> Callable[[Call], Fields]:
     """Return the operation that lists the tags of what is found."""
 
@@ -71,13 +86,14 @@ def list_tags(find: Callable[[Call], Tagged]) -> Callable[[Call], Fields]:
 
 
 def tags_of(directory: Directory, arn: str) -> Mapping[str, str]:
-    """Return the tags of the user, role or policy with an ARN; none if it does not exist."""
-    parts = read_arn(arn)
+    """Return the tags of the entity with an ARN; none if it does not exist."""
+    parts = read_arn(arn) or read_provider_arn(arn)
     name = "" if parts is None else parts.name.lower()
     kinds: Mapping[str, Mapping[str, Tagged]] = {
         "user": directory.users,
         "role": directory.roles,
         "policy": directory.policies,
+        OIDC_PROVIDER: directory.oidc_providers,
     }
     found = None if parts is None else kinds.get(parts.kind, {}).get(name)
     return {} if found is None else found.tags

@@ -50,6 +50,7 @@ _LEVELS = (
 ALL_ACTIONS = {f"s3:{name}": level for names, level in _LEVELS for name in names}
 """Action → type of its resource: "service", "bucket" or "object"."""
 
+WEB_IDENTITY_ACTION = "sts:AssumeRoleWithWebIdentity"
 _STS_ACTIONS = ("AssumeRole", "GetCallerIdentity", "GetFederationToken", "GetSessionToken")
 _WILDCARD = re.compile(r"[*?]")
 

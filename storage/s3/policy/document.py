@@ -12,11 +12,11 @@ from functools import lru_cache
 from typing import Any, NamedTuple
 
 from storage.s3.policy.accounts import spellings
-from storage.s3.policy.actions import ALL_ACTIONS, actions_like, services_of
+from storage.s3.policy.actions import ALL_ACTIONS, WEB_IDENTITY_ACTION, actions_like, services_of
 from storage.s3.policy.condition import Condition, parse_conditions
 from storage.s3.policy.error import PolicyError
 from storage.s3.policy.glob import Glob, Keys, parse_glob
-from storage.s3.policy.keys import S3, SERVICES, STS, is_told
+from storage.s3.policy.keys import S3, SERVICES, STS, is_claim, is_told
 from storage.s3.policy.principal import Caller, Match, Principals, parse_principals
 
 POLICY_BYTES_MAX = 20 * 1024
@@ -320,7 +320,10 @@ def _statement(fields: object, kind: Kind, bucket: str, has_variables: bool) -> 
     statement = Statement(sid, denies, principals, actions, resources, conditions)
     services = SERVICES if actions.negated else services_of(actions.globs)
     judged = _JUDGED[kind] & services
-    untold = frozenset(key for key in statement.keys if not is_told(key, judged))
+    keys = set(statement.keys)
+    if kind is Kind.TRUST and actions.match(WEB_IDENTITY_ACTION, {}, ignore_case=True):
+        judged, keys = _JUDGED[kind], {key for key in keys if not is_claim(key)}
+    untold = frozenset(key for key in keys if not is_told(key, judged))
     return statement._replace(untold=untold) if untold else statement
 
 

@@ -99,6 +99,11 @@ _OF_SERVICE: Mapping[str, frozenset[str]] = {
 }
 
 
+def is_claim(key: str) -> bool:
+    """Tell whether a key may name a claim of a web identity, as "login.example.com:sub" does."""
+    return key.partition(":")[0] not in ("aws", *SERVICES)
+
+
 def is_told(key: str, services: frozenset[str]) -> bool:
     """Tell whether a condition key is supported for some services.
 

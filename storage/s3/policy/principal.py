@@ -21,6 +21,7 @@ _ARN = re.compile(
     rf"(arn:aws[\w-]*:(?:iam|sts)::)({_ACCOUNT_ID})?:"
     r"(root|(?:user|role|assumed-role|federated-user)/[^*?]{1,1024})"
 )
+_PROVIDER_ARN = re.compile(rf"(arn:aws:iam::)({_ACCOUNT_ID})(:oidc-provider/.+)")
 _CANONICAL_ID = re.compile(r"[0-9a-f]{64}")
 _BARE_ACCOUNT = re.compile(_ACCOUNT_ID)
 _KINDS = ("AWS", "CanonicalUser", "Service", "Federated")
@@ -125,6 +126,8 @@ def parse_principals(value: object, *, negated: bool) -> Principals:
         for name in _strings(listed):
             if kind == "CanonicalUser":
                 canonical_ids.add(name)
+            elif kind == "Federated" and (arn := _PROVIDER_ARN.fullmatch(name)):
+                names.add(f"{kind}:{arn[1]}{account_id(arn[2])}{arn[3]}")
             elif kind != "AWS":
                 names.add(f"{kind}:{name}")
             elif name == EVERYONE:

@@ -27,6 +27,8 @@ from botocore.model import ServiceModel
 from trio.testing import wait_all_tasks_blocked
 
 from atoll.aws.xml import Element, parse
+from atoll.oidc import load_providers
+from atoll.oidc.settings import OidcSettings
 from storage.auth.keys import AccessKey
 from storage.auth.static_users import identity_of
 from storage.auth.users_file import User
@@ -327,6 +329,7 @@ async def s3_api(
     settings: S3Settings | None = None,
     read_only: ReadOnlyAccounts | None = None,
     rate_limits: RateLimitSettings | None = None,
+    oidc: OidcSettings | None = None,
     **store: Any,
 ) -> AsyncIterator[S3]:
     """Open the API over a store in memory."""
@@ -339,7 +342,8 @@ async def s3_api(
         users = {user.name: user for user in USERS}
         directories = DirectoryStore(memory.store)
         principals = Principals(keys, users, directories, bytes(range(32)), memory.world)
-        iam = IamApp(principals, directories, users, settings, memory.world)
+        providers = load_providers(oidc or OidcSettings(), memory.world)
+        iam = IamApp(principals, directories, users, settings, memory.world, providers)
         keyring = Keyring([bytes(range(32))], KMS_KEYS)
         memory.store.keys = keyring
         limiter = RateLimiter(OwnRegion(), memory.world.clock, bytes(32))

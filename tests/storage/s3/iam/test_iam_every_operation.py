@@ -126,7 +126,6 @@ CONVERSATION = [
     Row("ListSigningCertificates", USER, "Certificates IsTruncated"),
     Row("ListAccountAliases", {}, "AccountAliases IsTruncated"),
     Row("ListInstanceProfiles", {}, "InstanceProfiles IsTruncated"),
-    Row("ListOpenIDConnectProviders", {}, "OpenIDConnectProviderList"),
     Row("ListSAMLProviders", {}, "SAMLProviderList"),
     Row("ListServerCertificates", {}, "ServerCertificateMetadataList IsTruncated"),
     Row("ListVirtualMFADevices", {}, "VirtualMFADevices IsTruncated"),
@@ -142,7 +141,6 @@ ABSENT = {
     "InstanceProfileName": (
         "DeleteInstanceProfile GetInstanceProfile RemoveRoleFromInstanceProfile"
     ),
-    "OpenIDConnectProviderArn": "DeleteOpenIDConnectProvider GetOpenIDConnectProvider",
     "RoleName": "DeleteRolePermissionsBoundary",
     "SAMLProviderArn": "DeleteSAMLProvider GetSAMLProvider",
     "SerialNumber": "DeactivateMFADevice DeleteVirtualMFADevice GetMFADevice",
@@ -165,7 +163,8 @@ async def test_every_answer_is_as_botocore_types_it(s3: S3, admin: Iam) -> None:
         assert not missing, (row.operation, sorted(missing))
     absent = " ".join(ABSENT.values()).split()
     every = OPERATIONS.keys() | s3.iam._sts.handlers.keys()
-    assert every == answers.keys() | set(absent)
+    of_providers = {name for name in every if "OpenIDConnect" in name}  # test_iam_web_identity.py
+    assert every == answers.keys() | set(absent) | of_providers
 
 
 async def test_what_nobody_has_is_not_there(admin: Iam) -> None:
