@@ -23,6 +23,7 @@ from dashboard.pages import (
     search,
     sign_in,
     sign_in_link,
+    single_sign_on,
     stacks,
     usage,
     volumes,
@@ -43,7 +44,7 @@ if TYPE_CHECKING:
     from compute.facade import ConsoleService
 
 _SUBJECTS = (
-    *(sign_in, sign_in_link, overview, search, files, extensions),
+    *(sign_in, sign_in_link, single_sign_on, overview, search, files, extensions),
     *(listing, new, tabs, consoles, volumes, images),
     *(reach, networks, addresses, rules, balancers),
     *(buckets, folders, details, transfers, archives),
@@ -60,7 +61,7 @@ async def open_dashboard(context: ServiceContext) -> AsyncIterator[Dashboard]:
     Raises:
         RefusedError: the identity service is not enabled.
     """
-    context.service(Identity)
+    identity = context.service(Identity)
     world, certificate = context.world, context.config[ServerSettings].tls_certificate
     added, site = extensions.Extensions(), context.config[DashboardSettings].site_folder
     if site is not None and not site.is_dir():
@@ -80,6 +81,7 @@ async def open_dashboard(context: ServiceContext) -> AsyncIterator[Dashboard]:
             context.stopping,
             tasks,
             context.data.absolute(),
+            identity.providers,
         )
 
 

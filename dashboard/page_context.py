@@ -18,6 +18,7 @@ from starlette.responses import Response
 
 from atoll.config import Config
 from atoll.log import get_logger
+from atoll.oidc import Providers
 from atoll.web import Call, HttpError
 from atoll.web.operations import Operations
 from atoll.world import World, wall_s
@@ -86,6 +87,7 @@ class Dashboard:
         places: all menu entries.
         stopping: set when the cloud shuts down.
         data: the node's data folder, for the commands that operators see.
+        providers: the OpenID Connect providers, whose cached keys it shares with identity.
     """
 
     operations: Operations
@@ -100,6 +102,7 @@ class Dashboard:
     stopping: trio.Event
     tasks: Tasks = field(default_factory=Tasks)
     data: Path = field(default_factory=Path)
+    providers: Providers = field(default_factory=dict)
 
     def frame(self, request: Request, session: Session | None) -> dict[str, Any]:
         """Return the variables that every template receives."""

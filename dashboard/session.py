@@ -95,7 +95,7 @@ class Sessions:
         """Set the session cookie. The request's path must be right below the dashboard's root."""
         fields = {**asdict(session), "network": _network(request)}
         sealed = self._sealer.seal(to_json(fields), _browser(request))
-        _set(request, response, urlsafe_b64encode(sealed).decode("ascii"))
+        set_cookie(request, response, COOKIE, urlsafe_b64encode(sealed).decode("ascii"))
 
     def hide(self, request: Request, text: str) -> str:
         """Encrypt a value for a form or URL; it is valid only with the same `User-Agent`."""
@@ -112,12 +112,15 @@ class Sessions:
 
     def end(self, request: Request, response: Response) -> None:
         """Delete the session cookie."""
-        _set(request, response, "", max_age=0)
+        set_cookie(request, response, COOKIE, "", max_age=0)
 
 
-def _set(request: Request, response: Response, value: str, max_age: int | None = None) -> None:
+def set_cookie(
+    request: Request, response: Response, name: str, value: str, max_age: int | None = None
+) -> None:
+    """Set a cookie that scripts cannot read, for the folder of the request's path."""
     response.set_cookie(
-        COOKIE,
+        name,
         value,
         max_age,
         path=None,

@@ -8,6 +8,8 @@ from itertools import chain
 
 from starlette.requests import Request
 
+from atoll.oidc import load_providers
+from atoll.oidc.settings import OidcSettings
 from atoll.policy import NOBODY, Caller
 from atoll.web import CatalogEntry, Duty, Problem, Service, ServiceContext
 from identity.api import (
@@ -69,6 +71,7 @@ async def _open(context: ServiceContext) -> AsyncIterator[Identity]:
     async with open_identity(
         context.database, context.data, secret, settings, context.world, context.sagas
     ) as identity:
+        identity.providers = load_providers(context.config[OidcSettings], context.world)
         context.sagas.know(DELETE_PROJECT, DeletionContext(identity, context.purge))
         where = region(context.config), context.catalog
         await identity.write(prepare, first_passwords(secret), *where, context.quotas)

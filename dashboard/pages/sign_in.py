@@ -12,6 +12,7 @@ from starlette.datastructures import QueryParams
 from starlette.requests import Request
 from starlette.responses import Response
 
+from atoll.oidc import Providers
 from atoll.web import Call, HttpError, Route
 from atoll.web.operations import Reply
 from dashboard.apis import RECEIPT, ApiRequest, send
@@ -33,7 +34,7 @@ _LOG_IN: Final = ("auth", "tokens")
 
 async def show_sign_in(dashboard: Dashboard, call: Call[None]) -> Response:
     """Show the form for signing in."""
-    return _form(dashboard, call.request, call.request.query_params)
+    return sign_in_form(dashboard, call.request, call.request.query_params)
 
 
 async def sign_in(dashboard: Dashboard, call: Call[None]) -> Response:
@@ -47,14 +48,14 @@ async def sign_in(dashboard: Dashboard, call: Call[None]) -> Response:
     except HttpError as error:
         is_half = RECEIPT in error.headers
         hidden = dashboard.sessions.hide(request, error.headers.get(RECEIPT, receipt))
-        return _form(
+        return sign_in_form(
             dashboard,
             request,
             form,
             "" if is_half else _sign_in_error(error),
             hidden if is_half or receipt else "",
         )
-    response, key = redirect(request, _next(form)), form.get("key", "")[:KEY_LENGTH_MAX]
+    response, key = redirect(request, next_page(form)), form.get("key", "")[:KEY_LENGTH_MAX]
     dashboard.sessions.write(request, response, replace(session, browser_key=key))
     return response
 
@@ -73,29 +74,41 @@ async def resume_session(dashboard: Dashboard, call: Call[None]) -> Response:
     return response
 
 
-def _next(form: QueryParams) -> str:
+def offered_providers(dashboard: Dashboard) -> Providers:
+    """Return the identity providers through which a browser can sign in."""
+    return {name: one for name, one in dashboard.providers.items() if one.settings.client_id}
+
+
+def next_page(form: QueryParams) -> str:
+    """Return the page to show after signing in."""
     after = form.get("next", "")
     return after if _NEXT.fullmatch(after) else ""
 
 
-def _form(
+def sign_in_form(
     dashboard: Dashboard,
     request: Request,
     form: QueryParams,
     message: str = "",
     receipt: str = "",
+    *,
+    provider_error: str = "",
 ) -> Response:
     """Return the sign-in form; with an auth receipt, it asks for the second factor."""
     variables = {
         **dashboard.frame(request, None),
         "user": form.get("user", ""),
         "domain": form.get("domain", "") or DOMAIN,
-        "next": _next(form),
+        "next": next_page(form),
         "complaint": message,
         "receipt": receipt,
+        "providers": {
+            name: one.settings.title or name for name, one in offered_providers(dashboard).items()
+        },
+        "provider_error": provider_error,
     }
     html = dashboard.templates.render("sign-in.html", variables)
-    return respond(request, html, UNPROCESSABLE if message else 200)
+    return respond(request, html, UNPROCESSABLE if message or provider_error else 200)
 
 
 def _sign_in_error(error: HttpError) -> str:

@@ -12,7 +12,7 @@ from atoll.web import Call, ResponseBody, Route
 from identity.api.answers import own_links, selection
 from identity.api.bodies import Login
 from identity.api.views import DOMAINS, PROJECTS, listing
-from identity.errors import ForbiddenError, MoreMethodsError, NotFoundError
+from identity.errors import ForbiddenError, MoreMethodsError, NotFoundError, UnknownCallerError
 from identity.facade import Identity
 from identity.rbac.roles import DOMAIN, PROJECT, SYSTEM
 from identity.roster.bearer import Bearer, RefusedBearerError, bearer_of_claim
@@ -24,12 +24,29 @@ from identity.tokens.body import catalog_body, receipt_body, token_body
 from identity.tokens.claim import Claim
 
 _RECEIPT = "openstack-auth-receipt"
+_PROTOCOLS = ("openid", "oidc")
 
 
 async def create_token(identity: Identity, call: Call[Login]) -> Response:
     """Log in: get a token by password, token, application credential or one-time password."""
+    return await _log_in(identity, call, call.body.auth.model_dump(exclude_unset=True))
+
+
+async def create_federated_token(identity: Identity, call: Call[None]) -> Response:
+    """Log in: get an unscoped token for the bearer token of an OpenID Connect provider."""
+    if call.path["protocol_id"] not in _PROTOCOLS:
+        message = f"Could not find the federated protocol. Use {' or '.join(_PROTOCOLS)}."
+        raise NotFoundError("protocol", "", message)
+    scheme, _, token = call.request.headers.get("authorization", "").partition(" ")
+    if scheme.lower() != "bearer":
+        raise UnknownCallerError("the request has no bearer token")
+    proof = {"identity_provider": call.path["provider_id"], "token": token.strip()}
+    auth = {"identity": {"methods": ["mapped"], "mapped": proof}, "scope": "unscoped"}
+    return await _log_in(identity, call, auth)
+
+
+async def _log_in(identity: Identity, call: Call[Any], auth: dict[str, Any]) -> Response:
     client = call.request.client
-    auth = call.body.auth.model_dump(exclude_unset=True)
     receipt = call.request.headers.get(_RECEIPT, "")
     try:
         issued = await log_in(identity, auth, client.host if client else "", receipt)
@@ -142,6 +159,13 @@ def _token(
 _PATH = "/v3/auth/tokens"
 ROUTES = (
     Route("POST", _PATH, create_token, "identity:authenticate", body=Login, status=201),
+    Route(
+        "POST",
+        "/v3/OS-FEDERATION/identity_providers/{provider_id}/protocols/{protocol_id}/auth",
+        create_federated_token,
+        "identity:authenticate",
+        status=201,
+    ),
     Route("GET", _PATH, show_token, "identity:validate_token"),
     Route("DELETE", _PATH, revoke_token, "identity:revoke_token", status=204),
     Route("GET", "/v3/auth/catalog", show_catalog, "identity:get_auth_catalog"),

@@ -6,6 +6,7 @@ from typing import TypedDict
 
 from sqlalchemy import (
     JSON,
+    BigInteger,
     Boolean,
     Column,
     Float,
@@ -113,6 +114,32 @@ outsiders = Table(
 
 `group_ids` are those of a user's last login: null for groups, and for users who never logged in.
 """
+
+
+class FederatedUserRow(TypedDict):
+    """The link from a subject of an OpenID Connect provider to its user.
+
+    Attributes:
+        id: the SHA-256 of issuer and subject.
+        issued_ms: when the newest token that was presented was issued.
+        granted: target and role id of each grant that the user has only because of its claims.
+    """
+
+    id: str
+    user_id: str
+    issued_ms: int
+    granted: list[list[str]]
+
+
+federated_users = TypedTable[FederatedUserRow](
+    "federated_user",
+    METADATA,
+    id_column(),
+    Column("user_id", String(ID_LENGTH_MAX), nullable=False, unique=True),
+    Column("issued_ms", BigInteger, nullable=False),
+    Column("granted", JSON, nullable=False),
+)
+"""`user_id` is no foreign key, because a driver may keep users outside of these tables."""
 
 roles = Table(
     "role",

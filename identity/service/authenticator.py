@@ -8,6 +8,7 @@ from typing import ParamSpec, TypeVar
 import trio
 
 from atoll.failures import TooManyError
+from atoll.oidc import Providers
 from atoll.reconciler import Report
 from atoll.sql import Database
 from atoll.world import World
@@ -35,6 +36,7 @@ class Authenticator(Transactions):
         roster: the copy of users, roles and keys against which tokens are validated.
         tokens: creates and reads tokens with the keys in the roster.
         sign_in_codes: the codes of sign-in links; None without a data folder.
+        providers: the OpenID Connect providers that the administrator has configured.
     """
 
     def __init__(
@@ -50,6 +52,7 @@ class Authenticator(Transactions):
         self.roster = roster
         self.tokens = Tokens(roster)
         self.sign_in_codes: SignInCodes | None = None
+        self.providers: Providers = {}
         self._guesses = LoginThrottle(settings.guesses_per_minute_max)
         self._hashing = trio.Semaphore(HASHES_AT_ONCE_MAX)
         self._publishing = trio.Lock()

@@ -19,7 +19,7 @@ from identity.model.delegation import ApplicationCredentialRow, application_cred
 from identity.rbac.roles import SYSTEM
 from identity.roster.bearer import RefusedBearerError
 from identity.roster.entries import EntryKind
-from identity.service import access_keys, projects, users
+from identity.service import access_keys, federation, projects, users
 from identity.service.authenticator import Authenticator
 from identity.service.transaction import Transaction
 
@@ -207,12 +207,37 @@ async def by_sign_in_code(identity: Authenticator, data: Mapping[str, Any], _add
     return Proof(user.id, ("external",))
 
 
+async def by_id_token(identity: Authenticator, data: Mapping[str, Any], _address: str) -> Proof:
+    """Authenticate a user by a token of an OpenID Connect provider, and map its claims to roles.
+
+    Raises:
+        NotFoundError: there is no such provider for signing in.
+        InvalidIdTokenError: the token is not valid.
+        UnknownCallerError: no rule admits the user, or the user may not log in now.
+        ProviderUnavailableError: the provider's keys cannot be fetched.
+    """
+    for field in ("identity_provider", "token"):
+        if not isinstance(data, Mapping) or not isinstance(data.get(field), str):
+            raise expected(field, "mapped")
+    provider = identity.providers.get(data["identity_provider"])
+    if provider is None or not provider.settings.rules:
+        raise NotFoundError("identity provider", data["identity_provider"][:_KEY_LENGTH_MAX])
+    token, settings = await provider.verify(data["token"]), provider.settings
+    token.check_audience((settings.client_id, *settings.audiences))
+    user_id = await identity.write(federation.sign_in, provider.name, settings, token)
+    if user_id is None:
+        message = "Your account has no access to this cloud. Ask the cloud's operator."
+        raise UnknownCallerError("no rule matches the token's claims", message)
+    return Proof(user_id, ("mapped",))
+
+
 METHODS: Mapping[str, Method] = MappingProxyType(
     {
         "password": by_password,
         "token": by_token,
         "application_credential": by_application_credential,
         "totp": by_totp,
+        "mapped": by_id_token,
         "sign_in_code": by_sign_in_code,
     }
 )

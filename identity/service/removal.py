@@ -11,7 +11,7 @@ from identity.driver.query import ALL
 from identity.driver.shadow_users import portions
 from identity.errors import ForbiddenError
 from identity.model.delegation import access_rules, application_credentials, credentials, trusts
-from identity.model.people import grants, implied_roles
+from identity.model.people import federated_users, grants, implied_roles
 from identity.model.people import projects as project_table
 from identity.model.people import roles as role_table
 from identity.rbac.roles import DOMAIN, PROJECT
@@ -107,6 +107,7 @@ def _purge_users(tx: Transaction, user_ids: Sequence[str]) -> None:
         )
         _delete_keys(tx, credentials.c.user_id.in_(chunk))
         tx.connection.execute(delete(access_rules).where(access_rules.c.user_id.in_(chunk)))
+        tx.delete(federated_users, federated_users.c.user_id.in_(chunk))
 
 
 def delete_group(tx: Transaction, group_id: str) -> None:
