@@ -7,6 +7,8 @@ from pathlib import Path
 from atoll.config import Config, DeviceSettings, ServerSettings
 from atoll.data_folder import DataFolder
 from atoll.errors import RefusedError
+from atoll.oidc import load_providers
+from atoll.oidc.settings import OidcSettings
 from atoll.roles import Bootstrap
 from atoll.supervisor.nodes import read_nodes
 from atoll.world import World
@@ -21,7 +23,9 @@ def prepare(config: Config, data: Path, world: World) -> Bootstrap:
 
     Raises:
         RefusedError: the existing files contradict the configuration.
+        ConfigError: a file of an identity provider cannot be used.
     """
+    load_providers(config[OidcSettings], world)  # refuse now what would stop every worker
     if config[ServerSettings].nodes is None:
         return bootstrap.prepare(config, data, world)
     from storage.processes import local_cluster  # imported here because few clouds need it

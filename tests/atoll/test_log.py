@@ -209,6 +209,7 @@ def test_access_line_is_json() -> None:
         ("X-Amz-Signature=a&X-Amz-Date=d", "X-Amz-Signature=***&X-Amz-Date=d"),
         ("x=1&X-Amz-Security-Token=a", "x=1&X-Amz-Security-Token=***"),
         ("Signature=a%3D&AWSAccessKeyId=b", "Signature=***&AWSAccessKeyId=b"),
+        ("WebIdentityToken=a&code=b", "WebIdentityToken=***&code=***"),
         ("continuation-token=a&key-marker=b&design=c", None),
         ("prefix=token=1", None),
     ],
