@@ -9,7 +9,7 @@ from typing import Any
 
 import trio
 
-from atoll.config import MetricsSettings
+from atoll.config import Config, MetricsSettings
 from atoll.control.addresses import url_of_dashboard
 from atoll.data_folder import DataFolder
 from atoll.http import App
@@ -95,17 +95,7 @@ def _open(
 ) -> App:
     """Read the files, and return the application that uses them."""
     world, config = context.world, context.config
-    object_size_bytes_max = config[StorageSettings].object_size_bytes_max
-    swift_settings = replace(
-        config[SwiftSettings],
-        object_size_bytes_max=min(
-            config[SwiftSettings].object_size_bytes_max, object_size_bytes_max
-        ),
-    )
-    s3_settings = replace(
-        config[S3Settings],
-        object_size_bytes_max=min(config[S3Settings].object_size_bytes_max, object_size_bytes_max),
-    )
+    swift_settings, s3_settings = _api_settings(config)
     secret = bytes.fromhex(node.cluster.token_secret)
     users = read_users_file(StorageFolder(context.data).users, world)
     fixed = StaticUsers(users, secret, world.clock)
@@ -163,6 +153,16 @@ def _open(
         url_of_dashboard(config),
     )
     return _with_aliases(front, swift_settings, world)
+
+
+def _api_settings(config: Config) -> tuple[SwiftSettings, S3Settings]:
+    """Return the settings of both APIs, with object sizes that the store allows."""
+    swift, s3 = config[SwiftSettings], config[S3Settings]
+    size_bytes_max = config[StorageSettings].object_size_bytes_max
+    return (
+        replace(swift, object_size_bytes_max=min(swift.object_size_bytes_max, size_bytes_max)),
+        replace(s3, object_size_bytes_max=min(s3.object_size_bytes_max, size_bytes_max)),
+    )
 
 
 def _with_aliases(front: Front, settings: SwiftSettings, world: World) -> App:
