@@ -270,6 +270,12 @@ class Builder:
         self._next_device_id = max(self._next_device_id, device.id + 1)
         self.version += 1
 
+    def reserve_ids(self, next_device_id: int) -> None:
+        """Give no new device an id below this one, because another ring has used those."""
+        if next_device_id > self._next_device_id:
+            self._next_device_id = next_device_id
+            self.version += 1
+
     def set_weight(self, device_id: int, weight: float) -> None:
         """Change a device's share; 0 drains it.
 

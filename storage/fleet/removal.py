@@ -13,7 +13,7 @@ from atoll.errors import OperatorError
 from storage.fleet.devices import LOOK_INTERVAL_S, Change
 from storage.node.change import cancel, find_late, step_back
 from storage.node.decisions import Decisions
-from storage.node.planning import remove_devices
+from storage.node.planning import keep_numbers, remove_devices
 from storage.node.report import ask_nodes, ask_supervisor, devices_up, facts_of_all
 from storage.node.roster import change_roster
 from storage.node.running import Running
@@ -99,7 +99,7 @@ async def cancel_change(running: Running) -> None:
                 f"the change is {file.stage.name.lower()}, and cannot be cancelled any more: "
                 "voters have been replaced; change the devices back when it has ended"
             )
-        if await _decide(running, cancelled):
+        if await _decide(running, keep_numbers(cancelled)):
             return
         await trio.sleep(LOOK_INTERVAL_S)
 

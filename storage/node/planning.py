@@ -230,6 +230,16 @@ def next_number(rings: Rings) -> int:
     return max(Builder.load(ring.data).next_device_id for ring in rings.by_name.values())
 
 
+def keep_numbers(cancelled: RingsFile) -> RingsFile:
+    """Return the rings of a cancelled change, which never reuse the numbers that it gave away."""
+    kept = {}
+    for name, data in cancelled.rings.items():
+        builder = Builder.load(data)
+        builder.reserve_ids(Builder.load(cancelled.other[name]).next_device_id)
+        kept[name] = builder.dump()
+    return replace(cancelled, rings=kept)
+
+
 def bytes_by_device(
     plan: Plan, sizes: Mapping[tuple[str, int], int], policies: Policies
 ) -> Counter[int]:

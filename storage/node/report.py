@@ -69,7 +69,7 @@ async def ask_nodes(
             log.info("a node does not tell how it is", node=address, reason=str(error))
 
     async with trio.open_nursery() as nursery:
-        for address in addresses - {own}:
+        for address in sorted(addresses - {own}):
             nursery.start_soon(ask_one, address)
     return reports
 

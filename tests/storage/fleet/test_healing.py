@@ -15,7 +15,13 @@ from storage.fleet.healing import Guard, Uptimes, hold_for_devices, hold_for_nod
 from storage.model.sums import RANGES
 from storage.node.addresses import is_moving, set_address, with_new_address
 from storage.node.change import NodeFacts, cancel, next_step
-from storage.node.planning import edit_devices, plan_change, remove_devices
+from storage.node.planning import (
+    edit_devices,
+    keep_numbers,
+    next_number,
+    plan_change,
+    remove_devices,
+)
 from storage.node.roster import Roster, change_roster, read_roster
 from storage.placement.node_file import NodeIdentity, read_node, write_node
 from storage.placement.out_marks import is_out, mark_out, take_back
@@ -161,6 +167,13 @@ def test_a_change_can_be_cancelled_until_a_voter_has_left():
         assert (cancelled is None) == (rings.file.stage in (Stage.EMPTYING, Stage.REST))
         if cancelled is not None:
             assert step(open_rings(cancelled, "test")).file.rings == first.file.rings
+
+
+def test_the_number_of_a_device_whose_addition_was_cancelled_is_not_used_again():
+    adding = begin(first_rings(4), lambda builder: add(builder, 4))
+    at_rest = step(open_rings(keep_numbers(cancel(adding.file)), "test"))
+    assert (at_rest.file.stage, sorted(at_rest.devices)) == (Stage.REST, [0, 1, 2, 3])
+    assert next_number(at_rest) == 5
 
 
 @pytest.mark.parametrize(
