@@ -62,7 +62,7 @@ class Summary:
     def add(self, report: Report) -> None:
         """Add the results of one run."""
         self.seeds += 1
-        self.operations += report.outcomes.total()
+        self.operations += report.operations
         self.virtual_s += report.seconds
         self.outcomes.update(report.outcomes)
         self.faults.update(report.faults)
@@ -94,7 +94,7 @@ class Summary:
 )
 @click.option("--seeds", default=20, type=click.IntRange(1, SEEDS_MAX), help="How many runs.")
 @click.option(
-    "--nodes", type=click.IntRange(1, NODES_MAX), help="Machines; one to four if not given."
+    "--nodes", type=click.IntRange(1, NODES_MAX), help="Machines; one to five if not given."
 )
 @click.option(
     "--minutes",

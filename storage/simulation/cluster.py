@@ -27,6 +27,7 @@ from storage.simulation.network import Internet
 from storage.simulation.process import Process
 
 RING_POWER = 4
+WEIGHT = 1.0
 REPLICATED, CODED = 0, 1
 COLD_CLASS = "GLACIER"
 IDENTITY = Identity("c0" * 16, "5a" * 32, "7e" * 32, ("e5" * 32,))
@@ -80,6 +81,16 @@ class Shape:
         return self.nodes * self.devices
 
     @property
+    def domains(self) -> int:
+        """How many failure domains there are: nodes, or the devices of a single node."""
+        return self.nodes if self.nodes > 1 else self.devices
+
+    @property
+    def width(self) -> int:
+        """The most copies or fragments that anything has."""
+        return max(self.replicas, sum(self.coded or ()))
+
+    @property
     def policies(self) -> Policies:
         """The storage policies."""
         texts = [f"replicated:{self.replicas}"]
@@ -100,8 +111,11 @@ SHAPES = (
     Shape(1, 1, 1, 2),
     Shape(1, 3, 3, 2),
     Shape(1, 4, 1, 2),
+    Shape(1, 5, 3, 1, coded=(2, 2)),
+    Shape(1, 7, 5, 1),
     Shape(3, 1, 3, 1),
     Shape(4, 1, 3, 1, coded=(2, 2)),
+    Shape(5, 1, 3, 1, coded=(2, 2)),
     Shape(4, 1, 3, 1),
 )
 
@@ -110,7 +124,7 @@ def draw_shape(random: Random, nodes: int | None = None) -> Shape:
     """Draw the size of a cluster.
 
     Args:
-        nodes: how many machines; by default one to four.
+        nodes: how many machines; by default one to five.
     """
     shapes = [one for one in SHAPES if nodes in (None, one.nodes)]
     if nodes is not None and not shapes:
@@ -149,7 +163,7 @@ def make_rings(shape: Shape) -> dict[str, bytes]:
                 node=host,
                 port=int(port),
                 device=f"d{number}",
-                weight=1.0,
+                weight=WEIGHT,
             )
         builder.rebalance(1, 0.0)
         found[name] = builder.dump()
@@ -171,7 +185,7 @@ class Cluster:
     Attributes:
         internet: the network between them.
         machines: all machines.
-        workers: the workers of all machines.
+        abandoned: dead devices that an operator has begun to remove; they never return.
     """
 
     def __init__(self, shape: Shape, random: Random, faults: FaultInjector) -> None:
@@ -194,7 +208,7 @@ class Cluster:
             )
             for number in range(shape.nodes)
         ]
-        self.workers: list[Worker] = [one for machine in self.machines for one in machine.workers]
+        self.abandoned: set[int] = set()
         for machine in self.machines:
             self._furnish(machine, files)
 
@@ -218,28 +232,54 @@ class Cluster:
         )
 
     @property
-    def placement(self) -> Placement:
-        """The placement according to the newest rings."""
-        return max(self.rings(), key=lambda rings: rings.file.epoch).placement()
+    def alive(self) -> list[Machine]:
+        """The machines that have not died for good."""
+        return [machine for machine in self.machines if not machine.is_dead]
+
+    @property
+    def workers(self) -> list[Worker]:
+        """The workers of all machines that are alive."""
+        return [worker for machine in self.alive for worker in machine.workers]
 
     def rings(self) -> list[Rings]:
-        """Return the rings that each machine has."""
-        return [machine.rings for machine in self.machines]
+        """Return the rings of each machine that is alive."""
+        return [machine.rings for machine in self.alive]
+
+    @property
+    def newest(self) -> Rings:
+        """The newest of these rings."""
+        return max(self.rings(), key=lambda rings: rings.file.epoch)
+
+    @property
+    def placement(self) -> Placement:
+        """The placement according to the newest rings."""
+        return self.newest.placement()
 
     @property
     def devices(self) -> list[int]:
-        """The numbers of all current devices."""
+        """The numbers of all devices that are alive."""
         return [device for machine in self.machines for device in machine.devices]
+
+    @property
+    def lost(self) -> list[int]:
+        """The numbers of all dead devices."""
+        return [device for machine in self.machines for device in machine.lost]
+
+    @property
+    def down(self) -> set[int]:
+        """The dead devices that have been neither marked out nor removed."""
+        intended = self.newest.intended
+        return {one for one in self.lost if one in intended and intended[one].weight}
 
     @property
     def drained(self) -> list[int]:
         """The devices that the newest rings no longer contain; they are about to be pulled out."""
-        named = max(self.rings(), key=lambda rings: rings.file.epoch).devices
+        named = self.newest.devices
         return [device for device in self.devices if device not in named]
 
     def machine_of(self, device: int) -> Machine:
-        """Return the machine that has a device."""
-        return next(machine for machine in self.machines if device in machine.devices)
+        """Return the machine that has a device, dead or alive."""
+        return next(one for one in self.machines if device in one.devices or device in one.lost)
 
     async def run(self) -> None:
         """Run all machines until cancelled."""

@@ -8,11 +8,14 @@ unlucky device, because everything has healed by then.
 
 from __future__ import annotations
 
+from functools import partial
+
 import trio
 
 from atoll.world import Random
 from storage.placement.rollback import CommitHistory
 from storage.simulation.cluster import HOUR_S, Cluster
+from storage.simulation.deaths import Deaths
 from storage.simulation.faults import DATA
 from storage.simulation.machine import DARK_S_MAX, DeviceCopy, Machine
 from storage.simulation.network import Host
@@ -20,6 +23,8 @@ from storage.simulation.rot import flip_a_bit
 from storage.simulation.seeded import current_scheduler
 
 PACES_S = (0.2, 1.0, 5.0)
+REPAIR_PACES_S = (1.0, 5.0, 15.0)
+"""Slower, because a keeper that is killed every few seconds never starts a repair."""
 CUT_S_MAX = 8.0
 PAUSE_S_MAX = 12.0
 SKEW_S_MAX = 4.0
@@ -35,13 +40,16 @@ class Disasters:
 
     Args:
         cluster: the cluster that suffers them.
+        deaths: may kill the unlucky device.
     """
 
-    def __init__(self, cluster: Cluster, random: Random) -> None:
+    def __init__(self, cluster: Cluster, deaths: Deaths, random: Random) -> None:
+        self._deaths = deaths
         self._cluster = cluster
         self._faults = cluster.faults
         self._random = random
-        self._pace_s = PACES_S[random.randrange(len(PACES_S))]
+        paces_s = REPAIR_PACES_S if deaths.are_possible else PACES_S
+        self._pace_s = paces_s[random.randrange(len(paces_s))]
         self._unlucky = 0
         self._paused: list[Machine] = []
         self._cuts: dict[str, set[tuple[Host, Host]]] = {}
@@ -60,9 +68,11 @@ class Disasters:
         devices = self._cluster.devices
         self._unlucky = devices[self._random.randrange(len(devices))]
         self._faults.note("unlucky", f"device {self._unlucky}")
-        self._missing = self._choose_missing()
+        kill = self._deaths.draw(self._unlucky)
+        self._missing = None if kill else self._choose_missing()
         self._copy, self._is_older = None, False
-        if len(self._cluster.machines) > 1 and self._faults.happens("a device is set back", 0.3):
+        may_be_set_back = not kill and len(self._cluster.machines) > 1
+        if may_be_set_back and self._faults.happens("a device is set back", 0.3):
             self._copy = self._cluster.machine_of(self._unlucky).copy(self._unlucky)
         try:
             if self._missing is not None:
@@ -75,7 +85,8 @@ class Disasters:
                     self._darken,
                     self._fill_disks,
                     self._rot,
-                    self._replace,
+                    partial(self._deaths.strike, self._unlucky, kill) if kill else self._replace,
+                    self._deaths.bring_back,
                     self._turn_clocks,
                 ):
                     nursery.start_soon(work)
@@ -237,7 +248,7 @@ class Disasters:
         the device that has everything, which is cut off for a moment.
         """
         own = self._cluster.machine_of(self._unlucky)
-        others = [machine for machine in self._cluster.machines if machine is not own]
+        others = [machine for machine in self._cluster.alive if machine is not own]
         if len(others) < 2 or not self._faults.happens("a device is emptied", DUSK):
             return None
         missing = others[self._random.randrange(len(others))]
@@ -257,7 +268,7 @@ class Disasters:
             for machine in self._cluster.machines:
                 self._cluster.skew(machine, (2 * self._random.random() - 1) * SKEW_S_MAX)
         await self._sleep(8 * self._pace_s)
-        is_survived = len(self._cluster.machines) >= 3
+        is_survived = len(self._cluster.alive) >= 3
         if is_survived and self._faults.happens("a clock is an hour off", 0.5):
             machine = self._cluster.machine_of(self._unlucky)
             self._cluster.skew(machine, HOUR_S if self._random.random() < 0.5 else -HOUR_S)

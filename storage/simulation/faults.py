@@ -45,8 +45,13 @@ KINDS = (
     "bits rot",
     "a device is emptied",
     "a device is set back",
+    "a device dies",
+    "a node dies",
+    "a dead device returns",
     "a clock is an hour off",
     "an operator changes the devices",
+    "an operator cancels a change",
+    "an operator removes a dead device",
 )
 DATA = StorageFolder(Path("/data"))
 _DEVICES = DATA.devices.name

@@ -27,7 +27,7 @@ from storage.model.version_rows import versions_id
 from storage.model.versions import decode_entry, find_fault
 from storage.placement.voters import Placement
 from storage.simulation.checker import ViolationError
-from storage.simulation.cluster import CODED, REPLICATED, Cluster
+from storage.simulation.cluster import CODED, REPLICATED, WEIGHT, Cluster
 from storage.simulation.machine import Machine
 from storage.writer.recount import count_sums
 
@@ -54,6 +54,7 @@ def inspect_cluster(cluster: Cluster, *, may_rot: bool) -> None:
     """
     inspect_indexes(cluster)
     _check_quarantines(cluster)
+    _check_weights(cluster)
     placement = cluster.placement
     held: dict[str, dict[bytes, dict[int, object]]] = {}
     owners: dict[bytes, tuple[int, ...]] = {}
@@ -162,6 +163,14 @@ def _check_payloads(
     expect(found <= files | waiting, f"{where}: files {found - files - waiting} without records")
     aside = [path for path in machine.disk.files if payloads.quarantine in path.parents]
     expect(may_rot or not aside, f"{where}: {aside} in quarantine although no bit was flipped")
+
+
+def _check_weights(cluster: Cluster) -> None:
+    """Check that each working device has its first weight, unless an operator changed any."""
+    if not cluster.faults.counts["an operator changes the devices"]:
+        for number in cluster.devices:
+            weight = cluster.newest.devices[number].weight
+            expect(weight == WEIGHT, f"device {number} has weight {weight} instead of {WEIGHT}")
 
 
 def _check_quarantines(cluster: Cluster) -> None:

@@ -48,7 +48,7 @@ ENGINE, SWIFT, S3 = range(3)
 """The interfaces that a client can use."""
 RESTART_DELAY_S_MAX = 2.0
 DARK_S_MAX = 5.0
-DUTIES = ("auditor", "updater", "expirer", "reaper", "reconstructor", "replicator")
+DUTIES = ("auditor", "updater", "expirer", "reaper", "reconstructor", "replicator", "healer")
 """The keeper's duties that run here; the others belong to S3."""
 RPC = RpcSettings(
     heartbeat_s=2.5, silence_s_max=6.0, tick_s=1.0, bulk_connections=1, bulk_idle_s_max=3.0
@@ -117,7 +117,8 @@ class Worker:
         """
         if self.node is None or self.node.clock.drift_ms:
             return False
-        return all(abs(one.clock_ahead_s) < 1 for one in self.node.peers.known.values())
+        peers = self.node.peers.known.values()
+        return all(abs(one.clock_ahead_s) < 1 for one in peers if one.peer.is_up)
 
     async def run(self, process: Process) -> None:
         """Run the worker until cancelled."""
@@ -150,7 +151,9 @@ class Machine:
         faults: decides what goes wrong.
 
     Attributes:
-        devices: numbers of its current devices.
+        devices: numbers of its devices that are alive.
+        lost: what its dead devices held, by number.
+        is_dead: whether it has lost its power for good.
         clock: the clock that all its processes read.
         disk: the disk that holds all its devices.
         indexes: the indexes of its devices.
@@ -170,6 +173,8 @@ class Machine:
     ) -> None:
         self.number = number
         self.devices = list(devices)
+        self.lost: dict[int, DeviceCopy] = {}
+        self.is_dead = False
         self.config = config
         self.clock = SimulatedClock()
         self.disk = MemoryDisk(DISK_SIZE_BYTES)
@@ -223,7 +228,7 @@ class Machine:
     async def _supervise(
         self, name: str, device: int, role: Callable[[Process], Awaitable[None]]
     ) -> None:
-        while device < 0 or device in self.devices:
+        while device < 0 or device in self.devices or device in self.lost:
             await self._power.wait()
             process = self.processes[name] = Process(
                 name,
@@ -256,11 +261,12 @@ class Machine:
 
     def plan(self) -> None:
         """Start serving the devices that the rings have given to the node in the meantime."""
-        if self._planned is self.rings:
+        if self.is_dead or self._planned is self.rings:
             return
         self._planned = self.rings
         for number, device in sorted(self.rings.devices.items()):
-            if rpc_address(device) == self.host.address and number not in self.devices:
+            is_known = number in self.devices or number in self.lost
+            if rpc_address(device) == self.host.address and not is_known:
                 self.devices.append(number)
                 self._start_device(number)
 
@@ -270,6 +276,10 @@ class Machine:
 
     async def _serve_device(self, number: int, process: Process) -> None:
         await disk_process.main(self.context(process, number), self._opener(process))
+
+    def statuses(self) -> dict[Process, dict[str, object]]:
+        """Return what each running process reports about itself."""
+        return {one: _status(context) for one, context in self._contexts.items() if not one.is_dead}
 
     async def _answer(self, process: Process) -> None:
         """Report the state of all processes, as a supervisor does."""
@@ -281,10 +291,9 @@ class Machine:
                     "role": one.name.partition("-")[0],
                     "name": one.name,
                     "phase": "running",
-                    "status": _status(context),
+                    "status": status,
                 }
-                for one, context in self._contexts.items()
-                if not one.is_dead
+                for one, status in self.statuses().items()
             ]
             return {"roles": roles}
 
@@ -366,25 +375,46 @@ class Machine:
         while True:
             await self._is_dark.wait()
             await trio.sleep(self._random.random() * self._dark_s_max)
+            while self.is_dead:
+                await trio.sleep(1)
             self.host.is_up = True
             self._is_dark = trio.Event()
             self._power.set()
+
+    def die(self) -> None:
+        """Lose power until a device is revived."""
+        self.is_dead = True
+        self.cut_power()
+
+    def lose(self, number: int) -> None:
+        """Let a device vanish at once. Its disk process is started again and again, in vain."""
+        self.processes[f"disk-{number}"].die()
+        self.lost[number] = self.copy(number)
+        self.devices.remove(number)
+        self.indexes.pop(number, None)
+        self._remove_files(number)
+
+    def revive(self, number: int) -> None:
+        """Bring a dead device back as it was, and the machine too if that was dead."""
+        self.set_back(number, self.lost.pop(number))
+        self.devices.append(number)
+        self.is_dead = False
 
     def empty(self, number: int) -> None:
         """Replace a device with an empty one, as an operator does when it is broken."""
         self.free_disk()
         self._remove_files(number)
-        del self.indexes[number]
+        self.indexes.pop(number, None)
 
     def copy(self, number: int) -> DeviceCopy:
         """Copy a device in the state that it would have after a power cut now."""
         folder = DATA.device(number)
         durable = self.disk.durable.items()
         files = {at: one.after_crash(self._random) for at, one in durable if folder in at.parents}
-        return DeviceCopy(deepcopy(files), self.indexes[number].copy())
+        return DeviceCopy(deepcopy(files), self.indexes.get(number, CachedIndex()).copy())
 
     def set_back(self, number: int, copy: DeviceCopy) -> None:
-        """Restore a device from a copy; no process of the machine may be running."""
+        """Restore a device from a copy; its disk process must not be running."""
         self.empty(number)
         self.disk.files.update(copy.files)
         self.disk.durable.update(copy.files)

@@ -9,15 +9,16 @@ import trio
 from atoll.errors import OperatorError
 from atoll.world import DiskError, Random
 from ring import RingInputError
-from ring.builder import Builder
 from storage.fleet.devices import Change, Place, add_device, prepare_device
 from storage.fleet.proof import prove_whole
+from storage.fleet.removal import cancel_change, plan_removal
 from storage.model.errors import StoreError
 from storage.model.timestamp import ClockDriftError
 from storage.node.running import Running
 from storage.placement.rings_file import Stage
 from storage.simulation.cluster import HOUR_S, Cluster
 from storage.simulation.faults import DATA
+from storage.simulation.inspection import expect
 from storage.simulation.machine import Worker
 from storage.simulation.process import OperationCutError
 from storage.simulation.quiet import SETTLE_S
@@ -26,6 +27,7 @@ WEIGHTS = (0.0, 0.25, 1.0, 4.0)
 BEGUN, REFUSED = "begun", "refused"
 ENDS = (BEGUN, REFUSED)
 PAUSE_S_MAX = 0.5
+RARE_PAUSE_S_MAX = 30.0
 MOVE_S_MAX = 300
 """The longest time that a change of the rings may take once no faults happen any more."""
 PROOF_S_MAX = 60
@@ -36,8 +38,9 @@ _FAILURES = (
     ClockDriftError,
     ConnectionError,
     OperationCutError,
+    trio.TooSlowError,
 )
-_Plan = Callable[[Running], Change]
+_Command = Callable[[Running], Awaitable[None]]
 
 
 class Operators:
@@ -52,37 +55,71 @@ class Operators:
         self._random = random
 
     async def run(self) -> None:
-        """Start one change after another, until cancelled; a change that has started continues."""
-        shape, faults = self._cluster.shape, self._cluster.faults
-        while shape.devices_of_all > shape.replicas:
+        """Change the rings until cancelled; a change that has started continues."""
+        shape = self._cluster.shape
+        if shape.devices_of_all > shape.replicas:
+            async with trio.open_nursery() as nursery:
+                for work in (self._change, self._cancel, self._remove_dead):
+                    nursery.start_soon(work)
+
+    async def _change(self) -> None:
+        while True:
             await trio.sleep(self._random.random() * PAUSE_S_MAX)
             self._plan()
-            if faults.happens("an operator changes the devices", 0.7):
-                what, plan = self._draw()
-                outcome = ""
-                while outcome not in ENDS:
-                    await trio.sleep(self._random.random())
-                    workers = self._cluster.workers
-                    worker = workers[self._random.randrange(len(workers))]
-                    outcome = await _begin(worker, plan)
-                    faults.note("operator", f"{what}: {outcome}")
+            if self._cluster.faults.happens("an operator changes the devices", 0.7):
+                await self._insist(*self._draw())
+
+    async def _cancel(self) -> None:
+        while True:
+            await trio.sleep(self._random.random() * RARE_PAUSE_S_MAX)
+            is_moving = self._cluster.newest.file.stage is not Stage.REST
+            if is_moving and self._cluster.faults.happens("an operator cancels a change", 0.7):
+                await self._try("cancel", cancel_change)
+
+    async def _remove_dead(self) -> None:
+        cluster = self._cluster
+        while True:
+            await trio.sleep(self._random.random() * RARE_PAUSE_S_MAX)
+            for number in sorted(set(cluster.lost) & cluster.newest.intended.keys()):
+                if cluster.faults.happens("an operator removes a dead device", 0.5):
+                    cluster.abandoned.add(number)
+                    await self._try(f"remove dead {number}", _remove(number))
+
+    async def _insist(self, what: str, command: _Command) -> None:
+        """Repeat a command until it has begun its change, or was refused."""
+        while await self._try(what, command) not in ENDS:
+            self._plan()
+
+    async def _try(self, what: str, command: _Command) -> str:
+        """Run a command on any node; return the result in one word."""
+        await trio.sleep(self._random.random())
+        workers, outcome = self._cluster.workers, BEGUN
+        try:
+            await _ask(workers[self._random.randrange(len(workers))], command)
+        except RingInputError:
+            outcome = REFUSED
+        except _FAILURES as error:
+            outcome = type(error).__name__
+        self._cluster.faults.note("operator", f"{what}: {outcome}")
+        return outcome
 
     def _plan(self) -> None:
         """Start serving new devices, because their operator may not know that they were added."""
         for machine in self._cluster.machines:
             machine.plan()
+        devices = self._cluster.devices
+        expect(len(set(devices)) == len(devices), f"two devices have one number: {devices}")
 
-    def _draw(self) -> tuple[str, _Plan]:
-        """Draw a change; return its description and its plan."""
+    def _draw(self) -> tuple[str, _Command]:
+        """Draw a change; return its description and its command."""
         devices, choice = self._cluster.devices, self._random.randrange(len(WEIGHTS) + 2)
         number = devices[self._random.randrange(len(devices))]
         if choice < len(WEIGHTS):
             weight = WEIGHTS[choice]
-            plan = _edit(lambda builder: builder.set_weight(number, weight))
-            return f"weight {weight} for {number}", plan
+            return f"weight {weight} for {number}", _weigh(number, weight)
         if choice == len(WEIGHTS) or len(self._cluster.machine_of(number).devices) == 1:
             return "another device", _add  # a node without devices would leave the cluster
-        return f"drain {number}", _edit(lambda builder: builder.remove_device(number))
+        return f"drain {number}", _remove(number)
 
     async def wait(self) -> str:
         """Wait until no change of the rings is under way; return the reason if it takes too long.
@@ -97,18 +134,32 @@ class Operators:
         return waiting
 
     async def _rest(self) -> str:
-        """Wait until the rings rest for `SETTLE_S`: no node may know the last decision yet."""
-        until = trio.current_time() + MOVE_S_MAX
+        """Wait until the rings rest for `SETTLE_S`: no node may know the last decision yet.
+
+        They do not rest while a dead device is not marked out, or a working one is.
+        """
+        cluster, until = self._cluster, trio.current_time() + MOVE_S_MAX
         still = -1
         while trio.current_time() < until:
             self._plan()
             files = [rings.file for rings in self._cluster.rings()]
+            down, returned = cluster.down, cluster.newest.out.intersection(cluster.devices)
             is_still = len({file.epoch for file in files}) == 1 and files[0].stage is Stage.REST
+            is_still &= not down and not returned
             if is_still and files[0].epoch == still:
                 return ""
             still = files[0].epoch if is_still else -1
             await trio.sleep(SETTLE_S if is_still else 1)
-        return f"rings still move: {[(file.epoch, file.stage.name) for file in files]}"
+        stages = [(file.epoch, file.stage.name) for file in files]
+        return (
+            f"the rings do not come to rest: {stages}; to be marked out: {sorted(down)}, "
+            f"to be taken back: {sorted(returned)}; {self._obstacles()}"
+        )
+
+    def _obstacles(self) -> list[object]:
+        """Return what the keepers say that they are waiting for."""
+        statuses = [one for machine in self._cluster.alive for one in machine.statuses().values()]
+        return [one[key] for one in statuses for key in ("rings_wait", "repair") if key in one]
 
     async def pull_out(self) -> str:
         """Remove the drained devices once that is safe; otherwise return why it is not."""
@@ -123,28 +174,24 @@ class Operators:
         return ""
 
 
-def _edit(edit: Callable[[Builder], None]) -> _Plan:
-    return lambda running: Change(running, edit)
+def _weigh(number: int, weight: float) -> _Command:
+    return lambda running: Change(running, lambda one: one.set_weight(number, weight)).begin()
 
 
-def _add(running: Running) -> Change:
+def _remove(number: int) -> _Command:
+    async def remove(running: Running) -> None:
+        await (await plan_removal(running, [number], lambda _: None)).begin()
+
+    return remove
+
+
+async def _add(running: Running) -> None:
     number, change = add_device(running, Place(weight=1.0))
     prepare_device(running, number)
-    return change
+    await change.begin()
 
 
-async def _begin(worker: Worker, plan: _Plan) -> str:
-    """Start a change; return the result in one word."""
-    try:
-        await _ask(worker, lambda running: plan(running).begin())
-    except RingInputError:
-        return REFUSED
-    except _FAILURES as error:
-        return type(error).__name__
-    return BEGUN
-
-
-async def _ask(worker: Worker, work: Callable[[Running], Awaitable[None]]) -> None:
+async def _ask(worker: Worker, work: _Command) -> None:
     """Run a function on a running node, as a command does."""
     process, node = worker.process, worker.node
     if process is None or node is None:

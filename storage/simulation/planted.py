@@ -13,6 +13,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+import storage.fleet.healer
+import storage.fleet.mover
 import storage.object.effects
 import storage.object.server
 import storage.proxy.agreement.voters
@@ -21,6 +23,7 @@ import storage.simulation.run
 from atoll.errors import OperatorError
 from atoll.world import Random
 from atoll.world.memory_disk import MemoryBlockFile, MemoryDisk, MemoryFile
+from ring import Device
 from storage.auditor.auditor import Auditor
 from storage.device.checkpoints import Checkpoints
 from storage.device.folder import DeviceFolder
@@ -30,10 +33,13 @@ from storage.ledger.copy_count import RangeStock
 from storage.ledger.copy_count import Shape as CodedShape
 from storage.model.mutation import Outcome, PutRow, Status
 from storage.model.row import Counters
+from storage.placement.out_marks import unmark
 from storage.placement.rollback import CommitHistory
 from storage.proxy.agreement.quorum import Tally
 from storage.proxy.registers.recorder import Recorder
+from storage.replicator.obsolete import ObsoleteRecords
 from storage.simulation.cluster import Shape
+from storage.simulation.deaths import DEVICE_DIES, RETURNS
 from storage.simulation.faults import FaultInjector
 from storage.simulation.workload import PAUSES_S_MAX, RACE, Mixture
 from storage.writer.writer import Writer
@@ -198,6 +204,21 @@ def _one(real: Real, voters: int) -> int:
     return 1
 
 
+# Bugs in automatic repair
+
+
+async def _find_nothing(real: Real, *arguments: Any) -> list[Any]:
+    return []
+
+
+def _forget_weight(real: Real, device: Device) -> Device:
+    return unmark(device)
+
+
+def _wait_for_all(real: Real, rings: Any, placement: Any, nodes: Any, gone: Any = ()) -> Any:
+    return real(rings, placement, nodes)
+
+
 # Bugs in what is reported
 
 
@@ -224,22 +245,29 @@ def _drawn(is_wanted: Callable[[Mixture, Shape], bool]) -> Patch:
 def _suffering(*kinds: str, rate: float = 1.0) -> Patch:
     """Return a patch with which some faults happen at this rate, and no others."""
 
-    def happens(real: Real, faults: FaultInjector, kind: str, _: float) -> Any:
-        faults.kinds = set(kinds)
-        return real(faults, kind, rate)
+    def create(real: Real, faults: Any, *arguments: Any) -> None:
+        real(faults, *arguments)
+        happens, faults.kinds = faults.happens, set(kinds)
+        faults.happens = lambda kind, _: happens(kind, rate)
 
-    return Patch(FaultInjector, "happens", happens)
-
-
-def _draw_coded(real: Real, random: Random, nodes: int | None) -> Shape:
-    shape: Shape = real(random, nodes)
-    return shape if shape.coded or shape.nodes < 4 else _draw_coded(real, random, nodes)
+    return Patch(FaultInjector, "__init__", create)
 
 
+def _shaped(shape: Shape) -> Patch:
+    """Return a patch that gives all runs this cluster."""
+    return Patch(storage.simulation.run, "draw_shape", lambda *_: shape)
+
+
+_SMALL = _shaped(Shape(1, 3, 3, 2))
+_WITH_SPARE = _shaped(Shape(1, 4, 3, 1))
+_RETURNS = _suffering(DEVICE_DIES, RETURNS)
 _EMPTIED = _suffering("a device is emptied")
 _POWER_CUTS = _suffering("power goes out at a step", rate=0.002)
 _FREQUENT_CHECKPOINTS = Patch(Checkpoints, "prepare", lambda _, checkpoints: checkpoints.make())
 _FILES = _drawn(lambda mixture, _: len(mixture.names) > 3 and min(mixture.sizes) > 1024)
+_DELETIONS = _drawn(
+    lambda mixture, _: len(mixture.names) > 5 and mixture.operations.count("delete") > 2
+)
 _RACES = _drawn(lambda mixture, _: mixture.operations == RACE)
 _LISTED_RACES = _drawn(
     lambda mixture, _: (
@@ -255,10 +283,12 @@ BUGS = {
     "unsynced-payload": Bug(
         "a payload's bytes are not synced",
         (Patch(MemoryFile, "sync", _do_nothing), _FILES, _POWER_CUTS),
+        seed=1,
     ),
     "unsynced-name": Bug(
         "a payload's name is not synced",
         (Patch(MemoryDisk, "sync_folder", _forget_payloads), _FILES, _POWER_CUTS),
+        seed=1,
     ),
     "unsynced-index": Bug(
         "the journal is not synced", (Patch(Journal, "append", _append_unsynced), _POWER_CUTS)
@@ -284,18 +314,18 @@ BUGS = {
     ),
     "unsummed-tombstones": Bug(
         "deletions of versions are not summed up",
-        (Patch(storage.object.effects, "_mark", _do_nothing),),
+        (Patch(storage.object.effects, "_mark", _do_nothing), _SMALL),
     ),
     "row-alone": Bug(
         "a row is stored although its record was refused",
-        (Patch(Writer, "_apply_group", _apply_what_can_be), _LISTED_RACES),
+        (Patch(Writer, "_apply_group", _apply_what_can_be), _LISTED_RACES, _SMALL, _suffering()),
         is_rare=True,
     ),
     "stale-counters": Bug(
-        "counters do not change with their rows", (Patch(Counters, "replace", _same),)
+        "counters do not change with their rows", (Patch(Counters, "replace", _same), _SMALL)
     ),
     "dropped-report": Bug(
-        "what is owed to an account is dropped", (Patch(Transaction, "owe", _do_nothing),)
+        "what is owed to an account is dropped", (Patch(Transaction, "owe", _do_nothing), _SMALL)
     ),
     "loose-condition": Bug(
         "a condition is judged before the write, and not with it",
@@ -321,13 +351,34 @@ BUGS = {
     ),
     "believed-copy": Bug(
         "a device that was set back to an older copy votes",
-        (Patch(CommitHistory, "learn", _doubt_nothing),),
+        (
+            Patch(CommitHistory, "learn", _doubt_nothing),
+            _suffering("a device is set back", "a device is emptied"),
+        ),
         nodes=3,
+        is_rare=True,
+    ),
+    "resurrection": Bug(
+        "a device that was marked out brings deleted objects back",
+        (Patch(ObsoleteRecords, "find", _find_nothing), _WITH_SPARE, _DELETIONS, _RETURNS),
+    ),
+    "forgotten-weight": Bug(
+        "a device that is taken back does not get its weight again",
+        (Patch(storage.fleet.healer, "take_back", _forget_weight), _WITH_SPARE, _RETURNS),
+    ),
+    "awaited-dead": Bug(
+        "a change of the rings waits for a device that died during it",
+        (
+            Patch(storage.fleet.mover, "next_step", _wait_for_all),
+            _shaped(Shape(1, 5, 3, 1)),
+            _suffering(DEVICE_DIES, "an operator changes the devices"),
+        ),
+        seed=6,
         is_rare=True,
     ),
     "unread-payloads": Bug(
         "the audit does not read payloads",
-        (Patch(Auditor, "_audit_payload", _believe),),
+        (Patch(Auditor, "_audit_payload", _believe), _FILES, _suffering("bits rot")),
         nodes=3,
         is_rare=True,
     ),
@@ -335,7 +386,7 @@ BUGS = {
         "the ledger does not miss parity",
         (
             Patch(RangeStock, "take_coded", _overlook_parity),
-            Patch(storage.simulation.run, "draw_shape", _draw_coded),
+            _shaped(Shape(4, 1, 3, 1, coded=(2, 2))),
             _CODED,
             _EMPTIED,
         ),

@@ -175,9 +175,9 @@ class Quiet:
 
     async def _stop(self) -> None:
         """Stop all machines; check that their processes end and leave nothing open."""
-        for machine in self._cluster.machines:
+        for machine in self._cluster.alive:
             expect(not (lasting := await machine.stop()), f"{lasting} do not stop")
-        for machine in self._cluster.machines:
+        for machine in self._cluster.alive:
             for process in machine.processes.values():
                 left = "{} connections and {} files".format(*process.left_open)
                 expect(process.left_open == (0, 0), f"{process.name} leaves open: {left}")
@@ -304,7 +304,7 @@ class Quiet:
         for _ in range(LEDGER_ATTEMPTS_MAX):
             before = self._count(away)
             told = await self._anyone(lambda _: self._read_ledger(away))
-            if told.silent or before != self._count(away):
+            if told.silent.difference(self._cluster.lost) or before != self._count(away):
                 continue
             expect(_numbers(told) == before, f"the ledger says {_numbers(told)}, disks {before}")
             return

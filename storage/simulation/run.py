@@ -16,6 +16,7 @@ from storage.model.errors import UnavailableError
 from storage.proxy.store import Store
 from storage.simulation.checker import VERSIONED, Checker, ViolationError
 from storage.simulation.cluster import Cluster, Shape, draw_shape
+from storage.simulation.deaths import Deaths
 from storage.simulation.disasters import Disasters
 from storage.simulation.doors.exchange import ACCOUNT
 from storage.simulation.faults import FaultInjector
@@ -30,6 +31,8 @@ TIERS_EVERY = 5
 """One of so many seeds has storage classes and transitions."""
 RUN_S_MAX = 3600.0
 STEP_S_MAX = 30.0
+REPAIR_DAY_S = 40.0
+"""If devices may die, a day's operations are spread over this time, so that some meet repairs."""
 FRAMES = 8
 """How many stack frames are reported for an unexpected error."""
 
@@ -59,6 +62,11 @@ class Report:
     violation: str = ""
     undecided: int = 0
     events: list[str] = field(default_factory=list)
+
+    @property
+    def operations(self) -> int:
+        """How many operations clients made."""
+        return sum(count for what, count in self.outcomes.items() if "transition" not in what)
 
 
 def simulate(seed: int, steps: int, nodes: int | None = None, day_s: float = math.inf) -> Report:
@@ -118,13 +126,17 @@ class _Run:
         self._faults = FaultInjector(random, shape.devices_of_all, self._note)
         report.faults = self._faults.counts
         self._cluster = Cluster(shape, random, self._faults)
-        self._disasters = Disasters(self._cluster, random)
+        self._deaths = Deaths(self._cluster, random)
+        self._disasters = Disasters(self._cluster, self._deaths, random)
         self._operators = Operators(self._cluster, random)
         self._transitions = Transitions(self._cluster, random, self._note)
         mixture = draw_mixture(random, shape)
+        clients = count_clients(mixture, steps)
+        if self._deaths.are_possible:
+            mixture = replace(mixture, period_s=REPAIR_DAY_S * DAYS * clients / steps)
         self._clients = [
             Client(number, self._cluster, self._checker, random, mixture, self._note)
-            for number in range(count_clients(mixture, steps))
+            for number in range(clients)
         ]
         self._quiet = Quiet(self._cluster, self._checker, self._clients[0])
 
@@ -140,6 +152,8 @@ class _Run:
                 await self._prepare()
                 for day in range(DAYS):
                     await self._live_a_day(self._steps * (day + 1) // DAYS)
+                    await self._rest()
+                if await self._deaths.bring_back_late():
                     await self._rest()
                 may_rot = self._faults.counts["bits rot"] > 0
                 await self._quiet.check(may_rot=may_rot, check_tiers=self._transitions.check)
@@ -170,7 +184,9 @@ class _Run:
             troubles.start_soon(self._disasters.run)
             troubles.start_soon(self._operators.run)
             if self._report.shape.has_tiers:
-                troubles.start_soon(self._transitions.run)
+                troubles.start_soon(
+                    lambda: self._transitions.run(is_slow=self._deaths.are_possible)
+                )
             ends_at = trio.current_time() + self._day_s
             async with trio.open_nursery() as clients:
                 for client in self._clients:
@@ -190,8 +206,11 @@ class _Run:
             for client in self._clients:
                 nursery.start_soon(client.look_around)
         self._disasters.open_ways()
-        if waiting := await self._operators.wait():
-            raise ViolationError(waiting)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._deaths.lift_guards)
+            if waiting := await self._operators.wait():
+                raise ViolationError(waiting)
+            nursery.cancel_scope.cancel()
         await self._quiet.heal()
         if waiting := await self._operators.pull_out():
             raise ViolationError(waiting)

@@ -26,7 +26,7 @@ from storage.simulation.cluster import COLD_CLASS, HOUR_S, Cluster
 from storage.simulation.doors.exchange import ACCOUNT
 from storage.simulation.process import OperationCutError
 
-PAUSE_S_MAX = 0.02
+PAUSE_S_MAX, SLOW_PAUSE_S_MAX = 0.02, 2.0
 RETRY_S = 0.2
 """The pause after a transition that could not be made."""
 SWEEPS_MAX = 60
@@ -47,10 +47,11 @@ class Transitions:
         self._containers = (*cluster.shape.containers, VERSIONED)
         self.outcomes: Counter[str] = Counter()
 
-    async def run(self) -> None:
-        """Move random versions to random policies, until cancelled."""
+    async def run(self, *, is_slow: bool) -> None:
+        """Move random versions to random policies, until cancelled; slowly on long days."""
+        pause_s_max = SLOW_PAUSE_S_MAX if is_slow else PAUSE_S_MAX
         while True:
-            await trio.sleep(self._random.random() * PAUSE_S_MAX)
+            await trio.sleep(self._random.random() * pause_s_max)
             workers = self._cluster.workers
             try:
                 outcome = await workers[self._random.randrange(len(workers))].call(self._move)

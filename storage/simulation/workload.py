@@ -91,6 +91,7 @@ class Mixture:
         is_owned: whether only one client writes to each name.
         sizes: the sizes of payloads, in bytes.
         pause_s_max: the longest pause between two operations; shorter ones cause more conflicts.
+        period_s: if not 0, clients begin their operations together, once in each such period.
     """
 
     operations: tuple[str, ...]
@@ -98,6 +99,7 @@ class Mixture:
     is_owned: bool
     sizes: tuple[int, ...]
     pause_s_max: float
+    period_s: float = 0.0
 
 
 def draw_mixture(random: Random, shape: Shape) -> Mixture:
@@ -188,7 +190,10 @@ class Client:
 
     async def run(self, steps: int, ends_at: float) -> None:
         """Work until this client has made this many steps, or the time has come."""
+        began_at = trio.current_time()
         while self.outcomes.total() < steps and trio.current_time() < ends_at:
+            if period_s := self._mixture.period_s:
+                await trio.sleep((began_at - trio.current_time()) % period_s)
             await trio.sleep(self._random.random() * self._mixture.pause_s_max)
             operations, names = self._mixture.operations, self._mixture.names
             kind = operations[self._random.randrange(len(operations))]

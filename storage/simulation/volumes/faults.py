@@ -11,7 +11,7 @@ import trio
 
 from atoll.world import DiskError, Random
 from native.volume import BLOCK_BYTES, LAG_MAX, read_entries
-from storage.simulation.volumes.machine import Fleet, Machine
+from storage.simulation.volumes.machine import COPIES, Fleet, Machine
 from storage.volume.catalog.documents import HEAD
 
 OPEN = Path("/open")
@@ -19,6 +19,7 @@ PAUSE_S_MAX = 25.0
 HANG_S_MAX = 5.0
 DELAY_S_MAX = 0.002
 SLOW_S_MAX = 0.5
+DEATH_RATE = 0.001
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,6 +37,7 @@ class Troubles:
         slow: a message takes long.
         loss: a request gets no answer, and arrives late.
         hang: the disk takes no writes for a while, and the process that it holds is replaced.
+        death: the first machine dies for good, if enough others stay to hold all copies.
     """
 
     kill: float = 0.0
@@ -48,17 +50,18 @@ class Troubles:
     slow: float = 0.0
     loss: float = 0.0
     hang: float = 0.0
+    death: float = 0.0
 
     @property
     def may_end_attachments(self) -> bool:
         """Whether writes that were answered can be lost."""
-        return any((self.power, self.blackout, self.pause, self.fail, self.wipe))
+        return any((self.power, self.blackout, self.pause, self.fail, self.wipe, self.death))
 
 
 def draw_troubles(random: Random) -> Troubles:
     """Return what a run suffers from: of some kinds only, so that they do not hide each other."""
     rates = (0.01, 0.008, 0.004, 0.002, 0.005, 0.02, 0.002, 0.02, 0.01, 0.003)
-    return Troubles(*(rate if random.random() < 0.4 else 0.0 for rate in rates))
+    return Troubles(*(rate if random.random() < 0.4 else 0.0 for rate in (*rates, DEATH_RATE)))
 
 
 class Faults:
@@ -76,6 +79,11 @@ class Faults:
     def may_lose_data(self) -> bool:
         """Whether the only copy was damaged."""
         return len(self._fleet.machines) == 1 and self._fleet.counts["rot"] > 0
+
+    @property
+    def _has_spare(self) -> bool:
+        staying = [one for one in self._fleet.machines if not one.is_leaving]
+        return len(staying) > COPIES and not staying[0].is_dead
 
     def _happens(self, trouble: str) -> bool:
         happens: bool = self._random.random() < getattr(self.troubles, trouble)
@@ -109,8 +117,23 @@ class Faults:
             machines[0].disk.files.clear()
             machines[0].disk.durable.clear()
             self._cut_power(machines[0])
+        elif self._has_spare and self._happens("death"):
+            self._kill_first()
         elif self._happens("fail"):
             raise DiskError(operation, path, "injected")
+
+    def end(self) -> None:
+        """End all troubles. A death that is still due happens now, while the guests are idle."""
+        if self.troubles.death and self._has_spare:
+            self._fleet.counts["death"] += 1
+            self._kill_first()
+        self.troubles = Troubles()
+        for machine in self._fleet.machines:
+            machine.resume()
+
+    def _kill_first(self) -> None:
+        self._fleet.machines[0].die()
+        self._on_power_cut(self._fleet.machines[0])
 
     async def _end_hang(self, machine: Machine) -> None:
         await trio.sleep(self._random.random() * HANG_S_MAX)

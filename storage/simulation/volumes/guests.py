@@ -132,7 +132,7 @@ class Server:
         while self.session is None:
             async with self.lock:
                 if self.session is None:
-                    machines = self._stage.fleet.machines
+                    machines = self._stage.fleet.alive
                     self.hosts = [
                         self._stage.pick([one for one in machines if one.is_up] or machines)
                     ]

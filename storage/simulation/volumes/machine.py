@@ -17,7 +17,7 @@ from atoll.world.memory_disk import MemoryDisk
 from storage.rpc.connection import Reply
 from storage.simulation.volumes.objects import ModelLender, ModelObjects
 from storage.volume.cluster import NO_DEVICE, Lender, Memory, Method, Objects, Site
-from storage.volume.errors import ERRORS, UnreachableError
+from storage.volume.errors import ERRORS, EndedError, UnreachableError
 from storage.volume.maintenance import Upkeep
 from storage.volume.nbd.exports import Exports
 from storage.volume.segments.layout import Layout
@@ -72,6 +72,11 @@ class Fleet:
         for machine in self.machines:
             nursery.start_soon(machine.run)
 
+    @property
+    def alive(self) -> list[Machine]:
+        """The machines that have not died for good."""
+        return [machine for machine in self.machines if not machine.is_dead]
+
 
 class ModelMemory:
     """Implements `storage.volume.cluster.Memory`."""
@@ -102,6 +107,7 @@ class Machine:
 
     Attributes:
         is_paused: its messages wait, and others take it for gone. It does not notice.
+        is_dead: it has died for good.
         is_leaving: its device is being drained.
         is_hanging: its process finds that the device takes no writes.
         real: a world and a folder to use instead of the simulated disk.
@@ -113,7 +119,7 @@ class Machine:
         self.disk = MemoryDisk(size_bytes)
         self.memory = ModelMemory()
         self.boots = 0
-        self.is_paused = self.is_leaving = self.is_hanging = False
+        self.is_paused = self.is_leaving = self.is_hanging = self.is_dead = False
         self.real: tuple[World, Path] | None = None
         self.process: Process | None = None
 
@@ -123,8 +129,8 @@ class Machine:
         return self.process is not None and not self.is_paused
 
     async def run(self) -> None:
-        """Run processes, one after the other, for ever."""
-        while True:
+        """Run processes, one after the other, until it dies for good."""
+        while not self.is_dead:
             try:
                 async with trio.open_nursery() as nursery:
                     self.process = Process(self, nursery)
@@ -147,15 +153,29 @@ class Machine:
         self.memory = ModelMemory()
         self.disk.crash(self.fleet.world.random)
 
+    def die(self) -> None:
+        """End it for good, with its disk."""
+        self.is_dead, self.is_paused = True, False
+        self.disk.files.clear()
+        self.disk.durable.clear()
+        self.cut_power()
+        self.fleet.changed.notify()
+
     def resume(self) -> None:
         """End a pause."""
         self.is_paused = False
         self.fleet.changed.notify()
 
     async def started(self) -> Process:
-        """Return the process, once one runs."""
+        """Return the process, once one runs.
+
+        Raises:
+            EndedError: the machine has died for good, and all its attachments with it.
+        """
         while self.process is None:
-            await self.fleet.changed.until(lambda: self.process)
+            if self.is_dead:
+                raise EndedError(f"node {self.site.node} is dead")
+            await self.fleet.changed.until(lambda: self.process or self.is_dead)
         return self.process
 
     async def call(self, work: Callable[[Process], Awaitable[T]]) -> T:

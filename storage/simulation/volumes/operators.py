@@ -38,7 +38,7 @@ class Mover:
                 await move(server, await server.running())
 
     async def _migrate(self, server: Server, old: Session) -> None:
-        stage, target = self._stage, self._stage.pick(self._stage.fleet.machines)
+        stage, target = self._stage, self._stage.pick(self._stage.fleet.alive)
         async with server.lock:
             server.hosts.append(target)
             new = await server.attach(target, Mode.BESIDE)
@@ -92,7 +92,7 @@ class Copier:
         self._kept: dict[str, list[set[int]]] = {}  # "KEY@SNAPSHOT", or the key of a clone
 
     async def _do(self, what: str, work: Callable[[Process], Awaitable[T]]) -> T:
-        return await self._stage.do(what, self._stage.pick(self._stage.fleet.machines), work)
+        return await self._stage.do(what, self._stage.pick(self._stage.fleet.alive), work)
 
     async def run(self, steps: int) -> None:
         """Do so many things."""

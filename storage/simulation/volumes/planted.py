@@ -13,6 +13,7 @@ from storage.simulation.planted import Bug, Patch, Real
 from storage.simulation.volumes.faults import Troubles
 from storage.volume.catalog.register import Register
 from storage.volume.front.owner import Owner
+from storage.volume.maintenance import Upkeep
 from storage.volume.segments.cleaning import Cleaner
 from storage.volume.segments.files import SegmentFiles
 from storage.volume.segments.replication import OpenSegment
@@ -108,6 +109,12 @@ BUGS = {
         (Patch(storage.volume.front.service, "_guard", _ignore_ticket), _suffering(loss=0.1)),
         seed=32,
         nodes=3,
+    ),
+    "idle-steward": Bug(
+        "nobody repairs the open segments of a volume whose owner has died",
+        (Patch(Upkeep, "settle", _skip), _suffering(death=1e-9)),
+        seed=4,
+        nodes=5,
     ),
     "forgotten-clone": Bug(
         "closing drops the blocks of a deleted snapshot, which a clone needs",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 
 import trio
@@ -12,23 +13,25 @@ from atoll.world.simulated import simulated_world
 from storage.simulation.checker import ViolationError
 from storage.simulation.run import explain
 from storage.simulation.seeded import run_seeded
-from storage.simulation.volumes.faults import OPEN, Faults, Troubles, draw_troubles
+from storage.simulation.volumes.faults import OPEN, Faults, draw_troubles
 from storage.simulation.volumes.guests import SECTORS_OF_A_BLOCK, Guest, LostError, Server, Stage
 from storage.simulation.volumes.history import SECTOR_BYTES, filled
 from storage.simulation.volumes.machine import COPIES, LAYOUT, Fleet, Machine
 from storage.simulation.volumes.operators import Copier, Mover
-from storage.volume.catalog.register import Phase
+from storage.volume.catalog.register import Copy, Phase
+from storage.volume.maintenance import ABANDONED_S
 from storage.volume.model import Origin
 
 VOLUMES = 2
 GUESTS_OF_A_VOLUME = 2
 SECTORS_OF_A_GUEST = 12 * SECTORS_OF_A_BLOCK
-NODES = (1, 3, 3, 4)
+NODES = (1, 3, 3, 4, 5)
 SHORT_BLOCKS = 6
 """With odd seeds, logs begin with segments of this capacity."""
 DISK_SEGMENTS = (24, 400, 400)
 RUN_S_MAX = 3600.0
 SETTLING_S = 10.0
+REPAIR_S_MAX = ABANDONED_S + 120
 
 
 @dataclass(slots=True)
@@ -113,10 +116,10 @@ async def _run(report: VolumesReport, steps: int, nodes: int, nursery: trio.Nurs
             work.start_soon(guest.run, steps // len(guests))
         work.start_soon(copier.run, steps // 12)
         work.start_soon(Mover(stage, servers).run, steps // 50)
-    stage.faults.troubles = Troubles()
-    for machine in fleet.machines:
-        machine.resume()
+    stage.faults.end()
     await trio.sleep(SETTLING_S)
+    if fleet.counts["death"]:
+        await _check_copies_return(fleet)
     for guest in guests:
         await guest.look()
     await copier.look()
@@ -133,13 +136,39 @@ async def _create(stage: Stage, server: Server) -> None:
             sector.values = [next(stage.numbers)]
         fleet.images[server.key] = b"".join(filled(one.values[0], 1) for one in sectors)
         origin = Origin("", "", server.key)
-    process = await fleet.machines[0].started()
+    process = await fleet.alive[0].started()
     await process.volumes.create(server.key, len(server.sectors) * SECTOR_BYTES, origin)
+
+
+async def _check_copies_return(fleet: Fleet) -> None:
+    """Wait until every open segment has all its copies, though no guest or operator does anything.
+
+    Closed segments are objects, whose repair the simulation of the store checks.
+    """
+    catalog = (await fleet.alive[0].started()).volumes.catalog
+    disks = {machine.site: machine.disk for machine in fleet.alive}
+
+    def count(copies: Iterable[Copy]) -> int:
+        alive = (copy for copy in copies if copy.site in disks)
+        return len({copy.site for copy in alive if OPEN / copy.name in disks[copy.site].files})
+
+    for _ in range(int(REPAIR_S_MAX / SETTLING_S)):
+        registers = await catalog.of_pool("default")
+        short = [
+            (register.key, listing.copies)
+            for register in registers
+            for listing in register.log
+            if register.phase == Phase.READY and count(listing.copies) < COPIES
+        ]
+        if not short:
+            return
+        await trio.sleep(SETTLING_S)
+    raise ViolationError(f"an open segment does not get all its copies again: {short[0]}")
 
 
 async def _check_room_returns(fleet: Fleet) -> None:
     """Delete everything; then nothing may be left."""
-    process = await fleet.machines[0].started()
+    process = await fleet.alive[0].started()
     volumes = process.volumes
     for register in await volumes.catalog.of_pool("default"):
         if register.phase == Phase.READY:

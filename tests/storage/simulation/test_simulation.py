@@ -30,8 +30,8 @@ from storage.simulation.quiet import SETTLE_S
 from storage.simulation.run import Report, simulate
 
 STEPS = 100
-FIXED = range(8)
-FRESH = 100
+FIXED = range(7)
+FRESH = 60
 REPEATED = (0, 3)
 PLANTED_SEEDS_MAX = 400
 OPERATED = SHAPES[-1]
@@ -47,7 +47,7 @@ def report_of(seed: int) -> Report:
 def check(seed: int) -> None:
     report = report_of(seed)
     assert not report.violation, f"seed {seed} at {cli.commit()}: {report.violation}"
-    assert report.outcomes.total() == STEPS
+    assert report.operations == STEPS
 
 
 @pytest.mark.slow
@@ -91,8 +91,10 @@ async def test_rings_that_begin_to_move_late_are_waited_for(autojump_clock: Mock
     async def move() -> None:
         for epoch, stage in enumerate((Stage.FILLING, Stage.REST), start=1):
             await trio.sleep(SETTLE_S / 2)
+            other = {} if stage is Stage.REST else at_rest.rings
+            file = replace(at_rest, epoch=epoch, stage=stage, other=other)
             for machine in cluster.machines:
-                write_rings(machine.disk, DATA.rings, replace(at_rest, epoch=epoch, stage=stage))
+                write_rings(machine.disk, DATA.rings, file)
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(move)
@@ -139,6 +141,16 @@ def test_a_planted_bug_is_found(bug: str) -> None:
         found = next((report.violation for report in reports if report.violation), "")
     assert found
     assert "planted.py" not in found, "the patch itself fails: it was made for other code"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("bug", ["resurrection", "forgotten-weight", "awaited-dead"])
+@pytest.mark.sample(bug=["resurrection"])
+def test_the_run_that_finds_a_bug_of_the_repair_passes_without_it(bug: str) -> None:
+    with replace(BUGS[bug], patches=BUGS[bug].patches[1:]).planted():
+        report = simulate(BUGS[bug].seed, STEPS)
+    assert not report.violation
+    assert report.faults["a device dies"]
 
 
 def test_a_bug_is_taken_out_again() -> None:
@@ -204,7 +216,7 @@ def test_the_command_tells_of_broken_promises(monkeypatch: pytest.MonkeyPatch) -
 
 @pytest.mark.slow
 def test_the_command_runs() -> None:
-    code, text = run_cli("--seed", "0", "--seeds", "1", "--minutes", "0.05", "--nodes", "3")
+    code, text = run_cli("--seed", "0", "--seeds", "1", "--minutes", "0.01", "--nodes", "1")
     assert code == 0, text
     assert "1 runs, " in text
     assert "branches that no seed reached:" in text

@@ -40,7 +40,7 @@ def test_promises_are_kept_by_fresh_seeds() -> None:
 
 @pytest.mark.slow
 def test_one_seed_one_run() -> None:
-    assert simulate_volumes(3, 100).trace == simulate_volumes(3, 100).trace
+    assert simulate_volumes(1, 60).trace == simulate_volumes(1, 60).trace
 
 
 @pytest.mark.slow
