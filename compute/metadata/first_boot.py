@@ -5,6 +5,7 @@ cloud-init does not report its result by itself, so the vendor data contains a h
 
 from __future__ import annotations
 
+import re
 from typing import Annotated, Literal
 
 from pydantic import BaseModel, ConfigDict, Field
@@ -44,6 +45,13 @@ END
 """
 
 
+CRLF_HINT = (
+    "The user data has Windows line ends (CRLF), which break scripts; save it with LF line ends."
+)
+_CRLF_SCRIPT = re.compile(rb"\A#![^\0]*?\r\n|^#![^\n]{0,255}\r\n", re.MULTILINE)
+"""A script with such a line, or a script in a MIME archive whose first line is one."""
+
+
 class FirstBoot(BaseModel):
     """A guest's report about its first boot.
 
@@ -59,3 +67,9 @@ class FirstBoot(BaseModel):
     step: Annotated[str, Field(max_length=100, pattern=r"^[^\x00]*$")] = ""
     exit_code: Annotated[int, Field(ge=-(2**31), lt=2**32)] | None = None
     message: Annotated[str, Field(max_length=1000, pattern=r"^[^\x00]*$")] = ""
+
+    def explained(self, user_data: bytes) -> FirstBoot:
+        """Return the report, with a cause that the guest's own error message does not show."""
+        if self.state != "failed" or not _CRLF_SCRIPT.search(user_data):
+            return self
+        return self.model_copy(update={"message": f"{CRLF_HINT} {self.message}".strip()})

@@ -95,8 +95,10 @@ def _store_first_boot(tx: Transaction, server_id: str, posted: bytes) -> None:
     except ValidationError as error:
         fault = error.errors()[0]
         raise InvalidError(": ".join((*map(str, fault["loc"]), fault["msg"]))) from error
-    before = (servers.find(tx, server_id)["first_boot"] or {}).get("state")
+    server = servers.find(tx, server_id)
+    before = (server["first_boot"] or {}).get("state")
     if before in (None, "running") and before != report.state:
+        report = report.explained(b64decode(server["user_data"]))
         servers.change(tx, server_id, first_boot=report.model_dump())
 
 

@@ -53,7 +53,7 @@ def _read(text: str, kind: str) -> dict[str, str]:
     except ValueError as error:
         raise InvalidError(f"Keypair data is invalid: {error}.") from error
     lines = "\n".join(keys)
-    kept = text if text.replace("\r\n", "\n").rstrip() == lines else lines
+    kept = text if text.replace("\r\n", "\n").rstrip(" \t\n") == lines else lines
     return {"public_key": kept, "fingerprint": public_keys.fingerprint(keys[0])}
 
 

@@ -25,6 +25,11 @@ _SSH2_BEGIN: Final = "---- BEGIN SSH2 PUBLIC KEY ----"
 _SSH2_END: Final = "---- END SSH2 PUBLIC KEY ----"
 _SSH2_HEADER: Final = re.compile(r"^[^:\n]+:.*(?:(?<=\\)\n.*)*\n", re.MULTILINE)
 """Matches a header such as "Comment: ...", including lines continued with a backslash."""
+_INVISIBLE: Final = re.compile("[\xad\u200b-\u200f\u202a-\u202e\u2060\ufeff]")
+_OTHER_SPACE: Final = re.compile(r"[^\S \t\r\n]|\udca0")
+"""The surrogate is a no-break space in a file that is not UTF-8."""
+_USABLE: Final = re.compile(r"[!-~]+[ \t]+[A-Za-z0-9+/=]+(?:[ \t].*)?\r?")
+"""A line that OpenSSH can split into type, key and comment."""
 
 
 def read_public_keys(data: bytes) -> list[str]:
@@ -36,16 +41,29 @@ def read_public_keys(data: bytes) -> list[str]:
     Raises:
         ValueError: the format is unknown, or a key is damaged.
     """
-    lines = (line.strip() for line in decode_text(data).split("\n"))
+    lines = (line.strip() for line in repair_spaces(decode_text(data)).split("\n"))
     text = "\n".join(line for line in lines if line and not line.startswith("#"))
     check_public(text)
     try:
         keys = _convert(text).encode(errors="replace").decode().split("\n")
         for key in keys:
+            if not _USABLE.fullmatch(key):  # the parser skips characters that OpenSSH refuses
+                raise ValueError(key)
             load_ssh_public_key(" ".join(key.split()[:2]).encode())
     except (ValueError, UnsupportedAlgorithm, NotImplementedError) as error:
         raise ValueError("it is not a complete OpenSSH, RFC 4716 or PEM public key") from error
     return keys
+
+
+def repair_spaces(text: str) -> str:
+    """Replace the no-break spaces and drop the invisible characters that copying from a page adds.
+
+    OpenSSH separates fields only at spaces and tabs. The comment of a usable line is not changed.
+    """
+    return "\n".join(
+        line if _USABLE.fullmatch(line) else _OTHER_SPACE.sub(" ", _INVISIBLE.sub("", line))
+        for line in text.split("\n")
+    )
 
 
 def check_public(text: str) -> None:
