@@ -65,4 +65,5 @@ def _image(info: ImageInfo, project_id: str) -> Image:
         memory_mib_min=info.min_ram_mib,
         properties=info.properties,
         is_foreign=info.owner != project_id,
+        is_iso=info.disk_format == "iso",
     )

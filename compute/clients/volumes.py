@@ -26,6 +26,7 @@ class Image:
     memory_mib_min: int = 0
     properties: Mapping[str, Any] = field(default_factory=dict)
     is_foreign: bool = False
+    is_iso: bool = False
 
     def for_guests(self) -> dict[str, Any]:
         """Return the properties that a server stores, because the image may be deleted first."""

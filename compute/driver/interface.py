@@ -132,6 +132,7 @@ class Host:
         booted_s: the Unix time at which the host booted.
         address: the "host:port" of the agent's listener for migrations and consoles.
         is_stopping: whether the agent is shutting down all guests.
+        has_cd_drive: whether the driver attaches a `Disk` with `is_cd` as a bootable CD.
     """
 
     kind: str
@@ -144,6 +145,7 @@ class Host:
     features: tuple[Feature, ...] = ()
     address: str = ""
     is_stopping: bool = False
+    has_cd_drive: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -53,6 +53,7 @@ class Disk:
         uri: an NBD export on a Unix socket, `nbd+unix:///NAME?socket=PATH`.
         serial: the serial number that the guest sees: the start of the volume's id.
         size_bytes: the volume's size. A guest that sees a smaller size is notified.
+        is_cd: whether it is a CD, from which the guest boots if its first disk cannot.
     """
 
     __pydantic_config__: ClassVar = _STRICT
@@ -62,6 +63,7 @@ class Disk:
     serial: Annotated[str, Field(pattern=r"^[0-9a-f-]{0,20}$")] = ""
     size_bytes: Count = 0
     is_read_only: bool = False
+    is_cd: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -156,4 +158,7 @@ def parse(body: object) -> Document:
 def dump(document: Document) -> dict[str, Any]:
     """Return a document as a JSON body."""
     body: dict[str, Any] = _DOCUMENT.dump_python(document, mode="json")
+    for disk in body["guest"]["disks"] if document.guest else ():
+        if not disk["is_cd"]:
+            del disk["is_cd"]  # older agents refuse unknown fields, and never get a CD
     return body

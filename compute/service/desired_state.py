@@ -66,6 +66,7 @@ def _guest(tx: Transaction, server: ServerRow, host: str, migration: MigrationRo
             serial=row["volume_id"][:SERIAL_LENGTH],
             size_bytes=row["size_gib"] * _GIB,
             is_read_only=row["is_read_only"],
+            is_cd=row["role"] == servers.CD,
         )
         for row in servers.disks_of(tx, server["id"])
         if row["state"] == OPEN

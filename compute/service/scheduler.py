@@ -39,6 +39,7 @@ class Candidate:
     labels: Mapping[str, Sequence[str]] = field(default_factory=dict)
     live_kind: str = ""
     is_stopping: bool = False
+    has_cd_drive: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -73,6 +74,7 @@ class Request:
     homes: frozenset[str] = frozenset()
     leaves: str = ""
     live_kind: str = ""
+    needs_cd_drive: bool = False
 
     @property
     def related_ids(self) -> frozenset[str]:
@@ -135,6 +137,8 @@ def can_run(host: Candidate, request: Request) -> Obstacle | None:
     """Require access to the server's volumes, and compatibility for a live migration."""
     if request.homes - {host.name}:
         return Obstacle("cannot reach its disks", "cannot reach its disks")
+    if request.needs_cd_drive and not host.has_cd_drive:
+        return Obstacle("cannot boot an ISO image", "cannot boot an ISO image")
     if request.live_kind not in ("", host.live_kind):
         return Obstacle("has another hypervisor or CPU", "have other hypervisors or CPUs")
     return None

@@ -24,7 +24,7 @@ from compute.service.transaction import Transaction
 SERVERS, DISKS, INTERFACES = model.servers, model.disks, model.interfaces
 PLANNED, OPEN, LEAVING = "planned", "open", "leaving"
 """States of a disk or interface: not yet attached, attached, and being detached."""
-EPHEMERAL, SWAP, RESCUE = "ephemeral", "swap", "rescue"
+EPHEMERAL, SWAP, RESCUE, CD = "ephemeral", "swap", "rescue", "cd"
 """Roles of disks."""
 
 
@@ -145,6 +145,8 @@ def of_reservation(tx: Transaction, reservation_id: str) -> list[ServerRow]:
 def add_disk(tx: Transaction, server_id: str, number: int, disk: NewDisk) -> str:
     """Add a planned disk to a server, and return the disk's id."""
     disk_id = tx.new_id()
+    if disk.role == CD:
+        number = DEVICES_MAX  # a CD is no /dev/vdX, so it must not take the number of a disk
     volume = {"source": None} if disk.volume_id else {"volume_id": tx.new_id()}
     position = {"server_id": server_id, "number": number, "device": device_name(max(number, 0))}
     row = {**asdict(disk), **volume, **position}

@@ -104,7 +104,13 @@ class SimulatedDriver:
     """
 
     def __init__(
-        self, *, vcpus: int = 8, memory_mib: int = 16_384, boot_s: float = 5, answer_s: float = 0.5
+        self,
+        *,
+        vcpus: int = 8,
+        memory_mib: int = 16_384,
+        boot_s: float = 5,
+        answer_s: float = 0.5,
+        has_cd_drive: bool = True,
     ) -> None:
         """Have no guest.
 
@@ -113,6 +119,7 @@ class SimulatedDriver:
             memory_mib: of the host.
             boot_s: how long guests take to boot.
             answer_s: how long they take to do what they are asked then.
+            has_cd_drive: whether it takes guests with a CD.
         """
         self.lost_disks: set[str] = set()
         self.send_s = 0.0
@@ -125,6 +132,7 @@ class SimulatedDriver:
             vcpus=vcpus,
             memory_mib=memory_mib,
             features=tuple(Feature),
+            has_cd_drive=has_cd_drive,
         )
         self._boot_s = boot_s
         self._answer_s = answer_s

@@ -1,6 +1,7 @@
 """QEMU's command line and device names, without any QEMU."""
 
 import json
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -29,6 +30,14 @@ def test_devices_are_known_by_their_names(id_: object) -> None:
 @pytest.mark.parametrize("name", ["", "#block012", "serial", "d" + "1" * 26, "D" + "a" * 26])
 def test_other_names_are_no_devices(name: str) -> None:
     assert device_id(name) is None
+
+
+def test_older_agents_get_no_unknown_field():
+    disks = [Disk(id=new_id(), uri="nbd+unix:///a?socket=/x", is_cd=one) for one in (False, True)]
+    desired = replace(guest(), disks=tuple(disks))
+    document = Document(cloud=CLOUD, epoch=1, revision=1, id=desired.id, guest=desired)
+    assert ["is_cd" in disk for disk in dump(document)["guest"]["disks"]] == [False, True]
+    assert parse(dump(document)) == document
 
 
 def test_a_disk_is_reached_through_its_folder() -> None:

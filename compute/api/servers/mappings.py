@@ -106,7 +106,24 @@ async def plan_disks(
         return disks, for_guests(volume.image_metadata)
     if image is None and "image_id" in disks[0].source:
         image = await find_image(compute, project_id, disks[0].source["image_id"], flavor)
+    if image and image.is_iso and disks[0].source.get("image_id") == image.id:
+        disks = _with_cd(disks, image)
     return disks, image.for_guests() if image else {}
+
+
+def _with_cd(disks: Sequence[NewDisk], iso: Image) -> list[NewDisk]:
+    """Move an ISO image from the root disk to a CD, which leaves the disk blank to install on."""
+    root, *others = disks
+    blank = {name: value for name, value in root.source.items() if name != "image_id"}
+    cd = NewDisk(
+        source={"image_id": iso.id},
+        size_gib=max(1, iso.size_gib),
+        role=servers.CD,
+        is_hidden=True,
+        is_read_only=True,
+        dies_with_server=True,
+    )
+    return [replace(root, source=blank), *others, cd]
 
 
 def _merged(request: NewServer, image: Image | None) -> list[DiskMapping]:

@@ -12,7 +12,7 @@ from compute.api.servers.mappings import plan_disks
 from compute.clients.networks import PortRequest
 from compute.facade import Compute
 from compute.protocol.desired_state import DEVICES_MAX
-from compute.service import flavors, groups, key_pairs, servers
+from compute.service import flavors, groups, key_pairs, public_keys, servers
 from compute.service.hosts import allocations
 from compute.service.transaction import Transaction
 
@@ -63,7 +63,7 @@ async def _plan(
     attributes = {
         **request.columns(),
         **columns,
-        "image_id": (request.imageRef or "").rpartition("/")[2] or _image_of(disks[0]),
+        "image_id": (request.imageRef or "").rpartition("/")[2] or _image_of(disks),
         "image_properties": properties,
         "has_config_drive": has_drive,
         "admin_password": (has_drive and request.adminPass) or "",
@@ -97,8 +97,11 @@ def _permissions(disk: servers.NewDisk) -> Iterator[str]:
         yield "volume:delete_volume"
 
 
-def _image_of(root: servers.NewDisk) -> str:
-    return root.source["image_id"] if root.is_hidden else ""
+def _image_of(disks: Sequence[servers.NewDisk]) -> str:
+    """Return the image of the local root disk or of the CD; empty for a volume-backed server."""
+    if not disks[0].is_hidden:
+        return ""
+    return disks[0].source.get("image_id") or disks[-1].source["image_id"]
 
 
 def _look_up(tx: Transaction, body: NewServerBody) -> Json:
@@ -129,7 +132,7 @@ def key_columns(tx: Transaction, name: str | None) -> Json:
         public_key = key_pairs.get(tx, tx.caller.user_id, name)["public_key"] if name else ""
     except NotFoundError as error:
         raise InvalidError(f"Invalid key_name provided. {error}") from error
-    return {"key_name": name or "", "public_key": public_key}
+    return {"key_name": name or "", "public_key": public_keys.repair_spaces(public_key)}
 
 
 async def _interfaces(

@@ -10,6 +10,7 @@ from compute.driver.interface import Tap
 from compute.driver.qemu.cgroups import THREADS_MAX
 from compute.driver.qemu.devices import (
     DIMMS_MAX,
+    cd_device,
     device_name,
     dimm,
     disk_device,
@@ -121,10 +122,8 @@ def _devices(spec: Spec, taps: Mapping[str, Tap]) -> list[str]:
     arguments = ["-device", "virtio-rng-pci"]
     for number, disk in enumerate(spec.guest.disks):
         arguments += ("-blockdev", _json(disk_node(disk, spec.folders)))
-        arguments += (
-            "-device",
-            _json(disk_device(disk, is_first=number == 0) | slot(slot_key(disk))),
-        )
+        device = cd_device(disk) if disk.is_cd else disk_device(disk, is_first=number == 0)
+        arguments += ("-device", _json(device | slot(slot_key(disk))))
     for port_id in spec.guest.ports:
         tap = taps[port_id]
         arguments += ("-netdev", f"tap,id={device_name(port_id)},fd={tap.fd}")

@@ -98,6 +98,19 @@ def disk_device(disk: Disk, *, is_first: bool = False) -> dict[str, Any]:
     }
 
 
+def cd_device(disk: Disk) -> dict[str, Any]:
+    """Return the arguments for a CD. It boots only until a system is installed on the disk."""
+    name = device_name(disk.id)
+    return {
+        "driver": "ide-cd",
+        "id": name,
+        "drive": name,
+        "bus": "ide.0",
+        "rerror": "stop",
+        "bootindex": 2,
+    }
+
+
 def port_device(port_id: str, tap: Tap) -> dict[str, Any]:
     """Return the `device_add` arguments for a network interface."""
     name = device_name(port_id)

@@ -109,7 +109,8 @@ class QemuDriver:
     async def describe(self) -> Host:
         """Return the host's capacity and features."""
         program = self._program
-        return this_host("QEMU", program.version, program.accelerator, program.cpu, tuple(Feature))
+        host = this_host("QEMU", program.version, program.accelerator, program.cpu, tuple(Feature))
+        return replace(host, has_cd_drive=True)
 
     async def find(self) -> Mapping[str, Found]:
         """Return the observed state of every guest, by id."""

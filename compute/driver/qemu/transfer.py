@@ -45,7 +45,8 @@ def adopt(sent: Spec, here: Spec) -> Spec:
     desired: Guest = here.guest
     if sent.accelerator != here.accelerator:
         raise RefusedError(f"it ran with {sent.accelerator}, and this host has {here.accelerator}")
-    if sorted(sent.slots) != sorted([*map(slot_key, desired.disks), *desired.ports]):
+    on_pci = [slot_key(disk) for disk in desired.disks if not disk.is_cd]
+    if sorted(sent.slots) != sorted([*on_pci, *desired.ports]):
         raise RefusedError("its disks or interfaces differ between the two hosts")
     guest = replace(
         sent.guest, disks=desired.disks, ports=desired.ports, migration=desired.migration

@@ -39,7 +39,7 @@ _WIDENING = 16
 def request_of(tx: Transaction, server: ServerRow) -> Request:
     """Return the scheduling request for a server."""
     hints, flavor = server["hints"], server["flavor"]
-    specs = flavor["extra_specs"].items()
+    specs, disks = flavor["extra_specs"].items(), servers.disks_of(tx, server["id"])
     request = Request(
         vcpus=flavor["vcpus"],
         memory_mib=flavor["memory_mib"],
@@ -48,7 +48,8 @@ def request_of(tx: Transaction, server: ServerRow) -> Request:
         apart_from=frozenset(() if server["launched_at"] else hints.get("different_host", ())),
         project_id=server["project_id"],
         labels={key.removeprefix(LABEL): value for key, value in specs if key.startswith(LABEL)},
-        homes=frozenset(disk["home"] for disk in servers.disks_of(tx, server["id"])) - {""},
+        homes=frozenset(disk["home"] for disk in disks) - {""},
+        needs_cd_drive=any(disk["role"] == servers.CD for disk in disks),
     )
     group = tx.find(model.groups, server["group_id"])
     if not group:
@@ -218,6 +219,7 @@ def _candidates(
             labels=row["labels"],
             live_kind=live_kind(row),
             is_stopping=row["facts"].get("is_stopping", False),
+            has_cd_drive=row["facts"].get("has_cd_drive", False),
         )
         for row in tx.rows(rows.add_columns(hosts.is_up(tx).label("is_up")), hosts.HostStatus)
     ]

@@ -74,6 +74,7 @@ async def _replace(job: Job, facts: Facts) -> None:
     await devices.drop_disks(job, servers.RESCUE)
     volumes, (root, *_) = job.compute.clients.volumes, await devices.disks(job)
     if facts["image_id"]:
+        await devices.drop_disks(job, servers.CD)
         await devices.grow(job, root, facts["size_gib"])
         await volumes.reimage(root["volume_id"], facts["image_id"])
         uri = await volumes.served(root["attachment_id"])
