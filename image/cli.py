@@ -5,21 +5,22 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from functools import partial
 from pathlib import Path
+from typing import Any
 from urllib.parse import quote
 
 import click
 import trio
 
+from atoll.client.glance import Glance
+from atoll.client.image_upload import upload_file
 from atoll.client.local import cloud_variables
 from atoll.client.session import CloudError, read_credentials
 from atoll.commands import data_option, json_option
-from atoll.console import print_json, progress
+from atoll.console import Progress, print_json, progress
 from atoll.errors import OperatorError
 from atoll.failures import InvalidError
 from atoll.world import real_world
-from image.client.glance import Glance
 from image.client.replication import replicate
-from image.client.upload import upload_file
 from image.service.catalog import read_catalog
 
 EXIT_SOME_FAILED = 1
@@ -96,11 +97,11 @@ def catalog(
         return
     glance = _logged_in(cloud_variables(data))
 
-    async def refresh(name: str) -> str:
+    async def refresh(name: str, bar: Progress) -> str:
         body = {"visibility": visibility, "entry": own.get(name)}
         answer = await glance.request("POST", f"/v2/catalog/{quote(name, safe='')}", body)
         if not answer["is_current"]:
-            await glance.wait_for_import(answer["image_id"])
+            await glance.wait_for_import(answer["image_id"], bar)
         return f"{'current' if answer['is_current'] else 'imported'} {answer['image_id']}"
 
     _do_each((name, partial(refresh, name)) for name in (entries if wants_all else names))
@@ -117,8 +118,12 @@ def replicate_command(data: Path, names: tuple[str, ...], to: Path) -> None:
     if unknown := set(names).difference(*((one["name"], one["id"]) for one in images)):
         raise OperatorError(f"the project has no active image {min(unknown)}")
     copies = {one["id"]: one for one in trio.run(target.own_images)}
+
+    async def copy(image: dict[str, Any], _bar: Progress) -> str:
+        return await replicate(source, target, image, copies.get(image["id"]))
+
     _do_each(
-        (one["name"] or one["id"], partial(replicate, source, target, one, copies.get(one["id"])))
+        (one["name"] or one["id"], partial(copy, one))
         for one in images
         if not names or one["name"] in names or one["id"] in names
     )
@@ -130,13 +135,13 @@ def _logged_in(variables: Mapping[str, str]) -> Glance:
     return glance
 
 
-def _do_each(operations: Iterable[tuple[str, Callable[[], Awaitable[str]]]]) -> None:
+def _do_each(operations: Iterable[tuple[str, Callable[[Progress], Awaitable[str]]]]) -> None:
     """Run each operation and print its result. A failure does not stop the remaining ones."""
     has_failed = False
     for name, operation in operations:
         try:
-            with progress(f"Transferring {name}"):
-                result = trio.run(operation)
+            with progress(f"Transferring {name}", in_bytes=True) as bar:
+                result = trio.run(operation, bar)
             click.echo(f"{name}: {result}")
         except CloudError as error:
             click.echo(f"{name}: failed: {error}", err=True)

@@ -127,7 +127,8 @@ class Session:
         return await self._send(method, url, {**headers, "X-Auth-Token": self._token}, body)
 
     @cached_property
-    def _tls(self) -> ssl.SSLContext:
+    def tls(self) -> ssl.SSLContext:
+        """The context for connections to the cloud; raises `OperatorError`."""
         authority = self._variables.get("OS_CACERT")
         try:
             return ssl.create_default_context(cafile=authority)
@@ -143,7 +144,7 @@ class Session:
                 self._world,
                 url,
                 self._timeout_s,
-                self._tls if parts.scheme == "https" else None,
+                self.tls if parts.scheme == "https" else None,
                 answer_size_bytes_max=RESPONSE_SIZE_BYTES_MAX,
                 answer_s_max=RESPONSE_S_MAX,
             )

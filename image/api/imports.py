@@ -212,9 +212,14 @@ async def get_task(images: Images, call: Call[None]) -> ResponseBody:
 
 
 async def list_tasks_of_image(images: Images, call: Call[None]) -> ResponseBody:
-    """List the imports of an image, with the reasons for failures."""
+    """List the imports of an image, with the reasons for failures and the progress of downloads."""
     rows = await images.read(SYSTEM, tasks.of_image, (await own_image(images, call))["id"])
-    return {"tasks": [_show(task) for task in rows]}
+    views = [_show(task) for task in rows]
+    for view in views:
+        if (progress := images.importer.downloads.get(view["id"])) and progress.done_bytes:
+            total_bytes = progress.total_bytes or None
+            view["atoll:progress"] = {"bytes": progress.done_bytes, "total_bytes": total_bytes}
+    return {"tasks": views}
 
 
 def _show(task: TaskRow) -> Json:

@@ -1,1 +1,1 @@
-"""The client behind `atoll image`: resumable uploads, and replication between clouds."""
+"""The client behind `atoll image replicate`."""

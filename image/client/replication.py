@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, TypeAlias
 
+from atoll.client.glance import Glance
+from atoll.client.image_upload import send_parts
 from atoll.client.session import CloudError
-from image.client.glance import Glance
-from image.client.upload import send_parts
 from image.service.attributes import settable_of
 
 Image: TypeAlias = Mapping[str, Any]

@@ -12,6 +12,7 @@ from atoll.text_files import decode_text
 from image.jobs.bundle import Bundle, read_bundle
 from image.jobs.form import Form
 from image.jobs.ingest import Consumer, Pipeline, check_sums
+from image.jobs.progress import ProgressSender
 from image.jobs.reader import read_stored
 from image.protocol import CONTAINER, RELAYED, SERVICE
 from image.stores.interface import Chunks
@@ -28,13 +29,16 @@ async def take(site: Site, args: JobData, peer: Peer | None = None) -> JobData:
     and a name), from `bundle` (a project, a bucket and a `Bundle`), or from `stored` (see
     `read_stored`). `args` has `size_max`, and may have: `target`, a store and a name to write
     to; `size`, as announced; `algorithms` to hash with; `expected` hashes; `unpacked_max`, to
-    inspect the data; and `form`, the Content-Type of a form that contains it.
+    inspect the data; and `form`, the Content-Type of a form that contains it. With `url`, a peer
+    gets progress reports.
     """
     size_bytes, expected = args.get("size"), args.get("expected", {})
     pipeline = Pipeline(site.world.threads, args["size_max"], size_bytes)
     algorithms = {*args.get("algorithms", ()), *expected}
     consumers: list[Consumer] = []
-    source = partial(_fetch, site, args) if peer is None else peer.receive
+    source = (
+        partial(_fetch, site, args, peer=peer) if peer is None or "url" in args else peer.receive
+    )
     form = Form(args.get("form", ""), source)
     by_store: set[str] = set()
 
@@ -70,8 +74,11 @@ async def take(site: Site, args: JobData, peer: Peer | None = None) -> JobData:
     }
 
 
-async def _fetch(site: Site, args: JobData, sink: Sink) -> None:
-    if "url" in args:
+async def _fetch(site: Site, args: JobData, sink: Sink, peer: Peer | None = None) -> None:
+    if "url" in args and peer is not None:
+        sender = ProgressSender(sink, peer.send)
+        await open_web(site).fetch(args["url"], sender.take, on_size=sender.set_total)
+    elif "url" in args:
         await open_web(site).fetch(args["url"], sink, credentials=args.get("credentials", {}))
     elif "object" in args:
         project_id, bucket, name = args["object"]

@@ -19,6 +19,7 @@ from atoll.reconciler import Duties, Report
 from atoll.saga import LeaseQueue
 from atoll.sql import DatabaseError
 from atoll.sql.transaction import SYSTEM
+from image.jobs.progress import DownloadProgress
 from image.model import ImageRow, LocationRow, TaskRow
 from image.protocol import CONTAINER
 from image.service import builds, images, locations, quotas, tasks, uploads
@@ -37,9 +38,14 @@ log = get_logger(part="image")
 
 
 class Importer:
-    """Runs the import tasks that no process has leased, a few at a time."""
+    """Runs the import tasks that no process has leased, a few at a time.
+
+    Attributes:
+        downloads: the progress of the imports that this process runs, by task id.
+    """
 
     def __init__(self, data: Data, regions: Regions, duties: Duties, nursery: trio.Nursery) -> None:
+        self.downloads: dict[str, DownloadProgress] = {}
         self._data = data
         self._regions = regions
         self._duties = duties
@@ -77,24 +83,35 @@ class Importer:
     async def _attempt(self, task: TaskRow) -> Failure | None:
         if task["attempts"] > ATTEMPTS_MAX:
             return UnavailableError(f"The import was interrupted {ATTEMPTS_MAX} times.")
+        progress = self.downloads[task["id"]] = DownloadProgress()
         try:
             with trio.move_on_after(DEADLINE_S):
                 limits = await self._data.limits(task["owner"])
-                await _Import(self._data, self._regions, task, limits).run()
+                await _Import(self._data, self._regions, task, limits, progress).run()
                 return None
         except Failure as failure:
             return failure
         except Exception as error:  # a bug must not stop the control process
             log.error("an import failed", error, image=task["image_id"])
             return UnavailableError("The import failed unexpectedly; the cloud's log says why.")
+        finally:
+            self.downloads.pop(task["id"], None)
         return UnavailableError(f"The import took more than {DEADLINE_S} s.")
 
 
 class _Import:
     """One attempt at a task."""
 
-    def __init__(self, data: Data, regions: Regions, task: TaskRow, limits: Limits) -> None:
+    def __init__(
+        self,
+        data: Data,
+        regions: Regions,
+        task: TaskRow,
+        limits: Limits,
+        progress: DownloadProgress,
+    ) -> None:
         self._data = data
+        self._progress = progress
         self._runner = data.runner
         self._regions = regions
         self._task = task
@@ -182,9 +199,12 @@ class _Import:
             uploads.written(tx, location["id"], State.STAGED, result["size"])
 
         remaining = await self._runner.write(SYSTEM, self._add, location, quota)
-        return location, await self._data.write(
-            location, self._data.jobs.run, args, remaining, commit
-        )
+        return location, await self._data.write(location, self._run_job, args, remaining, commit)
+
+    async def _run_job(self, name: str, args: JobData) -> JobData:
+        if self._plan.method == tasks.WEB and "url" in args:
+            return await self._data.jobs.drain(name, args, self._progress.take)
+        return await self._data.jobs.run(name, args)
 
     def _add(self, tx: Transaction, location: LocationRow, quota: str) -> int:
         if not self._hold(tx):

@@ -153,17 +153,18 @@ class Web:
         stop: int | None = None,
         *,
         credentials: Mapping[str, str] | None = None,
+        on_size: Callable[[int], None] | None = None,
     ) -> None:
         """Pass a URL's content, or a range of it, to a sink; resume after a broken connection.
 
-        `credentials` are headers, which are not sent after a redirect. On cancel: a part was passed
-        on.
+        `credentials` are headers, which are not sent after a redirect. `on_size` gets the size
+        that the server announces, if it does. On cancel: a part was passed on.
 
         Raises:
             RefusedAddressError: the URL or a redirect is not allowed.
             UnavailableError: the server does not deliver the content.
         """
-        download = _Download(sink, start, stop)
+        download = _Download(sink, start, stop, on_size)
         redirects = resumptions = 0
         while redirects <= REDIRECTS_MAX:
             before = download.position
@@ -208,8 +209,11 @@ class _RangeCompleteError(Exception):
 class _Download:
     """The progress of a download over several requests, to a server that may ignore ranges."""
 
-    def __init__(self, sink: Sink, start: int, stop: int | None) -> None:
+    def __init__(
+        self, sink: Sink, start: int, stop: int | None, on_size: Callable[[int], None] | None
+    ) -> None:
         self._sink = sink
+        self._on_size = on_size
         self._stop = stop
         self._skip: int | None = None
         self.position = start
@@ -228,6 +232,9 @@ class _Download:
         """Pass on the part of a response chunk that was not received before."""
         if self._skip is None:
             self._skip = self._known_bytes(piece)
+            length = piece.headers.get("content-length", "").strip()
+            if self._on_size and piece.status == 200 and length.isdecimal():
+                self._on_size(int(length))
         data = piece.body[self._skip :]
         self._skip -= len(piece.body) - len(data)
         if self._stop is not None:

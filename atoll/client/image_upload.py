@@ -9,11 +9,11 @@ from typing import Any, Final, TypeAlias
 
 import trio
 
+from atoll.client.glance import Glance
 from atoll.client.session import CloudError
 from atoll.console import Progress
 from atoll.errors import OperatorError
 from atoll.jobs.job import BROKE_OFF
-from image.client.glance import Glance
 
 FAILURES_MAX: Final = 8
 """The most consecutive failures without a successful part."""
