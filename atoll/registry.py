@@ -171,6 +171,23 @@ COMMANDS: Mapping[str, tuple[str, str]] = MappingProxyType(
         "up": ("atoll.up.cli:up", "Start a cloud and supervise it."),
         "down": ("atoll.commands:down", "Finish the requests under way, and stop the cloud."),
         "dashboard": ("atoll.up.cli:dashboard", "Print a link that signs in to the dashboard."),
+        "launch": (
+            "compute.cli.servers.commands:launch_command",
+            "Create a server, and wait until it has booted.",
+        ),
+        "ssh": (
+            "compute.cli.servers.commands:ssh_to_server",
+            "Log in to a server, or run a command in it.",
+        ),
+        "console": (
+            "compute.cli.servers.commands:console_command",
+            "Connect to a server's serial console.",
+        ),
+        "ls": ("compute.cli.servers.commands:list_command", "List servers."),
+        "rm": (
+            "compute.cli.servers.commands:remove_command",
+            "Delete servers, and what launch created for them.",
+        ),
         "reload": (
             "atoll.commands:reload",
             "Reread users, keys and rules, and reopen the log files.",

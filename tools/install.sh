@@ -70,6 +70,7 @@ if [ "$kind" != check ] && [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; 
     command -v dnsmasq >/dev/null || missing="$missing dnsmasq-base"
     command -v ip >/dev/null || missing="$missing iproute2"
     command -v haproxy >/dev/null || missing="$missing haproxy"
+    command -v ssh >/dev/null || missing="$missing openssh-client"
     ldconfig -p | grep -q libnftables.so.1 || missing="$missing libnftables1"
     missing="$missing $(tools/servers.sh --missing)"
 fi

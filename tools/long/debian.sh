@@ -40,6 +40,7 @@ mmdebstrap --quiet --variant=important --mode=root --include=$packages \
     --essential-hook="cp -R $work/modules.d \$1/usr/share/initramfs-tools" \
     bookworm "$root" $sources
 echo 'LABEL=root / ext4 noatime 0 0' >"$root/etc/fstab"
+echo LANG=C.UTF-8 >"$root/etc/default/locale" # or cloud-init fails to set one that is not generated
 rm -f "$root/etc/hostname" "$root"/etc/ssh/ssh_host_*
 : >"$root/etc/machine-id"
 : >"$root/etc/resolv.conf"

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from base64 import b64encode
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -11,6 +10,13 @@ from typing import Final
 from starlette.datastructures import QueryParams
 from starlette.responses import Response
 
+from atoll.client.launch import (
+    default_flavor,
+    default_network,
+    fits,
+    server_request,
+    smallest_first,
+)
 from atoll.web import HttpError
 from dashboard.formatting import address_choices, called, next_name
 from dashboard.page_context import PageContext, Resource, View, optional, whole_number
@@ -21,8 +27,6 @@ from dashboard.pages.usage import monthly_prices
 from dashboard.routing import page
 from dashboard.tasks import Task
 
-DEFAULT_MEMORY_MIB: Final = 2048
-"""The memory of the default flavor, unless the image needs more."""
 CATALOG: Final = "catalog:"
 """Marks the choice of a distribution that has to be downloaded first."""
 
@@ -83,7 +87,7 @@ async def _choices(context: PageContext) -> Choices:
     networks, unused = await find_networks(context), await unused_addresses(context)
     return Choices(
         images=await _images(context),
-        sizes=sorted(flavors, key=lambda one: (one["ram"], one["vcpus"], one["disk"])),
+        sizes=smallest_first(flavors),
         networks=[one for one in networks if one["ranges"] and not one["router:external"]],
         rules=await context.all(
             "network", "security-groups", project_id=context.session.project_id
@@ -123,21 +127,20 @@ def selection_of(form: QueryParams, choices: Choices) -> Selection:
     stored = [one for one in choices.images if not one["id"].startswith(CATALOG)]
     if image is None and len(stored) == 1:
         (image,) = stored
-    enough = [one for one in choices.sizes if image is None or _fits(image, one, form.get("disk"))]
+    has_own_disk = bool(form.get("disk"))
+    enough = [
+        one for one in choices.sizes if image is None or fits(image, one, has_own_disk=has_own_disk)
+    ]
     # A suggested flavor is replaced if the image needs more; one that the user chose is kept.
     is_suggested = form.get("size") == form.get("suggested")
     size = _chosen(enough if is_suggested else choices.sizes, form.get("size"))
-    if size is None:
-        comfortable = (one for one in enough if one["ram"] >= DEFAULT_MEMORY_MIB)
-        size = next(comfortable, enough[-1] if enough else None)
-    first = min(choices.networks, key=lambda one: str(one["created_at"]), default=None)
     usual = next((one for one in choices.rules if one["name"] == "default"), None)
     return Selection(
         image=image,
-        size=size,
+        size=size or default_flavor(enough),
         name=form.get("name", "") or next_name("server", choices.names),
         key=form.get("key", next(iter(choices.keys), "")),
-        network=_chosen(choices.networks, form.get("network")) or first,
+        network=_chosen(choices.networks, form.get("network")) or default_network(choices.networks),
         rules=_chosen(choices.rules, form.get("rules")) or usual,
         volume=_chosen(choices.volumes, form.get("volume")),
         boot=form.get("boot", ""),
@@ -149,13 +152,6 @@ def selection_of(form: QueryParams, choices: Choices) -> Selection:
 
 def _chosen(resources: Iterable[Resource], id_: str | None) -> Resource | None:
     return next((one for one in resources if one["id"] == id_), None)
-
-
-def _fits(image: Resource, size: Resource, own_disk_gib: str | None) -> bool:
-    """Return whether a flavor has enough memory for an image, and enough disk if that is used."""
-    disk_gib = max(image["min_disk"], (image.get("virtual_size") or 0) / 2**30)
-    is_large_enough: bool = disk_gib <= size["disk"] or not size["disk"] or bool(own_disk_gib)
-    return is_large_enough and bool(image["min_ram"] <= size["ram"])
 
 
 async def show_new_server(context: PageContext) -> View:
@@ -218,28 +214,17 @@ async def _launch(context: PageContext, form: dict[str, str], task: Task) -> Non
 
 def _body(form: Mapping[str, str]) -> Mapping[str, object]:
     """Return the body of Nova's create-server request."""
-    server: dict[str, object] = {
-        "name": form.get("name", ""),
-        "imageRef": form.get("image", ""),
-        "flavorRef": form.get("size", ""),
-    }
-    if key := form.get("key"):
-        server["key_name"] = key
-    network = form.get("network")
-    server["networks"] = [{"uuid": network}] if network else "auto"
-    if rules := form.get("rules"):
-        server["security_groups"] = [{"name": rules}]
-    disks: list[Mapping[str, object]] = []
-    if size_gib := form.get("disk"):
-        root = {"boot_index": 0, "volume_size": int(size_gib), "delete_on_termination": True}
-        disks.append({"source_type": "image", "uuid": server.pop("imageRef"), **root})
-    if volume := form.get("volume"):
-        disks.append({"source_type": "volume", "uuid": volume})
-    if disks:
-        server["block_device_mapping_v2"] = [{**one, "destination_type": "volume"} for one in disks]
-    if boot := form.get("boot"):
-        server["user_data"] = b64encode(boot.encode()).decode("ascii")
-    return {"server": server}
+    return server_request(
+        form.get("name", ""),
+        form.get("image", ""),
+        form.get("size", ""),
+        key_name=form.get("key", ""),
+        network_id=form.get("network", ""),
+        groups=[form["rules"]] if form.get("rules") else [],
+        disk_gib=int(form.get("disk") or 0),
+        volume_id=form.get("volume", ""),
+        user_data=form.get("boot", "").encode(),
+    )
 
 
 ROUTES = (*page("/servers/new", show_new_server, create=_create), *launches.ROUTES)

@@ -1,0 +1,1 @@
+"""The commands for people who use servers; `commands` declares them."""
