@@ -12,6 +12,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.compute.launch_samples import as_flags, write_catalog
+from tests.image.web_server import WebServer
+
 pytestmark = [pytest.mark.slow, pytest.mark.sandbox(deadline_s=1800)]
 
 ROOT = Path(__file__).parents[2]
@@ -22,21 +25,18 @@ PATH = os.pathsep.join((*map(str, CLIENTS), str(ENVIRONMENT / "bin"), os.environ
 BLOCK = re.compile(r"^```console\n(.*?)^```", re.MULTILINE | re.DOTALL)
 STEP = re.compile(r"^\$ ((?:.*\\\n)*.*)\n((?:(?!\$ ).*\n)*)", re.MULTILINE)
 SEPARATOR = "-- end of command --"
-# `make` does what the Makefile does once everything is built.
 PROLOGUE = """\
-make() { if [ "$1" = up ]; then atoll up --detach ${2#ARGS=}; else atoll "$1"; fi; }
 trap 'atoll down > /dev/null' EXIT
 set -eo pipefail
 """
-OWN_COMMANDS = ("make ", ".venv/bin/atoll ")
-"""Their wording may change, so only their exit status is checked."""
 
 
-def follow(page: Path, folder: Path) -> None:
-    """Type a page's commands into a shell, as a reader would."""
+def follow(page: Path, folder: Path, up_flags: str = "") -> None:
+    """Type a page's commands into a shell, as a reader would; `atoll up` gets more flags."""
     steps = [step for block in BLOCK.findall(page.read_text()) for step in STEP.findall(block)]
     assert steps
     script = PROLOGUE + "".join(f"{command}\necho '{SEPARATOR}'\n" for command, _ in steps)
+    script = script.replace("atoll up ", f"atoll up {up_flags} ")
     done = subprocess.run(
         ["bash", "-c", script],
         env={"PATH": PATH, "HOME": str(folder), "LANG": "C.UTF-8"},
@@ -51,29 +51,26 @@ def follow(page: Path, folder: Path) -> None:
     *outputs, rest = done.stdout.split(f"{SEPARATOR}\n")
     assert done.returncode == 0, (steps[len(outputs) :][:1], rest)
     for (command, expected), output in zip(steps, outputs, strict=True):
-        if not command.startswith(OWN_COMMANDS):
-            pattern = ".*".join(map(re.escape, expected.strip().split("…")))
-            assert re.fullmatch(pattern, output.strip(), re.DOTALL), (command, output)
+        pattern = ".*".join(map(re.escape, expected.strip().replace("\n…", "…").split("…")))
+        assert re.fullmatch(pattern, output.strip(), re.DOTALL), (command, output)
 
 
-@pytest.fixture
-def checkout(tmp_path: Path) -> Path:
-    (tmp_path / ".venv").symlink_to(ENVIRONMENT)
-    return tmp_path
-
-
-def test_first_bucket(checkout: Path) -> None:
-    follow(TUTORIALS / "first-bucket.md", checkout)
+def test_first_bucket(tmp_path: Path) -> None:
+    follow(TUTORIALS / "first-bucket.md", tmp_path)
 
 
 @pytest.mark.long
 @pytest.mark.guest
-def test_first_server_after_first_bucket(checkout: Path) -> None:
-    follow(TUTORIALS / "first-bucket.md", checkout)
-    follow(TUTORIALS / "first-server.md", checkout)
+def test_first_server_after_first_bucket(tmp_path: Path) -> None:
+    follow(TUTORIALS / "first-bucket.md", tmp_path)
+    follow(TUTORIALS / "first-server.md", tmp_path)
 
 
 @pytest.mark.long
 @pytest.mark.guest
-def test_readme(checkout: Path) -> None:
-    follow(ROOT / "README.md", checkout)
+def test_readme(tmp_path: Path) -> None:
+    """The small image stands in for Debian, which tests/compute/test_first_minutes.py boots."""
+    with WebServer() as web:
+        tiny = (ROOT / "build" / "tiny.qcow2").read_bytes()
+        settings = write_catalog(tmp_path / "catalog.toml", web, "debian-13", tiny)
+        follow(ROOT / "README.md", tmp_path, as_flags(settings))
