@@ -1,7 +1,11 @@
 """Renaming an object replaces nothing and loses nothing; a folder downloads as a zip archive."""
 
 import json
+import tracemalloc
+from base64 import b64encode
+from hashlib import md5
 from io import BytesIO
+from itertools import product
 from types import SimpleNamespace
 from urllib.parse import urlencode
 from zipfile import ZipFile
@@ -153,9 +157,40 @@ async def test_a_folder_downloads_as_a_zip(small, monkeypatch):
     (await browser.get("objects/photos/zip")).says("can have 6 objects")
 
 
+async def test_an_object_under_a_customers_key_does_not_break_a_zip(small):
+    browser, account, bucket = await photos(small)
+    key, prefix = bytes(32), "x-amz-server-side-encryption-customer-"
+    headers = {
+        f"{prefix}algorithm": "AES256",
+        f"{prefix}key": b64encode(key).decode(),
+        f"{prefix}key-md5": b64encode(md5(key, usedforsecurity=False).digest()).decode(),
+    }
+    await bucket.request("PUT", "a", b"secret", headers)
+    await account.write("photos", "b", b"open", "text/plain")
+    with ZipFile(BytesIO((await browser.send("GET", "objects/photos/zip")).body)) as archive:
+        assert archive.namelist() == ["photos/b", "MISSING.txt"]
+
+
 def test_paths_in_an_archive_stay_in_its_folder_and_apart():
-    names = ["../../x", "/y", "C:\\z", "a", "a/b", "a~", "./.hidden"]
+    names = ["../../x", "/y", "C:\\z", "a", "a/b", "a~1", "./.hidden", ".. /w"]
     assert list(paths_of("..", names)) == [
         f"%2E./{one}"
-        for one in ("%2E./%2E./x", "%2F/y", "C%3A%5Cz", "a~", "a/b", "a~~", "%2E/.hidden")
+        for one in (
+            *("%2E./%2E./x", "%2F/y", "C%3A%5Cz", "a~1", "a/b", "a~1~1"),
+            *("%2E/.hidden", "%2E. /w"),
+        )
     ]
+
+
+def test_the_paths_of_deep_or_clashing_names_stay_small():
+    deep = [f"{number}{'/a' * 500}" for number in range(20)]
+    tracemalloc.start()
+    try:
+        assert len(set(paths_of("root", deep))) == len(deep)
+        assert tracemalloc.get_traced_memory()[1] < 20 * sum(map(len, deep))
+    finally:
+        tracemalloc.stop()
+    alike = ["".join(parts) for parts in product((":", "%3A"), repeat=8)]
+    paths = set(paths_of("root", alike))
+    assert len(paths) == len(alike)
+    assert max(map(len, paths)) < 40
