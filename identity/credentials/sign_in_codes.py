@@ -6,6 +6,7 @@ backup of it reveals a code, and a code that root created needs no change of own
 
 from __future__ import annotations
 
+import re
 from hashlib import sha256
 from pathlib import Path
 from typing import Final
@@ -15,6 +16,8 @@ from identity.roster.folder import IdentityFolder
 
 LIFETIME_S: Final = 600
 CODE_SIZE_BYTES: Final = 16
+_FILE_NAME: Final = re.compile(r"[0-9a-f]{64}-[0-9]+")
+"""Nothing else is deleted: root may create a code where the folder's owner has put a link."""
 
 
 class SignInCodes:
@@ -33,7 +36,7 @@ class SignInCodes:
         disk, now_s = self._world.disk, int(wall_s(self._world.clock))
         disk.make_folder(self._folder)
         for name in disk.entries(self._folder):
-            if not self._is_current(name):
+            if _FILE_NAME.fullmatch(name) and not self._is_current(name):
                 disk.unlink(self._folder / name)
         code = self._world.random.randbytes(CODE_SIZE_BYTES).hex()
         disk.replace(self._folder / f"{_digest(code)}-{now_s + LIFETIME_S}", b"")

@@ -43,3 +43,12 @@ def test_a_code_expires_and_is_not_stored(tmp_path, monkeypatch):
     assert not codes.redeem(late)
     codes.create()
     assert len(list((tmp_path / "run" / "sign-in").iterdir())) == 1
+
+
+def test_creating_a_code_deletes_no_other_files(tmp_path):
+    for folder in ("run", "other"):
+        (tmp_path / folder).mkdir()
+    (tmp_path / "run" / "sign-in").symlink_to(tmp_path / "other")
+    (tmp_path / "other" / "notes").touch()
+    SignInCodes(tmp_path, real_world()).create()
+    assert (tmp_path / "other" / "notes").exists()
