@@ -22,7 +22,7 @@ def process_lines(answer: Mapping[str, Any]) -> list[str]:
     """Return a table of a supervisor's processes, and then what each one reports."""
     from textwrap import wrap
 
-    from atoll.console import table_lines
+    from atoll.console import printable, table_lines
 
     roles = answer["roles"]
     lines = table_lines(
@@ -42,7 +42,7 @@ def process_lines(answer: Mapping[str, Any]) -> list[str]:
     lines.append("")
     for role in roles:
         status = {key: value for key, value in role["status"].items() if key not in (DUTIES, NOTES)}
-        if facts := " ".join(_flatten(status)):
+        if facts := printable(" ".join(_flatten(status))):
             lines += wrap(f"{role['name']}: {facts}", WIDTH, subsequent_indent="    ")
     return lines
 

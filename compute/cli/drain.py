@@ -13,6 +13,7 @@ import trio
 
 from atoll.client.drain import move_server
 from atoll.client.session import CloudError, Session, read_credentials
+from atoll.console import printable
 from atoll.data_folder import DataFolder
 from atoll.errors import NotRunningError, OperatorError
 from atoll.supervisor.lock import holder
@@ -83,7 +84,7 @@ class Operator:
                 outcome = trio.run(self._move, server["id"], host, service["state"] == "up")
             except OperatorError as error:
                 left, outcome = left + 1, f"stays: {error}"
-            echo(f"{server['id']}  {server['name']}  {outcome}")
+            echo(printable(f"{server['id']}  {server['name']}  {outcome}"))
         if left:
             raise OperatorError(f"{host} is disabled, and still has {left} of its servers")
 

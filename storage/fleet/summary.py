@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from atoll.agent import census
 from atoll.console import format_size, printable
+from atoll.registry import AGENTS
 from atoll.status import DUTIES, NOTES, state_text
 from storage.fleet.health import Reason, verdict
 from storage.fleet.status import FILLING, UP, rings_line
@@ -17,7 +18,7 @@ REASONS_MAX: Final = 8
 def summary_lines(
     answer: Mapping[str, Any], reasons: Sequence[Reason], addresses: Sequence[tuple[str, str]]
 ) -> list[str]:
-    """Return the verdict with its worst reasons, then capacity, nodes, guests and addresses.
+    """Return the verdict with its worst reasons, capacity, nodes, guests, addresses and agents.
 
     Args:
         answer: what `atoll status --json` prints.
@@ -29,9 +30,14 @@ def summary_lines(
     lines += [f"  {one.severity.name.lower()}: {one.message}" for one in worst_first[:REASONS_MAX]]
     if len(reasons) > REASONS_MAX:
         lines.append(f"  and {len(reasons) - REASONS_MAX} more; atoll health lists all")
-    if "fleet" in answer and answer["fleet"]["rings"]["stage"] != "rest":
+    if "fleet" in answer and answer["fleet"]["rings"]["epoch"]:  # scripts wait here for a change
         lines.append(rings_line(answer["fleet"]["rings"]))
     rows = [*_store(answer), *_guests(answer["roles"]), *addresses]
+    rows += [
+        (one["name"], f"{one['phase']} on this host (agent)")
+        for one in answer["roles"]
+        if one["role"] in AGENTS
+    ]
     rows += [("Note", warning) for warning in answer.get("warnings", ())]
     return [*map(printable, lines), "", *(f"{label:10} {text}" for label, text in rows)]
 

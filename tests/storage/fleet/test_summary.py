@@ -19,7 +19,7 @@ def answer(nodes):
         "data": "/d",
         "roles": [role | {"pid": 7, "since_s": 1, "deaths": 0, "reason": ""}],
         "fleet": {
-            "rings": {"stage": "rest"},
+            "rings": {"stage": "rest", "epoch": 0},
             "nodes": [{"state": "up"}] * nodes,
             "devices": [
                 {"device": number, "file_system": f"disk{number // 2}", **space}
@@ -50,3 +50,21 @@ def test_a_large_cluster_in_trouble_shows_the_worst_first():
 
 def test_details_are_no_python_dictionaries():
     assert process_lines(answer(1))[-1] == "control: copies.of.0.a=yes copies.ids=1,2"
+
+
+def test_details_send_no_commands_to_the_terminal():
+    status = answer(1)
+    status["roles"][0]["status"] = {"waiting": {"a\x1b[2J": 1}}
+    assert process_lines(status)[-1] == "control: waiting.a\\x1b[2J=1"
+
+
+def test_scripts_find_an_agent_by_its_name_and_phase():
+    status = answer(1)
+    status["roles"].append({"name": "net", "role": "net", "phase": "running", "status": {}})
+    assert summary_lines(status, [], [])[-1] == "net        running on this host (agent)"
+
+
+def test_the_line_of_the_rings_stays_when_a_change_has_ended():
+    status = answer(1)
+    status["fleet"]["rings"]["epoch"] = 4
+    assert summary_lines(status, [], [])[1] == "rings of epoch 4"
