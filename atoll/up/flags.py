@@ -89,13 +89,22 @@ def as_flags(settings: Settings) -> str:
 def _as_text(name: str, value: object) -> str:
     import tomlkit
 
-    if isinstance(value, str) and value.startswith("/"):
+    value = _without_secrets(name.partition(".")[2], value)
+    if isinstance(value, str) and (value == HIDDEN or value.startswith("/")):
         return value
-    if isinstance(value, str) and is_secret(name.partition(".")[2]):
-        return HIDDEN
     inline = tomlkit.array()  # within an array, tables are written on one line
     inline.append(value)
     return _URL_PASSWORD.sub(rf"\1{HIDDEN}@", inline.as_string()[1:-1])
+
+
+def _without_secrets(name: str, value: object) -> object:
+    """Return a value with its secrets hidden, also those within tables. Files' paths stay."""
+    if isinstance(value, Mapping):
+        return {key: _without_secrets(key, one) for key, one in value.items()}
+    if isinstance(value, list):
+        return [_without_secrets(name, one) for one in value]
+    is_path = name == "tls_key" or name.endswith("_file")
+    return HIDDEN if isinstance(value, str) and is_secret(name) and not is_path else value
 
 
 def differences(names: Iterable[str], desired: Config, running: Config) -> list[str]:

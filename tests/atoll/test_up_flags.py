@@ -115,6 +115,8 @@ def test_a_printed_assignment_parses_to_its_value(value):
 
 def test_printed_flags_hide_passwords():
     assert "hunter2" not in as_flags({"database.url": "postgresql://me:hunter2@db/atoll"})
+    assert "hunter2" not in as_flags({"identity.domains": [{"ldap": {"password": "/hunter2"}}]})
+    assert as_flags({"server.tls_key": "/a/key"}) == "--set server.tls_key=/a/key"
 
 
 def test_an_address_that_fails_is_not_offered():
