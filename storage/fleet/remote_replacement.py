@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 import trio
 
 from atoll.errors import OperatorError
+from atoll.world import DiskError
 from storage.data_folder import StorageFolder
 from storage.fleet.devices import Replacement
 from storage.node.planning import known_device
@@ -39,8 +40,8 @@ async def start_replacement(running: Running, number: int, *, is_preview: bool) 
     """Format a device's new disk and start filling it. A preview only checks the device.
 
     Raises:
-        OperatorError: the device is unknown or works, its folder is not empty, or its node does
-            not respond.
+        OperatorError: the device is unknown or works, its folder is not empty or not writable, or
+            its node does not respond.
     """
     node = running.node
     known_device(node.follower.rings, number)
@@ -58,14 +59,18 @@ async def start_replacement(running: Running, number: int, *, is_preview: bool) 
 
 
 async def _start_here(running: Running, number: int, is_preview: bool) -> Slot:
-    replacement = await running.world.threads.run(Replacement, running, number)
-    if not is_preview:
-        with trio.CancelScope() as scope:
+    scope = trio.CancelScope()
 
-            def on_formatted(_line: str) -> None:
-                scope.deadline = trio.current_time() + START_S
+    def on_formatted(_line: str) -> None:
+        scope.deadline = trio.current_time() + START_S
 
-            await replacement.carry_out(on_formatted)
+    try:
+        replacement = await running.world.threads.run(Replacement, running, number)
+        if not is_preview:
+            with scope:
+                await replacement.carry_out(on_formatted)
+    except DiskError as error:  # such as a new disk that only root may write to
+        raise OperatorError(f"the new disk cannot be used: {error}") from error
     data = running.data.absolute()
     return Slot(str(data), str(StorageFolder(data).device(number)))
 
