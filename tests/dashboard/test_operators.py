@@ -53,6 +53,12 @@ async def test_all_projects_are_listed_in_pages_and_only_for_operators(cloud, mo
     (await page.follow("web (1)")).says("Host host1")
     assert "logs" not in (await get("operator/resources/volumes?q=at")).says("data demo").text
     (await get("operator/resources/networks?q=RIVA")).says("private demo")
+    await (await (await demo.get(f"servers/{web}/disks")).press("Attach volume")).becomes("Detach")
+    on_host = (await get("operator/resources/volumes?host=host1")).text
+    assert ("data demo" in on_host) != ("logs demo" in on_host)
+    (await get("operator/resources/networks?host=host1")).says("private demo")
+    for kind in ("volumes", "networks"):
+        (await get(f"operator/resources/{kind}?host=host2")).says("Nothing matches")
     monkeypatch.setattr("dashboard.pages.operator.resources.ROWS", 1)
     for below, first, second in (("", "db", "web"), ("/volumes", "data", "logs")):
         page = (await get(f"operator/resources{below}")).says(f"{first} demo")

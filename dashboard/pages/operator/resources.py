@@ -23,7 +23,7 @@ _VERSION: Final = {"openstack-api-version": "compute 2.56"}
 
 
 async def _page_of(
-    context: PageContext, service: str, *path: str, **filters: str | Sequence[str]
+    context: PageContext, service: str, /, *path: str, **filters: str | Sequence[str]
 ) -> list[Resource]:
     """Return the page of a listing that the URL names. Empty filters are omitted."""
     query = {
@@ -41,6 +41,7 @@ async def _view(context: PageContext, kind: str, rows: Sequence[Resource], **mor
         f"operator/{kind}.html",
         rows=rows,
         next=is_full and address(**{**context.query, "done": "", "after": rows[-1]["id"]}),
+        hosts=await find_hosts(context),
         projects=names(await context.all("identity", "projects")),
         **more,
     )
@@ -65,7 +66,6 @@ async def list_all_servers(context: PageContext) -> View:
         search = {"ip": f"^{re.escape(text)}$"}
     else:
         search = {"name": re.escape(text)}
-    hosts = await find_hosts(context)
     servers = await _page_of(
         context,
         *("compute", "servers", "detail"),
@@ -76,7 +76,7 @@ async def list_all_servers(context: PageContext) -> View:
         status=state if state in SERVER_STATES else "",
         **search,
     )
-    return await _view(context, "servers", servers, hosts=hosts, states=SERVER_STATES)
+    return await _view(context, "servers", servers, states=SERVER_STATES)
 
 
 async def _move(context: PageContext) -> str:
@@ -100,23 +100,44 @@ async def _move(context: PageContext) -> str:
     return f"{verb} {count(len(ids), 'server')}" if ids else ""
 
 
-async def list_all_volumes(context: PageContext) -> View:
-    """Show the volumes of all projects."""
-    await context.all("volume", "os-services")  # Cinder would ignore a member's `all_tenants`
+async def _page_among(
+    context: PageContext,
+    ids: set[str] | None,
+    name_filter: str,
+    service: str,
+    *path: str,
+    **filters: str,
+) -> list[Resource]:
+    """Return a page of the search's results by name, limited to these ids unless they are None."""
     text = _search(context)
-    search = {"id" if _ID.fullmatch(text) else "name~": text}
-    volumes = await _page_of(
-        context, "volume", "volumes", "detail", all_tenants="1", sort="name:asc", **search
-    )
+    if _ID.fullmatch(text):
+        ids, text = {text} if ids is None else ids & {text}, ""
+    if ids is not None and not ids:
+        return []
+    search = {"id": sorted(ids or ()), name_filter: text}
+    return await _page_of(context, service, *path, sort="name:asc", **filters, **search)
+
+
+async def list_all_volumes(context: PageContext) -> View:
+    """Show the volumes of all projects, or those attached to one host's servers."""
+    await context.all("volume", "os-services")  # Cinder would ignore a member's `all_tenants`
+    ids = None
+    if host := context.query.get("host"):
+        servers = await context.all("compute", "servers", "detail", all_tenants="1", host=host)
+        ids = {at["id"] for one in servers for at in one["os-extended-volumes:volumes_attached"]}
+    path = "volume", "volumes", "detail"
+    volumes = await _page_among(context, ids, "name~", *path, all_tenants="1")
     return await _view(context, "volumes", volumes)
 
 
 async def list_all_networks(context: PageContext) -> View:
-    """Show the networks of all projects, with their subnets."""
+    """Show the networks of all projects, or those with a port on one host, with their subnets."""
     await context.all("network", "agents", limit="1")  # refuses those who would see only a part
-    text = _search(context)
-    search = {"id" if _ID.fullmatch(text) else "name__icontains": text}
-    networks = await _page_of(context, "network", "networks", sort="name:asc", **search)
+    used = None
+    if host := context.query.get("host"):
+        ports = await context.all("network", "ports", **{"binding:host_id": host})
+        used = {one["network_id"] for one in ports}
+    networks = await _page_among(context, used, "name__icontains", "network", "networks")
     ids = [one["id"] for one in networks]
     subnets = await context.all("network", "subnets", network_id=ids) if ids else []
     return await _view(context, "networks", networks, subnets=subnets)
