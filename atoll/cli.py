@@ -100,6 +100,10 @@ def main() -> None:
         if line is None:
             raise
         _fail(line)
+    except BaseExceptionGroup as group:  # trio wraps a Ctrl-C that arrives within a nursery
+        if group.subgroup(KeyboardInterrupt) is None:
+            raise
+        sys.exit(EXIT_INTERRUPTED)
 
 
 def _fail(line: str) -> None:

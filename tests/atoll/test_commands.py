@@ -118,3 +118,12 @@ def test_completion(line, completed):
     asked = {"COMP_WORDS": line, "COMP_CWORD": str(line.count(" "))}
     done = runner.invoke(cli, env={"_ATOLL_COMPLETE": "bash_complete", **asked}, prog_name="atoll")
     assert done.stdout == f"plain,{completed}\n"
+
+
+def test_ctrl_c_within_a_nursery_prints_no_traceback(monkeypatch):
+    def interrupt(**_):
+        raise BaseExceptionGroup("nursery", [KeyboardInterrupt()])
+
+    monkeypatch.setattr(cli, "main", interrupt)
+    with pytest.raises(SystemExit, match="130"):
+        main()

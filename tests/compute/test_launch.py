@@ -16,6 +16,7 @@ from atoll.sql.transaction import SYSTEM
 from compute import model
 from compute.cli.servers import boot, commands
 from compute.cli.servers.cloud import Cloud
+from compute.cli.servers.launch import Launch
 from compute.service import servers
 from compute.service.desired_state import changes_since
 from net.defaults.first_start import create_networks
@@ -193,6 +194,18 @@ async def test_a_failed_launch_leaves_only_what_it_names(shell, tmp_path):
     output = await shell.run("launch small web")
     assert "# Kept: server web at 172." in output
     assert output.endswith("FAILED: The first boot failed in runcmd with exit code 3. \\x1b[2J")
+
+
+async def test_an_interrupted_launch_is_rolled_back(shell, monkeypatch):
+    async def interrupt(launch, server_id):
+        await add_address(launch, server_id)
+        raise KeyboardInterrupt
+
+    before, add_address = await shell.resources(), Launch._add_address
+    monkeypatch.setattr(Launch, "_add_address", interrupt)
+    with pytest.raises(SystemExit):
+        await shell.run("launch small web --open 80")
+    assert await shell.resources() == before
 
 
 async def test_an_iso_boots_as_a_cd_and_a_moved_address_is_kept(shell, tmp_path):
