@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from functools import lru_cache
 from itertools import chain, repeat
 from typing import Any, NamedTuple, TypeAlias, TypeVar
+from weakref import WeakKeyDictionary
 
 from ring import Device, Ring
 from storage.model.collections import Collections
@@ -259,6 +260,32 @@ def _repeated(of_partitions: tuple[Any, ...]) -> tuple[Any, ...]:
 
 
 _NOBODY: OfRanges = ((),) * RANGES
+_tables: WeakKeyDictionary[Ring, dict[int | None, list[tuple[int, ...]]]] = WeakKeyDictionary()
+
+
+def _voters_in(ring: Ring, count: int | None, partition: int) -> tuple[int, ...]:
+    return tuple([device.id for device in choose_apart(ring.primaries(partition), count)])
+
+
+def _table(ring: Ring, count: int | None) -> list[tuple[int, ...]]:
+    """Return the voters of all partitions of a ring.
+
+    It is kept as long as the ring, because all steps of a change have the same two rings, and a
+    worker serves its clients slowly while it computes this.
+    """
+    tables = _tables.setdefault(ring, {})
+    if count not in tables:
+        tables[count] = [_voters_in(ring, count, one) for one in range(ring.partitions)]
+    return tables[count]
+
+
+def _differences(
+    these: list[tuple[int, ...]], those: list[tuple[int, ...]]
+) -> list[tuple[int, ...]]:
+    """Return, for each partition, the devices that only the first table has."""
+    pairs = list(zip(these, those, strict=True))
+    found = {pair: tuple([one for one in pair[0] if one not in pair[1]]) for pair in set(pairs)}
+    return [found[pair] for pair in pairs]
 
 
 class _Voters:
@@ -278,13 +305,7 @@ class _Voters:
     def head_for(self, coming: _Voters, way: Way) -> None:
         """Start changing to other voters."""
         ours, theirs = self._of_partitions(), coming._of_partitions()
-        newcomers, leavers = (
-            [
-                tuple(one for one in some if one not in others)
-                for some, others in zip(these, those, strict=True)
-            ]
-            for these, those in ((theirs, ours), (ours, theirs))
-        )
+        newcomers, leavers = _differences(theirs, ours), _differences(ours, theirs)
         self.joining = {one for some in newcomers for one in some}
         self.way = Way(max(map(len, newcomers)), max(map(len, leavers)))
         self._copies = _by_range([len(some) for some in ours])
@@ -319,14 +340,21 @@ class _Voters:
         return voters
 
     def _of_partitions(self) -> list[tuple[int, ...]]:
-        return [self._of_partition(one) for one in range(self._ring.partitions)]
+        ours = _table(self._ring, self._count)
+        if self._coming is None:
+            return ours
+        pairs = list(zip(ours, self._coming._of_partitions(), strict=True))
+        found = {pair: self._between(pair[0], pair[1]) for pair in set(pairs)}
+        return [found[pair] for pair in pairs]
 
     def _of_partition(self, partition: int) -> tuple[int, ...]:
-        primaries = self._ring.primaries(partition)
-        voters = tuple(device.id for device in choose_apart(primaries, self._count))
+        voters = _voters_in(self._ring, self._count, partition)
         if self._coming is None:
             return voters
-        coming = self._coming._of_partition(partition)
+        return self._between(voters, self._coming._of_partition(partition))
+
+    def _between(self, voters: tuple[int, ...], coming: tuple[int, ...]) -> tuple[int, ...]:
+        """Return the voters of a partition at this step on the way from some to others."""
         gone = [one for one in voters if one not in coming][: self._way.left]
         newcomers = [one for one in coming if one not in voters][: self._way.joined]
         return (*(one for one in voters if one not in gone), *newcomers)
