@@ -32,6 +32,7 @@ PAUSES: Final = 2
 """A duty rests so many times as long as it has worked."""
 ABANDONED_S: Final = 300.0
 """A node that is silent so long loses its volumes, so that their segments get all copies again."""
+ABANDONED_S_MIN: Final = 10.0
 BORROW_S: Final = 60.0
 """An image is copied only after so long: the first guests that boot from it come first."""
 ORDER_ROOM: Final = 4
@@ -45,12 +46,18 @@ log = get_logger()
 class Upkeep:
     """The upkeep of one node.
 
+    Args:
+        repair_delay_s: the delay of automatic repair. Volumes do not wait longer than objects do.
+
     Attributes:
         held: device → how many copies of open segments it has.
         short: the volumes with such a segment that lacks a copy.
     """
 
-    def __init__(self, volumes: Volumes, borrow_s: float = BORROW_S) -> None:
+    def __init__(
+        self, volumes: Volumes, borrow_s: float = BORROW_S, repair_delay_s: float = ABANDONED_S
+    ) -> None:
+        self._abandoned_s = min(ABANDONED_S, max(ABANDONED_S_MIN, repair_delay_s))
         self.held: Counter[int] = Counter()
         self.short: set[str] = set()
         self._volumes = volumes
@@ -125,7 +132,7 @@ class Upkeep:
             await volumes.cleaner.close(register)
         if register.owner and register.owner not in up:
             since = self._silent_since.setdefault(register.owner, trio.current_time())
-            if trio.current_time() < since + ABANDONED_S:
+            if trio.current_time() < since + self._abandoned_s:
                 return
             tokens = [one.token for one in register.attachments]
             await volumes.owner.seize(register.ref, register.owner, tokens)

@@ -52,7 +52,8 @@ async def serve(context: RoleContext, task_status: trio.TaskStatus[Answering]) -
         cluster = NodeCluster(world, node, links)
         reserve_bytes = config[DeviceSettings].reserve_size_bytes
         volumes = Volumes(world, cluster, nursery, Layout(), reserve_bytes)
-        exports, upkeep, is_ready = Exports(volumes), Upkeep(volumes), trio.Event()
+        exports, is_ready = Exports(volumes), trio.Event()
+        upkeep = Upkeep(volumes, repair_delay_s=settings.handoff_delay_s)
         context.status = partial(_status, context.metrics, node, volumes, exports, upkeep)
         host, port = node.identity.address.rpartition(":")[0], 0
         if host:

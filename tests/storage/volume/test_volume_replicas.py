@@ -23,7 +23,7 @@ from storage.volume.errors import (
     UnreachableError,
 )
 from storage.volume.front.recovery import Recovery
-from storage.volume.maintenance import ABANDONED_S, AUDIT_S
+from storage.volume.maintenance import ABANDONED_S, AUDIT_S, Upkeep
 from storage.volume.model import Mode, Usage
 from storage.volume.segments.audit import Audit
 from tests.storage.volume.volume_rig import SIZE_BYTES, A, B, Node, block, nodes
@@ -142,15 +142,18 @@ async def test_open_segments_leave_a_device_that_is_drained(autojump_clock: Mock
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("delay_s", [20, 600])
 async def test_the_segments_of_a_node_that_stays_away_become_objects(
-    autojump_clock: MockClock,
+    autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch, delay_s: float
 ) -> None:
+    upkeep = partial(Upkeep, repair_delay_s=delay_s)
+    monkeypatch.setattr("storage.simulation.volumes.machine.Upkeep", upkeep)
     async with nodes(3) as (owner, other, _):
         await owner.write(A, 0, 1)
         owner.machine.is_paused = True
         await trio.sleep(10)
         assert other.process.upkeep.short == {A}
-        await trio.sleep(ABANDONED_S + 30)
+        await trio.sleep(min(ABANDONED_S, delay_s) + 30)
         assert (other.files(), other.process.upkeep.short) == ([], set())
         assert await other.read() == [1]
 
