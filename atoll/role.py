@@ -224,7 +224,7 @@ class RoleProcess:
             else:
                 await channel.send({"status": self._status()})
             if reported_ready:
-                await rest(STATUS_INTERVAL_S)
+                await rest(self._context.status_pause(STATUS_INTERVAL_S))
             else:
                 with trio.move_on_after(STATUS_INTERVAL_S):
                     await ready.wait()

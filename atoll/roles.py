@@ -124,6 +124,7 @@ class RoleContext:
         stop_deadline_s: how long it may take to finish.
         status: called once a second for `atoll status`; returns small JSON values. Set it in
             ``main``; counts and sizes only, never secrets.
+        status_pause: given the usual pause between two calls of `status`, returns the one to take.
         reloads: called one after the other when the operator asks to read files again.
         is_ready: set by `ready`.
     """
@@ -140,6 +141,7 @@ class RoleContext:
     stopping: trio.Event = field(default_factory=trio.Event)
     stop_deadline_s: float = 10.0
     status: Callable[[], Mapping[str, object]] = _no_status
+    status_pause: Callable[[float], float] = float
     reloads: list[ReadAgain] = field(default_factory=list)
     is_ready: trio.Event = field(default_factory=trio.Event)
 

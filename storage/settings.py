@@ -52,6 +52,12 @@ class StorageSettings:
         low=1,
         high=10_000_000,
     )
+    keeper_nice: int = setting(
+        10,
+        "Added to the keeper's nice value, so that clients' requests get the CPU first.",
+        low=0,
+        high=19,
+    )
     audit_interval_s: float = setting(
         86400.0, "Every payload and record is verified once in this time.", low=1, high=365 * 86400
     )

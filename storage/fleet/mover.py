@@ -72,7 +72,7 @@ class Mover:
             except (RefusedError, RingFileError, RingInputError) as error:
                 self.waiting = str(error)
                 log.error("rings were refused", reason=str(error))
-            await rest(INTERVAL_S)
+            await rest(self._node.follower.shorten(INTERVAL_S))
 
     async def run_once(self) -> None:
         """Adopt newer rings, or take the next step of a change. On cancel: done or not."""
@@ -137,7 +137,7 @@ class Mover:
             reply = await ahead[0].peer.call(RINGS, (), REPORT_DEADLINE_S)
             return RingsFile.load(bytes(reply.data))
         now_s = self._world.clock.monotonic_s()
-        if now_s - self._looked_s < DECISIONS_INTERVAL_S:
+        if now_s - self._looked_s < self._node.follower.shorten(DECISIONS_INTERVAL_S):
             return None
         self._looked_s = now_s
         with self._node.epochs.request():

@@ -12,9 +12,11 @@ from atoll.ticking import rest
 from atoll.world import DiskError, World
 from storage.placement.epochs import Epochs
 from storage.placement.rings import Rings, read_rings
-from storage.placement.rings_file import read_epoch
+from storage.placement.rings_file import Stage, read_epoch
 from storage.placement.voters import Placement
 
+PAUSE_RATIO = 0.05
+"""During a change, a pause between two checks is this part of the time that the step has taken."""
 log = get_logger()
 
 
@@ -28,6 +30,7 @@ class RingFollower:
         placement: is updated in place when the rings change.
         epochs: is told of each change last, after all followers.
         followers: are called with new rings.
+        pause_s_min: the lower limit for `shorten`.
 
     Attributes:
         rings: the newest.
@@ -42,7 +45,10 @@ class RingFollower:
         placement: Placement,
         epochs: Epochs,
         followers: Sequence[Callable[[Rings], None]],
+        pause_s_min: float,
     ) -> None:
+        self._pause_s_min = pause_s_min
+        self._adopted_s = world.clock.monotonic_s()
         self._world = world
         self._folder = folder
         self._placement = placement
@@ -52,10 +58,21 @@ class RingFollower:
         self.changed = trio.Event()
         epochs.enter(rings.file.epoch, rings.file.floor)
 
+    def shorten(self, pause_s: float) -> float:
+        """Return how long to pause instead, for a loop that a change of the rings may wait for.
+
+        Each step of a change passes through several such loops on every node. Most steps have no
+        work to do, so at their usual intervals the loops would take up nearly all of the time.
+        """
+        if self.rings.file.stage is Stage.REST:
+            return pause_s
+        step_s = self._world.clock.monotonic_s() - self._adopted_s
+        return min(pause_s, max(self._pause_s_min, PAUSE_RATIO * step_s))
+
     async def run(self, interval_s: float) -> None:
         """Look for new rings once per interval and adopt them, until cancelled."""
         while True:
-            await rest(interval_s)
+            await rest(self.shorten(interval_s))
             try:
                 if read_epoch(self._world.disk, self._folder) > self.rings.file.epoch:
                     self._adopt(*await self._world.threads.run(self._read))
@@ -67,7 +84,7 @@ class RingFollower:
         return rings, rings.placement()
 
     def _adopt(self, rings: Rings, placement: Placement) -> None:
-        self.rings = rings
+        self.rings, self._adopted_s = rings, self._world.clock.monotonic_s()
         self._placement.adopt(placement)
         for follow in self._followers:
             follow(rings)

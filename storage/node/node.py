@@ -69,12 +69,14 @@ class Intervals:
         awaited_s: for a new device whose disk process is starting. Short, because filling the
             device may take only a second.
         nodes_s: for the state of the other nodes and their clocks.
+        step_s: for the progress of a step of a ring change that has just begun.
     """
 
     rings_s: float = 0.25
     devices_s: float = 0.5
     awaited_s: float = 0.1
     nodes_s: float = LOOK_INTERVAL_S
+    step_s: float = 0.1
 
 
 @dataclass(frozen=True, slots=True)
@@ -199,8 +201,9 @@ async def open_node(
             world, cluster, identity, replicas, rpc, epochs, tls, past, look_back=local.look_back
         )
         peers.follow(rings)
+        followers = local.follow, peers.follow
         follower = RingFollower(
-            world, folder.rings, rings, placement, epochs, (local.follow, peers.follow)
+            world, folder.rings, rings, placement, epochs, followers, intervals.step_s
         )
         settings = config[StorageSettings]
         clock = _open_clock(

@@ -83,6 +83,8 @@ async def main(context: RoleContext) -> None:
         RefusedError: the files of the node contradict each other.
         KeyFileError: the file of master keys cannot be used.
     """
+    # A nice value belongs to a thread, and is inherited, so this comes before all other threads.
+    os.nice(context.config[StorageSettings].keeper_nice)
     changed = trio.Event()
 
     async def read_again() -> None:
@@ -110,6 +112,7 @@ async def _work(context: RoleContext, changed: trio.Event) -> None:
         node.store.imports = FallThrough(node.store, keyring, secret)
         keeper = Keeper(context, node)
         context.status = keeper.status
+        context.status_pause = node.follower.shorten
         context.ready()
         await node.peers.meet_all()
         async with trio.open_nursery() as nursery:

@@ -76,6 +76,7 @@ async def main(context: RoleContext) -> None:
         served = ServedRequests(node.store, f"{node.identity.node_id}-{context.index}")
         observer = _Observer(context, access_logs, served, node)
         context.status = observer.status
+        context.status_pause = node.follower.shorten
         async with trio.open_nursery() as nursery:
             nursery.start_soon(observer.access_log.run)
             nursery.start_soon(access_logs.run, config[S3Settings].access_log_interval_s)

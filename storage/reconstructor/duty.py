@@ -116,11 +116,18 @@ class ReconstructionDuty:
             if report.short:
                 log.warning("fragments are missing", **asdict(report))
             pause_s = interval_s if is_whole else min(2 * pause_s + RETRY_S_MIN, interval_s)
+            if self._is_awaited():
+                pause_s = max(RETRY_S_MIN, self._node.follower.shorten(pause_s))
             with trio.move_on_after(pause_s):
                 await trio.sleep(RETRY_S_MIN)
                 while self._reasons() in (reasons, NO_REASONS):
                     await rest(self._settings.keeper_interval_s)
                 pause_s = 0.0
+
+    def _is_awaited(self) -> bool:
+        """Tell whether a change of the rings cannot end without another sweep."""
+        file = self._node.follower.rings.file
+        return file.stage is Stage.EMPTYING and self.swept < file.epoch
 
     def _reasons(self) -> tuple[int, int, int]:
         """Return values that call for a new sweep as soon as one of them changes.
@@ -128,12 +135,11 @@ class ReconstructionDuty:
         These are the number of partitions that lack fragments, the nodes that could help while some
         do, and the epoch of rings that place fragments elsewhere.
         """
-        file = self._node.follower.rings.file
         known = self._node.peers.known.values()
         return (
             self.short,
             sum(one.peer.is_up for one in known) if self.short else 0,
-            file.epoch if file.stage is Stage.EMPTYING and self.swept < file.epoch else 0,
+            self._node.follower.rings.file.epoch if self._is_awaited() else 0,
         )
 
     def _note(self, name: str, report: ReconstructionReport) -> None:

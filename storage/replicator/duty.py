@@ -122,8 +122,15 @@ class ReplicationDuty:
             interval_s = self._settings.replication_interval_s
             if is_waiting or self._node.follower.rings.file.stage is not Stage.REST:
                 interval_s = min(FILL_INTERVAL_S, interval_s)
+            if not self._are_newcomers_complete():
+                interval_s = self._node.follower.shorten(interval_s)
             with trio.move_on_after(interval_s):
                 await changed.wait()
+
+    def _are_newcomers_complete(self) -> bool:
+        node = self._node
+        newcomers = node.placement.joining.intersection(node.devices)
+        return all(self.complete.get(number) == node.epochs.current for number in newcomers)
 
     async def _replicate(self, number: int, device: LocalDevice) -> bool:
         """Bring one device up to date; return whether it has its vote."""

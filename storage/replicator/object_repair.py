@@ -8,7 +8,10 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence, Set
+from contextlib import nullcontext
 from itertools import islice
+
+import trio
 
 from atoll.branch import Branch
 from atoll.log import get_logger
@@ -40,6 +43,9 @@ SPAN_RANGES_MAX = 64
 SPANS_AT_ONCE = 8
 """So that the next spans can be read while one is being stored."""
 FILES_AT_ONCE = 64
+LARGE_FILES_AT_ONCE = 2
+"""These keep network and disk busy. More would only queue up ahead of clients' requests."""
+LARGE_SIZE_BYTES = 1024 * 1024
 _PULLED = Branch("replicator: a record was brought to a device that lacked it")
 _ALONE = Branch("replicator: a write that only one peer holds was finished or taken back")
 log = get_logger()
@@ -70,6 +76,7 @@ class ObjectRepair:
         self._local = local
         self._duty = duty
         self._filling = Filling(local, duty)
+        self._large_files = trio.Semaphore(LARGE_FILES_AT_ONCE)
 
     async def bring(
         self,
@@ -242,9 +249,11 @@ class ObjectRepair:
     async def _copy_files(self, span: Span, copies: Sequence[Copy], decided: Set[bytes]) -> None:
         async def pull(copy: Copy) -> None:
             authority = _authority(copy, decided)
-            is_whole = await copy_record(
-                copy, span.policy, span.peer, self._local, self._duty, authority
-            )
+            is_large = copy.record.stored_size_bytes > LARGE_SIZE_BYTES
+            async with self._large_files if is_large else nullcontext():
+                is_whole = await copy_record(
+                    copy, span.policy, span.peer, self._local, self._duty, authority
+                )
             _count(span.report, is_whole=is_whole)
 
         await work_off(copies, pull, min(FILES_AT_ONCE, len(copies)))

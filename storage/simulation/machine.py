@@ -53,7 +53,7 @@ DUTIES = ("auditor", "updater", "expirer", "reaper", "reconstructor", "replicato
 RPC = RpcSettings(
     heartbeat_s=2.5, silence_s_max=6.0, tick_s=1.0, bulk_connections=1, bulk_idle_s_max=3.0
 )
-INTERVALS = Intervals(rings_s=1.0, devices_s=1.0, awaited_s=1.0, nodes_s=2.0)
+INTERVALS = Intervals(rings_s=1.0, devices_s=1.0, awaited_s=1.0, nodes_s=2.0, step_s=3600.0)
 """Longer intervals than usual, because a quiet cluster does hardly anything but these checks."""
 STOP_S_MAX = 15.0
 DISK_SIZE_BYTES = 1 << 30

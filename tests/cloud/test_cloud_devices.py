@@ -1,6 +1,7 @@
 """Devices that cannot be used: one of three is missed by nobody, the only one is not replaced."""
 
 import json
+import os
 import random
 import shutil
 from collections.abc import Iterator
@@ -142,3 +143,10 @@ def test_device_that_takes_no_files(cloud: RunningCloud) -> None:
         shutil.rmtree(cloud.storage.device(1) / "payload")
         assert client.put("/one/large", LARGE[::-1]).status == 503
         assert client.get("/one/large").body == LARGE
+
+
+def test_the_keeper_yields_to_clients(running: RunningCloud) -> None:
+    keeper, worker = (
+        os.getpriority(os.PRIO_PROCESS, running.pid(name)) for name in ("keeper", "worker-0")
+    )
+    assert keeper == min(worker + 10, 19)

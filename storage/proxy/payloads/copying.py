@@ -17,7 +17,7 @@ from storage.model.object import (
 from storage.replica.interface import Replica, StoredPayload, Upload
 from storage.writer.client import CommitUnknownError, DeviceUnavailableError
 
-PIECE_BLOCKS = 4
+PIECE_BLOCKS = 16
 REPORT_DEADLINE_S = 5.0
 
 
@@ -59,8 +59,8 @@ async def copy_payload(
     try:
         stored = await source.open_payload(record)
         upload = await target.create_payload(record.payload_id)
-        buffer = memoryview(bytearray(PIECE_BLOCKS * BLOCK_SIZE_BYTES))
         blocks = -(-record.stored_size_bytes // BLOCK_SIZE_BYTES)
+        buffer = memoryview(bytearray(min(blocks, PIECE_BLOCKS) * BLOCK_SIZE_BYTES))
         for block in range(0, blocks, PIECE_BLOCKS):
             count = await stored.read_blocks(buffer, block)
             await upload.write(buffer[:count])

@@ -55,6 +55,7 @@ async def serve(context: RoleContext, task_status: trio.TaskStatus[Answering]) -
         exports, is_ready = Exports(volumes), trio.Event()
         upkeep = Upkeep(volumes, repair_delay_s=settings.handoff_delay_s)
         context.status = partial(_status, context.metrics, node, volumes, exports, upkeep)
+        context.status_pause = node.follower.shorten
         host, port = node.identity.address.rpartition(":")[0], 0
         if host:
             memory = node.folder.volumes / "port"

@@ -1,6 +1,7 @@
 """Automatic repair and the removal of dead nodes, with the real keepers of a simulated cluster."""
 
 from contextlib import asynccontextmanager, suppress
+from dataclasses import replace
 
 import pytest
 import trio
@@ -11,10 +12,13 @@ from storage.fleet.removal import forget_node, plan_removal
 from storage.ledger.ledger import Ledger
 from storage.model.errors import StoreError
 from storage.model.listing import Query
+from storage.node.node import Intervals
 from storage.node.roster import change_roster
 from storage.node.running import Running
 from storage.placement.rings_file import Stage
 from storage.proxy.engine import Attributes, BytesBody
+from storage.proxy.erasure.repair import RESENDS_MAX
+from storage.simulation import cluster as simulated
 from storage.simulation import machine
 from storage.simulation.cluster import RECLAIM_AGE_S, Cluster, Shape, address_of
 from storage.simulation.faults import DATA, FaultInjector
@@ -112,6 +116,43 @@ def test_the_copies_and_fragments_of_a_dead_leader_are_rebuilt():
         assert not scene.rings.out
         await scene.until_out(0)
         await scene.check()
+
+    play(Shape(5, 1, 3, 1, coded=(2, 2)), story)
+
+
+def test_the_steps_after_filling_do_not_wait_for_the_usual_intervals(monkeypatch):
+    monkeypatch.setattr(machine, "INTERVALS", Intervals())
+
+    async def story(scene):
+        kill(scene, 1)
+        await scene.until(lambda: scene.rings.file.epoch > 1)
+        began_s = trio.current_time()
+        await scene.until_out(1)
+        assert trio.current_time() - began_s < 2.5
+        await scene.check()
+
+    play(Shape(4, 1, 3, 1), story)
+
+
+def test_a_drain_ends_soon_after_replaced_fragments_may_be_dropped(monkeypatch):
+    """Sweeps are repeated at doubling intervals, but not while a change waits for them."""
+    monkeypatch.setattr(machine, "INTERVALS", Intervals())
+    monkeypatch.setattr(machine, "DUTIES", (*machine.DUTIES, "updater"))  # empties the outbox
+    *others, settings = simulated.SETTINGS
+    settings = replace(settings, write_deadline_s=2.5, reconstruction_interval_s=3600)
+    monkeypatch.setattr(simulated, "SETTINGS", (*others, settings))
+
+    async def story(scene):
+        async def drain(_):
+            worker = scene.worker
+            running = Running(worker.process.world, DATA.root, worker.machine.config, worker.node)
+            await (await plan_removal(running, [1], print)).begin()
+
+        await scene.call(scene.fill)  # replaces all objects
+        droppable_s = trio.current_time() + RESENDS_MAX * settings.write_deadline_s
+        await scene.call(drain)
+        await scene.until(lambda: 1 not in scene.rings.devices)
+        assert 0 < trio.current_time() - droppable_s < 8
 
     play(Shape(5, 1, 3, 1, coded=(2, 2)), story)
 
