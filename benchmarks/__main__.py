@@ -31,6 +31,7 @@ SUITES = (
     "imports",
     "cluster",
     "overload",
+    "repair",
     "guests",
     "identity",
     "image",

@@ -12,7 +12,7 @@ import os
 import shutil
 import subprocess
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from functools import partial
@@ -146,12 +146,12 @@ def _refill(folder: Path, objects: int) -> list[Row]:
     with _running(cluster):
         _read_all(cluster.data)
         refill_s = _refill_s(cluster.data / "node-3", objects)
-    rsync_s = _rsync_s(folder, objects)
+    reference_s = rsync_s(folder, [OBJECT_BYTES] * objects)
     name = f"device with {objects:,} objects of {OBJECT_BYTES // KIB} KiB refilled"
-    ratio = refill_s / rsync_s
+    ratio = refill_s / reference_s
     ok = ratio <= REFILL_RATIO_MAX
     target = f"ratio <= {REFILL_RATIO_MAX:g}"
-    return [row(f"{name}, s against rsync", refill_s, rsync_s, ratio=ratio, target=target, ok=ok)]
+    return [row(f"{name}, s against rsync", refill_s, reference_s, target=target, ok=ok)]
 
 
 def _read_all(folder: Path) -> None:
@@ -204,14 +204,14 @@ def _wait(replacing: subprocess.Popen[bytes], deadline_s: float) -> None:
     time.sleep(0.01)
 
 
-def _rsync_s(folder: Path, objects: int) -> float:
-    """Return how long rsync takes for as many files, until they are durable."""
+def rsync_s(folder: Path, sizes: Sequence[int]) -> float:
+    """Return how long rsync takes for files of these sizes, until they are durable."""
     files, copy = folder / "files", folder / "copy"
-    for number in range(objects):
+    for number, size_bytes in enumerate(sizes):
         path = files / f"{number % 256:02x}" / f"{number:06d}"
         if number < 256:
             path.parent.mkdir(parents=True)
-        path.write_bytes(number.to_bytes(8) * (OBJECT_BYTES // 8))
+        path.write_bytes(number.to_bytes(8) * (size_bytes // 8))
     subprocess.run(["sync", "--file-system", files], check=True)
     begin_s = time.monotonic()
     subprocess.run(["rsync", "--archive", f"{files}/", copy], check=True)
