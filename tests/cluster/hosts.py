@@ -5,8 +5,9 @@ run by a command of its own. One of the hosts may have a clock that is off.
 """
 
 import os
+import shutil
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -27,6 +28,8 @@ FLAGS = (
     *("--set", "supervisor.ready_deadline_s=300"),
     *("--set", "supervisor.silence_s_max=120"),
 )
+SCRAPED = ("--set", 'metrics.allowed_networks=["10.77.0.254"]')
+"""Lets the test itself scrape the hosts."""
 _CLOCK = """
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -72,6 +75,12 @@ class Host(RunningCloud):
         """Remove namespace and wire."""
         _run("ip", "netns", "delete", self._space, check=False)
 
+    def destroy(self) -> None:
+        """Lose the machine for good: it closes no connection, and its disks are gone."""
+        _run(*self.prefix, "ip", "link", "set", "eth0", "down")
+        self.end()
+        shutil.rmtree(self.folder.root)
+
     @contextmanager
     def cut_off(self, *hooks: str) -> Iterator[None]:
         """Drop what comes from other hosts ("input"), or goes to them ("output"), or both."""
@@ -79,7 +88,7 @@ class Host(RunningCloud):
         for hook in hooks:
             rules = f"{{ type filter hook {hook} priority 0; }}"
             _run(*self.prefix, "nft", "add", "chain", "inet", "cut", hook, rules)
-            others = f"{address(1)}-{address(HOSTS)}"
+            others = f"{address(1)}-{address(253)}"
             rule = f"oifname != lo ip {side[hook]} {others} drop"
             rule = rule.replace("oifname", "iifname") if hook == "input" else rule
             _run(*self.prefix, "nft", "add", "rule", "inet", "cut", hook, rule)
@@ -102,15 +111,17 @@ def address(number: int) -> str:
 
 
 @contextmanager
-def hosts(data: Path) -> Iterator[list[Host]]:
+def hosts(
+    data: Path, count: int = HOSTS, policies: Sequence[str] = POLICIES
+) -> Iterator[list[Host]]:
     """Make the hosts of a cluster; they are started by whoever asks for them."""
     world, bridge = real_world(), f"atoll{os.getpid() % 10**6}"
     data.mkdir()
-    nodes = [NodeAddresses("", f"{address(number + 1)}:{RPC_PORT}") for number in range(HOSTS)]
+    nodes = [NodeAddresses("", f"{address(number + 1)}:{RPC_PORT}") for number in range(count)]
     write_nodes(world.disk, DataFolder(data).nodes, nodes)
-    config = Config({"server": {"nodes": HOSTS, "listen": "127.0.0.1:0"}})
-    prepare(config.replace("the test", {"placement.policies": POLICIES}), data, world)
-    made = [Host(DataFolder(data).node(number).root, number + 1) for number in range(HOSTS)]
+    config = Config({"server": {"nodes": count, "listen": "127.0.0.1:0"}})
+    prepare(config.replace("the test", {"placement.policies": list(policies)}), data, world)
+    made = [Host(DataFolder(data).node(number).root, number + 1) for number in range(count)]
     try:
         _run("ip", "link", "add", bridge, "type", "bridge")
         _run("ip", "address", "add", f"{address(254)}/24", "dev", bridge)
@@ -125,10 +136,10 @@ def hosts(data: Path) -> Iterator[list[Host]]:
         _run("ip", "link", "delete", bridge, check=False)
 
 
-def start(made: list[Host]) -> None:
+def start(made: list[Host], *flags: str) -> None:
     """Start hosts side by side."""
     for host in made:
-        host.launch(*FLAGS)
+        host.launch(*FLAGS, *flags)
     for host in made:
         assert host.comes_up(), host.errors[-4000:]
 

@@ -1,0 +1,135 @@
+"""The condition of each shipped alert is caused, and a real Prometheus fires the alert."""
+
+import os
+import re
+import signal
+import subprocess
+from contextlib import suppress
+from pathlib import Path
+from urllib.error import HTTPError
+
+import pytest
+
+from tests.atoll.test_monitoring_files import RULES, TARGETS
+from tests.cloud.prometheus import needs_prometheus, watching
+from tests.cloud.swift_client import SwiftClient
+from tests.cloud.test_cloud_monitoring import fail_device
+from tests.cloud.test_cloud_payload_damage import flip_at
+from tests.cloud.volume_commands import qemu_io, volume
+from tests.cluster.hosts import SCRAPED, hosts, start
+from tests.volume.volume_cloud import FLAGS, VolumeCloud
+
+THREE_COPIES = ("--workers", "1", "--devices", "3", "--replicas", "3")
+OF_THIS_MACHINE = {"AtollDeviceNearlyFull"}
+"""The disk that the tests run on may be nearly full."""
+
+
+def test_each_alert_is_caused_here():
+    calls = re.findall(r"wait_until_firing\(([^)]*)", Path(__file__).read_text())
+    assert set(re.findall(r"Atoll\w+", " ".join(calls))) == RULES.keys()
+
+
+def set_size(folder, size):
+    subprocess.run(["mount", "-o", f"remount,size={size}", folder], check=True)
+
+
+@needs_prometheus
+@pytest.mark.long
+@pytest.mark.sandbox
+def test_alerts_of_one_node(cloud, tmp_path):
+    small = cloud.storage.device(2)
+    small.mkdir(parents=True)
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=2g", "tmpfs", small], check=True)
+    cloud.start(*THREE_COPIES, "--set", "storage.volume_rehearsal_interval_s=2")
+    volume(cloud, "create", "disk", "--size", "8M")
+    qemu_io(uri := volume(cloud, "attach", "disk")["uri"], "write -P 3 0 1M")
+    volume(cloud, "backup", "disk", "monday")
+
+    with SwiftClient(cloud) as client, watching([cloud], tmp_path / "prometheus") as prometheus:
+        for target in TARGETS:  # the dashboard's queries are valid
+            query = target["expr"].replace("$instance", ".+")
+            prometheus.query(query.replace("$__rate_interval", "1m"))
+        assert prometheus.firing() <= OF_THIS_MACHINE
+
+        client.put("/c")
+        before = set(cloud.storage.devices.glob("*/payload/*/*"))
+        assert client.put("/c/o", os.urandom(2**20)).status == 201
+        copies = sorted(set(cloud.storage.devices.glob("*/payload/*/*")) - before)
+        flip_at(0)(copies[0])
+        cloud.atoll("fsck")
+        (chunk,) = client.listing("/volume-backups", prefix="chunks/")
+        assert client.delete(f"/volume-backups/{chunk['name']}").status == 204
+        cloud.atoll("keeper", "pause", "auditor")
+        prometheus.wait_until_firing(
+            "AtollDeviceCorruption", "AtollBackupFailed", "AtollKeeperPaused"
+        )
+
+        cloud.atoll("keeper", "resume")
+        disk = os.statvfs(small)
+        set_size(small, (disk.f_blocks - disk.f_bfree) * disk.f_bsize + 2**20)
+        prometheus.wait_until_firing("AtollDeviceNearlyFull", "AtollDeviceFull")
+        set_size(small, "2g")
+        for _ in range(3):
+            cloud.kill("nbd")
+            cloud.wait_until_running()
+        prometheus.wait_until_firing("AtollProcessCrashing")
+        prometheus.wait_until_clear("AtollKeeperPaused", "AtollDeviceFull")
+
+        qemu_io(uri, "write -P 4 1M 4k")
+        fail_device(cloud, 1)
+        prometheus.wait_until_firing("AtollCopiesMissing", "AtollVolumeCopiesMissing")
+        prometheus.wait_until_firing("AtollDeviceDown", "AtollProcessDown", "AtollRepairHeld")
+        assert prometheus.firing().isdisjoint(("AtollLastCopy", "AtollStoreErrors"))
+        fail_device(cloud, 2)
+        prometheus.wait_until_firing(
+            "AtollLastCopy", "AtollStoreErrors", provoke=lambda: client.get("/c/o")
+        )
+        fail_device(cloud, 0)
+        prometheus.wait_until_firing("AtollDataLost")
+        cloud.stop()
+        prometheus.wait_until_firing("AtollScrapeFailing")
+
+
+@needs_prometheus
+@pytest.mark.long
+@pytest.mark.sandbox
+def test_alerts_of_a_cluster(tmp_path):
+    with hosts(tmp_path / "data", 3, ["3"]) as nodes:
+        first, _, last = nodes
+        last.set_clock(3600)
+        start(nodes, *SCRAPED)
+        with watching(nodes, tmp_path / "prometheus") as prometheus:
+            prometheus.wait_until_firing("AtollClockOff")
+            assert prometheus.firing() <= {"AtollClockOff", *OF_THIS_MACHINE}
+            first.atoll("keeper", "pause", "replicator")
+            first.atoll("device", "add", "--timeout", "5")
+            prometheus.wait_until_firing("AtollRingChangeStuck")
+            with last.cut_off("input", "output"):
+                prometheus.wait_until_firing("AtollNodeSilent")
+            prometheus.wait_until_clear("AtollNodeSilent")
+
+
+@needs_prometheus
+@pytest.mark.long
+@pytest.mark.sandbox
+def test_alerts_of_services(tmp_path, request):
+    """The volume agent hangs, and the services lose the store."""
+    cloud = VolumeCloud(tmp_path / "data")
+    request.addfinalizer(cloud.end)
+    services = ("--services", "identity,image,volume", "--set", "database.copy_interval_s=1")
+    cloud.start(*FLAGS, *THREE_COPIES, *services)
+    cloud.log_in()
+    project = cloud.do("POST", "projects", {"project": {"name": "doomed"}}, "identity")
+
+    def upload():
+        with suppress(HTTPError):
+            cloud.image(b"content")
+
+    with watching([cloud], tmp_path / "prometheus") as prometheus:
+        assert prometheus.firing() <= OF_THIS_MACHINE
+        os.kill(cloud.pid("volume"), signal.SIGSTOP)
+        fail_device(cloud, 1)
+        fail_device(cloud, 2)
+        prometheus.wait_until_firing("AtollServiceErrors", provoke=upload)
+        cloud.do("DELETE", f"projects/{project['id']}", kind="identity")
+        prometheus.wait_until_firing("AtollAgentDown", "AtollDutyFailing", "AtollSagaStuck")
