@@ -79,7 +79,7 @@ def test_a_file_changes_what_it_names(tmp_path: Path) -> None:
     [
         ("[sever]\nx = 1", "sever: unknown section; did you mean 'server'?"),
         ("[server]\nlistn = 1", "server.listn: unknown setting; did you mean 'listen'?"),
-        ("[server]\nqqqqqq = 1", "server.qqqqqq: unknown setting; there are listen, workers, "),
+        ("[server]\nqqqqqq = 1", "server.qqqqqq: unknown setting; there are listen, name, "),
         ("server = 3", "server: must be a table of settings"),
         ('[server]\nworkers = "two"', "server.workers: must be an integer, not 'two'"),
         ("[server]\nworkers = true", "server.workers: must be an integer, not True"),
