@@ -139,7 +139,9 @@ def test_a_drain_ends_soon_after_replaced_fragments_may_be_dropped(monkeypatch):
     monkeypatch.setattr(machine, "INTERVALS", Intervals())
     monkeypatch.setattr(machine, "DUTIES", (*machine.DUTIES, "updater"))  # empties the outbox
     *others, settings = simulated.SETTINGS
-    settings = replace(settings, write_deadline_s=2.5, reconstruction_interval_s=3600)
+    settings = replace(
+        settings, write_deadline_s=3.5, request_deadline_s=3600, reconstruction_interval_s=3600
+    )
     monkeypatch.setattr(simulated, "SETTINGS", (*others, settings))
 
     async def story(scene):
