@@ -148,11 +148,15 @@ class HttpClient:
         reading = _Reading(has_body=has_body, size_max=self._size_max)
         with trio.fail_after(self._timeout_s) as patience:
             stream = self._stream or await self._connect()
-            async with trio.open_nursery() as nursery:
-                sent = trio.Event()
-                nursery.start_soon(self._send, stream, head, body, patience, sent)
+            sent = trio.Event()
+            if body == b"":  # no task is needed, and GETs come in large numbers
+                await self._send(stream, head, body, patience, sent)
                 await self._receive(stream, reading, patience, on_piece)
-                nursery.cancel_scope.cancel()  # a server may answer before it has the whole request
+            else:
+                async with trio.open_nursery() as nursery:
+                    nursery.start_soon(self._send, stream, head, body, patience, sent)
+                    await self._receive(stream, reading, patience, on_piece)
+                    nursery.cancel_scope.cancel()  # a server may answer before the body ends
         self._used_s = trio.current_time()
         if not (reading.keeps_connection and sent.is_set()):
             await self.aclose()

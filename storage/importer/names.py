@@ -49,11 +49,15 @@ Step = Callable[[], Awaitable[str]]
 class NameImporter:
     """Imports the names of one bucket.
 
+    Args:
+        had_deletions: whether the log of deletions had entries for the bucket at the start.
+
     Attributes:
         is_down: whether the source has answered nothing during all attempts at some version.
     """
 
-    def __init__(self, bucket: SourceBucket, copier: Copier) -> None:
+    def __init__(self, bucket: SourceBucket, copier: Copier, *, had_deletions: bool) -> None:
+        self._had_deletions = had_deletions
         self._bucket = bucket
         self._copier = copier
         self._store = copier.store
@@ -163,7 +167,8 @@ class NameImporter:
         if self._copier.spend is not None:
             await self._copier.spend(0, 1)
         stored = await self._store.trace_object(container, name, version)
-        if await self._deletions.has(container, name, version):
+        # This only saves a download: a copy checks the log again before it is stored.
+        if (stored or self._had_deletions) and await self._deletions.has(container, name, version):
             return "kept"
         if stored is not None and stored.is_visible and stored.container_id == container.id:
             if not is_untouched(stored):

@@ -19,6 +19,7 @@ from atoll.log import get_logger
 from atoll.together import together
 from storage.importer.catalog import Catalog, Failure, Import, ImportState, Tally
 from storage.importer.copier import Copier
+from storage.importer.deletions import DeletionLog
 from storage.importer.history import History, SourceBucket, both_sides
 from storage.importer.links import import_link
 from storage.importer.names import DELAYS_S, NameImporter
@@ -154,7 +155,8 @@ class _Run:
 
     async def _copy_names(self, bucket: SourceBucket) -> None:
         """Copy several names at once. The progress passes a name when all before it are done."""
-        importer = NameImporter(bucket, self._copier)
+        had_deletions = await DeletionLog(self._store).has_any(bucket.container, "")
+        importer = NameImporter(bucket, self._copier, had_deletions=had_deletions)
         pending: deque[_Task] = deque()
         window = trio.Semaphore(AHEAD_MAX)
         send, receive = trio.open_memory_channel[_Task](CONNECTIONS_MAX * 16)

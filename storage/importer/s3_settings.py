@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable
-from typing import Final
+from typing import Any, Final
 
 from atoll.aws.s3_client import RemoteS3Error, S3Client
 from atoll.aws.xml import Element, XmlError, content_of, document, parse
@@ -12,6 +13,7 @@ from storage.model.policies import Policies
 from storage.s3.access.decision import OWNERSHIP, PUBLIC_BLOCK, Ownership, PublicBlock
 from storage.s3.access.gate import POLICY
 from storage.s3.attributes.retention import BUCKET_DEFAULT, parse_configuration
+from storage.s3.attributes.tags import to_xml
 from storage.s3.errors import S3Error
 from storage.s3.lifecycle.document import parse_lifecycle
 from storage.s3.lifecycle.expiration import LIFECYCLE
@@ -21,7 +23,7 @@ from storage.s3.policy import Kind, PolicyError, decode_json, parse_new_policy
 from storage.s3.subresources.cors import CORS
 from storage.s3.subresources.encryption import ENCRYPTION
 from storage.s3.subresources.public_access import BLOCK_ELEMENTS
-from storage.s3.subresources.tagging import TAGGING
+from storage.s3.subresources.tagging import TAGGING, parse_tagging
 from storage.s3.subresources.website import SITE
 
 _ABSENT: Final = (404, 405, 501)
@@ -83,7 +85,8 @@ class _Translation:
             "publicAccessBlock": self._public_block,
             "ownershipControls": self._ownership,
             "acl": self._acl,
-            **dict.fromkeys((CORS.name, TAGGING.name, SITE.name), self._document),
+            **dict.fromkeys((CORS.name, SITE.name), self._document),
+            TAGGING.name: self._tagging,
             **dict.fromkeys(_NOT_CARRIED, self._not_carried),
         }
 
@@ -106,7 +109,7 @@ class _Translation:
     def _policy(self, _name: str, data: bytes) -> None:
         text = decode_json(data)
         parse_new_policy(text, Kind.BUCKET, self._bucket)
-        self._values[DOCUMENT + POLICY] = text
+        self._values[DOCUMENT + POLICY] = json.dumps(_in_order(json.loads(text)))
 
     def _lifecycle(self, _name: str, data: bytes) -> None:
         rules = []
@@ -138,8 +141,11 @@ class _Translation:
             self._values[DOCUMENT + name] = data.decode()
 
     def _document(self, name: str, data: bytes) -> None:
-        next(kind for kind in (CORS, TAGGING, SITE) if kind.name == name).parse(data)
+        (CORS if name == CORS.name else SITE).parse(data)
         self._values[DOCUMENT + name] = data.decode()
+
+    def _tagging(self, name: str, data: bytes) -> None:
+        self._values[DOCUMENT + name] = document("Tagging", to_xml(parse_tagging(data))).decode()
 
     def _public_block(self, _name: str, data: bytes) -> None:
         root = parse(data, "PublicAccessBlockConfiguration")
@@ -159,6 +165,16 @@ class _Translation:
         root, subject = _NOT_CARRIED[name]
         if any(child.children for child in parse(data, root)):
             self.omit(f"its {subject}; configure the targets here, and set it again")
+
+
+def _in_order(value: Any) -> Any:
+    """Sort the keys and the lists of strings in a policy; MinIO shuffles them for each answer."""
+    if isinstance(value, dict):
+        return {key: _in_order(value[key]) for key in sorted(value)}
+    if isinstance(value, list):
+        is_set = all(isinstance(item, str) for item in value)
+        return sorted(value) if is_set else list(map(_in_order, value))
+    return value
 
 
 def _lifecycle_of(rules: list[Element]) -> bytes:

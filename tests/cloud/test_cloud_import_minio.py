@@ -241,7 +241,7 @@ def check_configuration(old: Any, new: Any) -> None:
     ):
         assert getattr(new, call)(Bucket=bucket)[field] == getattr(old, call)(Bucket=bucket)[field]
     here, there = (side.get_bucket_policy(Bucket="locked")["Policy"] for side in (new, old))
-    assert sorted(here.split('"')) == sorted(there.split('"'))  # MinIO shuffles the actions
+    assert sorted(here.split('"')[1::2]) == sorted(there.split('"')[1::2]), "the same strings"
     version = new.head_object(Bucket="locked", Key="held")["VersionId"]
     assert code_of(new.delete_object, Bucket="locked", Key="held", VersionId=version) != "allowed"
 

@@ -140,6 +140,18 @@ async def test_configuration_is_merged_and_the_plan_names_the_rest(
     assert (await both.operations.plan(await both.job()))[0].new_bytes == 0
 
 
+async def test_the_order_of_actions_in_a_policy_is_no_difference(both: Migration) -> None:
+    async def set_policy(*actions: str) -> None:
+        statement = {"Effect": "Allow", "Principal": "*", "Action": actions, "Resource": "*"}
+        await both.old.call("PutBucketPolicy", Policy=json.dumps({"Statement": [statement]}))
+
+    await both.create()
+    await set_policy("s3:GetObject", "s3:ListBucket")
+    await both.run()
+    await set_policy("s3:ListBucket", "s3:GetObject")
+    assert await both.differences() == []
+
+
 async def test_a_lifecycle_rule_loses_only_the_transitions_that_are_impossible(
     both: Migration,
 ) -> None:
