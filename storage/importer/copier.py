@@ -40,6 +40,7 @@ from storage.model.imports import SOURCE_VERSION
 from storage.model.link import STATIC_LARGE
 from storage.model.object import PARTS, ObjectRecord, State
 from storage.model.reserved import parts_of
+from storage.model.row import STORAGE_CLASS
 from storage.model.timestamp import Timestamp, at_milliseconds
 from storage.proxy.engine import Attributes, Body, BytesBody, Shown, Versioning
 from storage.proxy.manifest import SEGMENTS_MAX, Manifest, Segment
@@ -277,9 +278,11 @@ class _Copy:
         self, upload_id: str, number: int, content: Content, description: Description
     ) -> Segment:
         name = part_name(self._remote.name, upload_id, number, b"\0")
+        storage_class = description.attributes.system.get(STORAGE_CLASS)  # selects its policy
+        attributes = Attributes("", {}, {STORAGE_CLASS: storage_class} if storage_class else {})
         async with self._writing() as (container, _):
             sealing = await self._sealing(container, description)
-            upload = sealing.take(Attributes("", {}, {}), self._body(content), content.size_bytes)
+            upload = sealing.take(attributes, self._body(content), content.size_bytes)
             part = await Parts(self._store).put(container, name, *upload)
         return Segment(number, part.container, name, part.write_id, part.size_bytes, part.etag)
 

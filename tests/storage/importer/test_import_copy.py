@@ -171,6 +171,48 @@ async def test_a_lifecycle_rule_loses_only_the_transitions_that_are_impossible(
     assert (await both.new.call("GetBucketLifecycleConfiguration"))["Rules"] == [rule]
 
 
+COLD = ("hot=1", "cold=1,class=GLACIER")
+
+
+async def test_objects_and_parts_are_stored_in_the_policy_of_their_class(
+    autojump_clock: MockClock,
+) -> None:
+    async with migration(policies=COLD) as both:
+        await both.create(versioned=True)
+        first = await both.old.put("whole", b"first", StorageClass="GLACIER")
+        await both.old.put("whole", b"second", StorageClass="GLACIER")
+        await both.old.upload("parts", PARTS, StorageClass="GLACIER")
+        await both.run()
+        assert await both.differences() == []
+        assert await both.new.get("whole", VersionId=foreign(first)) == b"first"
+        assert await both.new.get("parts") == b"".join(PARTS)
+        store = both.target.memory.store
+        bucket = await store.container("AUTH_test", BUCKET)
+        total, tiers = await store.containers.counters_with_tiers(bucket)
+        assert total.size_bytes == tiers[1] == len(b"".join([b"first", b"second", *PARTS]))
+
+
+@pytest.mark.parametrize(("storage_class", "is_kept"), [("GLACIER", True), ("GLACIER_IR", False)])
+async def test_a_transition_is_imported_only_if_its_class_is_mapped(storage_class, is_kept) -> None:
+    rule = f"""<LifecycleConfiguration><Rule><ID>r</ID><Status>Enabled</Status><Filter/>
+        <Expiration><Days>99</Days></Expiration>
+        <Transition><Days>1</Days><StorageClass>{storage_class}</StorageClass></Transition>
+        </Rule></LifecycleConfiguration>"""
+
+    def add_rule(method: str, target: str, answer: Answer) -> None:
+        if "lifecycle" in target:
+            answer.status, answer.body = 200, rule.encode()
+            answer.headers["content-length"] = str(len(answer.body))
+
+    async with migration(policies=COLD) as both:
+        await both.create()
+        both.tamper = add_rule
+        omissions = await both.start()
+        assert ["No storage policy stores" in one for one in omissions] == [True] * (not is_kept)
+        [stored] = (await both.new.call("GetBucketLifecycleConfiguration"))["Rules"]
+        assert (stored["Expiration"], "Transitions" in stored) == ({"Days": 99}, is_kept)
+
+
 def flip(answer: Answer) -> None:
     answer.body = bytes([answer.body[0] ^ 1]) + answer.body[1:]
 
