@@ -61,7 +61,8 @@ def fsck(data: Path, as_json: bool, no_payloads: bool, read_only: bool) -> None:
     """Count all copies and fragments on the devices themselves, and verify the payloads.
 
     Works whether the cloud runs or not. A running cloud is told of damaged payloads, and repairs
-    them. Exits like `atoll durability`, with which it must agree.
+    them. Exits like `atoll durability`, with which it must agree. It also exits with 3
+    if an object's data is missing from the policy of its storage class.
     """
     import trio
 
@@ -70,6 +71,7 @@ def fsck(data: Path, as_json: bool, no_payloads: bool, read_only: bool) -> None:
     from storage.ledger.ledger import count_unreadable
     from storage.ledger.opened import open_below, reach_others
     from storage.ledger.remote_devices import Elsewhere
+    from storage.model.path import PathHasher
     from storage.node.running import keep_quiet
 
     world = real_world()
@@ -82,6 +84,7 @@ def fsck(data: Path, as_json: bool, no_payloads: bool, read_only: bool) -> None:
         async with reach_others(world, opened) as others:
             counter = Fsck(
                 opened.placement,
+                PathHasher(bytes.fromhex(opened.cluster.hash_salt)),
                 opened.devices,
                 reads_payloads=not no_payloads,
                 others={number: Elsewhere(replica) for number, replica in others.items()},
@@ -100,7 +103,13 @@ def fsck(data: Path, as_json: bool, no_payloads: bool, read_only: bool) -> None:
         with progress("Checking") as bar:
             findings = trio.run(count, opened, bar)
         damaged = sum(map(len, findings.damages.values()))
-        facts = {"payload_bytes": findings.payload_bytes, "damaged": damaged}
+        facts = {
+            "payload_bytes": findings.payload_bytes,
+            "damaged": damaged,
+            "dangling": findings.dangling,
+        }
+        for path in findings.dangling_names:
+            click.echo(f"atoll: {path!r} is lost: its storage class has no data for it", err=True)
         findings.stock.silent |= opened.reasons.keys()
         count_unreadable(findings.stock, opened.placement)
         _show(findings.stock, opened, None, facts, as_json=as_json)
@@ -177,7 +186,9 @@ def _show(
             click.echo(
                 f"{facts['payload_bytes']:,} bytes read, {facts['damaged']} payloads damaged"
             )
-    if stock.lost or stock.unreadable or 0 in stock.open.short.values():
+        if facts.get("dangling"):
+            click.echo(f"objects lost from the policy of their storage class: {facts['dangling']}")
+    if stock.lost or facts.get("dangling") or stock.unreadable or 0 in stock.open.short.values():
         sys.exit(EXIT_LOST)
     if stock.short or stock.open.short or stock.open.unknown:
         sys.exit(EXIT_SHORT)

@@ -4,14 +4,17 @@ It shares only two things with the ledger (`storage.ledger.ledger`): the rule th
 replaces which, and the form of the report. It uses neither sums nor dates of verification, and must
 come to the same numbers. It works range by range, so it needs little memory. It only reads, so a
 cloud may be running on the same devices.
+
+It also finds what no ledger can: a record whose tier object is on no device at all.
 """
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple, TypeVar, TypeVarTuple
 
 from blake3 import blake3
 
@@ -29,25 +32,32 @@ from storage.model.index import Index, IndexFailedError, Snapshot
 from storage.model.mutation import MarkDamaged, MarkFragmentDamaged, Mutation
 from storage.model.object import (
     LOCATION_FIELD,
+    NULL_VERSION,
     POLICY_SIZE_BYTES,
     PREFIX_SIZE_BYTES,
     TABLE,
     ObjectRecord,
     Where,
+    object_prefix,
     outranks,
 )
+from storage.model.path import PathHasher
 from storage.model.row import Row, scan_rows
 from storage.model.seal import DamagedError, is_sealed, pack, unpack
 from storage.model.sums import ring_key
+from storage.model.tiers import tier_object_of
 from storage.model.version_rows import versions_id
 from storage.model.versions import decode_entry
 from storage.placement.voters import Placement
+from storage.replica import reads
 from storage.replica.interface import ReplicaFailedError
 
 LOOKS_MAX = 4
 PIECE_BLOCKS = 16
+NAMES_MAX = 100
 _RANGE_BITS = 12
 T = TypeVar("T")
+Arguments = TypeVarTuple("Arguments")
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,11 +83,15 @@ class Findings:
         stock: the counted copies of everything.
         payload_bytes: bytes that were read and verified.
         damages: for each device, its damaged payloads, as mutations for its disk process.
+        dangling: how many versions are lost because their tier object does not exist.
+        dangling_names: the paths of the first `NAMES_MAX` of them.
     """
 
     stock: Stock = field(default_factory=Stock)
     payload_bytes: int = 0
     damages: dict[int, list[Mutation]] = field(default_factory=lambda: defaultdict(list))
+    dangling: int = 0
+    dangling_names: list[str] = field(default_factory=list)
 
 
 class _Tally(NamedTuple):
@@ -86,10 +100,12 @@ class _Tally(NamedTuple):
     Attributes:
         missing: how many copies or fragments it lacks.
         distance: for an object, how many failures away from loss it is.
+        dangling: its path, if its tier object does not exist.
     """
 
     missing: int
     distance: int | None = None
+    dangling: str = ""
 
 
 class Fsck:
@@ -97,6 +113,7 @@ class Fsck:
 
     Args:
         placement: the rings.
+        hasher: the cluster's, to find tier objects.
         devices: the devices that can be read here.
         reads_payloads: whether to read payloads, or only to check that they exist.
         others: devices of other nodes, by number; they are asked for their entries.
@@ -108,6 +125,7 @@ class Fsck:
     def __init__(
         self,
         placement: Placement,
+        hasher: PathHasher,
         devices: Sequence[OpenDevice],
         *,
         reads_payloads: bool = True,
@@ -116,6 +134,7 @@ class Fsck:
         on_progress: Callable[[str, float], None] = lambda _ring, _done: None,
     ) -> None:
         self._placement = placement
+        self._hasher = hasher
         self._devices = {one.number: one for one in devices}
         self._reads_payloads = reads_payloads
         self._others = dict(others or {})
@@ -152,14 +171,18 @@ class Fsck:
                     tallies = self._count_objects(int.from_bytes(prefix), number)
                 else:
                     tallies = self._count_collections(table, number)
-                if not any(one.missing for one in tallies):
+                if not any(one.missing or one.dangling for one in tallies):
                     break
             for device, damage in self._damages:
                 self._findings.damages[device].append(damage)
-            for missing, distance in tallies:
+            for missing, distance, dangling in tallies:
                 ring.take(number >> (_RANGE_BITS - size.power), missing)
                 if distance is not None:
                     self._findings.stock.distances[distance] += 1
+                if dangling:
+                    self._findings.dangling += 1
+                    if self._findings.dangling <= NAMES_MAX:
+                        self._findings.dangling_names.append(dangling)
             number = self._next_range(table, prefix, number + 1)
         self._findings.stock.rings.append(ring)
 
@@ -199,6 +222,21 @@ class Fsck:
                 self._findings.stock.silent.add(number)
                 del self._others[number]
         return answers
+
+    def _look_up(
+        self, voters: Sequence[int], read: reads.Read[T, *Arguments], *arguments: *Arguments
+    ) -> Iterator[T]:
+        """Yield what each device has of one entry. Voters come first, as they usually suffice."""
+        for number in dict.fromkeys((*voters, *self._devices, *self._others)):
+            with suppress(DamagedError, IndexFailedError, ReplicaFailedError):  # counts as empty
+                if number in self._devices:
+                    with self._devices[number].index.snapshot() as snapshot:
+                        answer = read.function(snapshot, *arguments)
+                elif number in self._others:
+                    answer = self._others[number].read(read, *arguments)
+                else:
+                    continue
+                yield answer
 
     # Objects
 
@@ -240,12 +278,30 @@ class Fsck:
         missing = max(0, wanted - copies)
         if not newest.is_data:
             return _Tally(missing)
+        if self._is_dangling(newest):
+            return _Tally(missing, copies, f"{newest.account}/{newest.container}/{newest.name}")
         coded = self._placement.erasure(policy)
         if coded is None or newest.location.where != Where.FRAGMENTS:
             return _Tally(missing, copies)
         count = len(fragments[prefix + newest.payload_id])
         distance = max(0, min(copies, count - coded.data_count + 1))
         return _Tally(max(missing, coded.width - count), distance)
+
+    def _is_dangling(self, record: ObjectRecord) -> bool:
+        """Tell whether a record points to a tier object that no device has."""
+        target = tier_object_of(record)
+        if target is None or target.policy not in self._placement.policies:
+            return False
+        name_hash = self._hasher(record.account, target.container, target.name)
+        voters = self._placement.object(target.policy, name_hash)
+        prefix = object_prefix(target.policy, name_hash)
+        copies = self._look_up(voters, reads.VERSION, prefix, NULL_VERSION)
+        if any(one is not None and one.is_data for one in copies):
+            return False
+        # Clients cannot see a record that outlived its container, so its tier object is swept.
+        key = self._hasher(record.account, record.container)
+        owners = self._look_up(self._placement.container(key), reads.CONTAINER, key)
+        return any(one and one.alive and one.id == record.container_id for one in owners)
 
     def _is_payload_whole(self, device: int, prefix: bytes, record: ObjectRecord) -> bool:
         """Verify the payload of a record; if it is damaged, add it to the findings."""

@@ -7,7 +7,7 @@ them, run the count on each node.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import Any
+from typing import Any, TypeVar, TypeVarTuple
 
 import trio
 
@@ -24,6 +24,8 @@ from storage.replica import reads
 from storage.replica.interface import Replica
 from storage.replicator.row_repair import read_rows
 
+T = TypeVar("T")
+Arguments = TypeVarTuple("Arguments")
 Rows = list[tuple[bytes, Row]]
 
 
@@ -41,6 +43,11 @@ class Elsewhere:
 
     def _ask(self, ask: Callable[..., Awaitable[Any]], *arguments: object) -> Any:
         return trio.from_thread.run(ask, *arguments)
+
+    def read(self, read: reads.Read[T, *Arguments], *arguments: *Arguments) -> T:
+        """Return the result of one read."""
+        answer: T = self._ask(self._replica.read, read, *arguments)
+        return answer
 
     def ranges(self, ring: bytes) -> set[int]:
         """Return the ranges of a ring in which the device has something."""

@@ -22,6 +22,7 @@ from storage.ledger.ledger import Ledger
 from storage.model.due import DueKind, read_due
 from storage.model.errors import OutcomeUnknownError, UnavailableError
 from storage.model.listing import Query
+from storage.model.path import PathHasher
 from storage.model.row import Counters, Row
 from storage.model.timestamp import Timestamp
 from storage.model.version_rows import VersionQuery
@@ -30,6 +31,7 @@ from storage.replicator.duty import WITHDRAWAL_S
 from storage.simulation.checker import SPARE, VERSIONED, Checker, ViolationError
 from storage.simulation.cluster import (
     HOUR_S,
+    IDENTITY,
     RECLAIM_AGE_S,
     REQUEST_DEADLINE_S,
     WRITE_DEADLINE_S,
@@ -340,7 +342,8 @@ class Quiet:
             for number, index in machine.indexes.items()
             if number != away
         ]
-        return Fsck(self._cluster.placement, devices, reads_payloads=reads_payloads).run()
+        hasher = PathHasher(bytes.fromhex(IDENTITY.hash_salt))
+        return Fsck(self._cluster.placement, hasher, devices, reads_payloads=reads_payloads).run()
 
     async def _anyone(self, work: Callable[[Store], Awaitable[T]]) -> T:
         """Run a function on the first worker that can do it; fail if none can soon."""

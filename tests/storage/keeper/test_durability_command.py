@@ -12,6 +12,7 @@ from atoll.world import real_world
 from storage.data_folder import StorageFolder
 from storage.device.folder import DeviceFolder
 from storage.durability_cli import durability, fsck
+from storage.ledger.fsck import Findings, Fsck
 from storage.processes.bootstrap import prepare
 
 
@@ -49,3 +50,12 @@ def test_a_partition_without_a_readable_device_is_not_healthy(
     report = json.loads(result.stdout)
     assert (result.exit_code, report["silent"]) == (exit_code, [0])
     assert bool(report["unreadable"]) == bool(report["short"]) == bool(exit_code)
+
+
+def test_fsck_fails_if_a_tier_object_is_missing(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr("storage.node.running.keep_quiet", lambda _: None)
+    make_store(tmp_path, 1, 1)
+    monkeypatch.setattr(Fsck, "run", lambda _: Findings(dangling=1, dangling_names=["a/b/c"]))
+    result = CliRunner().invoke(fsck, ["--data", str(tmp_path), "--json"])
+    assert (result.exit_code, json.loads(result.stdout)["dangling"]) == (3, 1)
+    assert "'a/b/c' is lost" in result.stderr

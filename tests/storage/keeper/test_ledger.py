@@ -8,6 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
+import trio
 
 from storage.auditor.auditor import Auditor
 from storage.device.folder import DeviceFolder
@@ -15,13 +16,16 @@ from storage.duties.duty import free_duty
 from storage.ledger.copy_count import Stock
 from storage.ledger.fsck import Findings, Fsck, OpenDevice
 from storage.ledger.ledger import Ledger
+from storage.ledger.remote_devices import Elsewhere
 from storage.model.container import ContainerRecord
 from storage.model.errors import StoreError
 from storage.model.fragments import file_name
 from storage.model.listing import Query
 from storage.model.mutation import DropFragments, MarkDamaged, MarkFragmentDamaged, WithdrawObject
 from storage.model.object import POLICY_SIZE_BYTES, Where
+from storage.model.row import STORAGE_CLASS
 from storage.model.sums import RANGES
+from storage.model.tiers import tier_object_of
 from storage.model.timestamp import Timestamp
 from storage.proxy.engine import Attributes, Versioning
 from storage.replica import reads
@@ -61,7 +65,7 @@ def fsck(env: MemoryStore) -> Findings:
         for one in env.devices.values()
         if one.replica.failed is None
     ]
-    return Fsck(env.placement, devices).run()
+    return Fsck(env.placement, env.hasher, devices).run()
 
 
 async def agreed(env: MemoryStore, ledger: Ledger | None = None) -> Stock:
@@ -252,3 +256,25 @@ async def test_ledger_and_disks_agree(autojump_clock: object, seed: int, policy:
                 with suppress(StoreError):
                     await act(env, container, rng)
             await agreed(env, ledger)
+
+
+async def test_fsck_finds_a_record_whose_tier_object_is_missing() -> None:
+    policies = ("hot=3", "cold=ec:2+1,class=GLACIER")
+    async with memory_store(devices=4, replicas=3, policies=policies) as env:
+        container, archived = await made(env), Attributes("", {}, {STORAGE_CLASS: "GLACIER"})
+        for name in ("kept", "lost"):
+            record = await env.store.put_object(container, name, archived, BytesBody(LARGE))
+        await trio.testing.wait_all_tasks_blocked()
+        others = {number: Elsewhere(one.replica) for number, one in env.devices.items()}
+        remote = Fsck(env.placement, env.hasher, [], others=others)
+        assert fsck(env).dangling == (await trio.to_thread.run_sync(remote.run)).dangling == 0
+
+        target = tier_object_of(record)
+        tier = await env.store.container("AUTH_a", target.container)
+        await env.store.delete_object(tier, target.name)
+        await trio.testing.wait_all_tasks_blocked()
+        for findings in (fsck(env), await trio.to_thread.run_sync(remote.run)):
+            assert (findings.dangling, findings.dangling_names) == (1, ["AUTH_a/c/lost"])
+
+        await env.store.delete_object(container, "lost")
+        assert fsck(env).dangling == 0
