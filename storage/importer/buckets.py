@@ -19,6 +19,7 @@ from storage.importer.source import DOCUMENT, Settings
 from storage.model.container import ContainerRecord
 from storage.model.errors import ContainerMissingError
 from storage.model.imports import IMPORTED
+from storage.model.version_rows import VersionQuery
 from storage.proxy.engine import Engine
 from storage.s3.configuration import Configurations
 from storage.s3.errors import S3Error
@@ -69,8 +70,12 @@ async def find_obstacle(engine: Engine, job: Import, name: str) -> str:
     link = None if container is None else import_link(container)
     if link is not None and link.name != job.name:
         return f"it belongs to import {link.name}"
-    if container is not None and link is None and IMPORTED in container.metadata:
+    if container is None or link is not None:
+        return ""
+    if IMPORTED in container.metadata:
         return "its import was finished, and another one could undo the deletions made since"
+    if await engine.list_versions(container, VersionQuery(limit=1)):
+        return "it is not empty here, and the source's rules could publish or expire its objects"
     return ""
 
 

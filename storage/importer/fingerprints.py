@@ -14,13 +14,14 @@ from storage.model.imports import is_imported
 from storage.model.lock import HOLD, MODE, UNTIL
 from storage.model.object import ObjectRecord
 from storage.proxy.engine import Attributes
+from storage.s3.access.acl import ACL
 from storage.s3.attributes.new import REDIRECT
 from storage.s3.attributes.tags import TAGS
 from storage.swift.metadata import OBJECT_SYSTEM_HEADERS
 
 FINGERPRINT: Final = "x-atoll-source-fingerprint"
 """In system metadata of an imported version: the hash."""
-MUTABLE: Final = (*OBJECT_SYSTEM_HEADERS, REDIRECT, TAGS, MODE, UNTIL, HOLD)
+MUTABLE: Final = (*OBJECT_SYSTEM_HEADERS, REDIRECT, ACL, TAGS, MODE, UNTIL, HOLD)
 """The system metadata that clients of either side can change."""
 
 

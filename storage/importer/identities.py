@@ -7,7 +7,7 @@ is new, and restores nothing that was changed or deleted here.
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final, TypeVar
@@ -16,6 +16,7 @@ from atoll.errors import OperatorError
 from atoll.sealer import Sealer
 from atoll.world import wall_s
 from storage.auth.keys import Keys
+from storage.importer.catalog import Import
 from storage.importer.minio_export import IamExport
 from storage.model.errors import PreconditionFailedError
 from storage.proxy.engine import Engine
@@ -31,8 +32,17 @@ _NAME_LENGTH_MAX: Final = 64
 E = TypeVar("E", User, Group, ManagedPolicy)
 
 
+def _imported_id(job: Import, prefix: str, name: str) -> str:
+    """Return an entity's id here. Two sources may use one name for different users or policies."""
+    return fixed_id(prefix, f"imported {job.account} {job.source.url} {name}")
+
+
+def _valid_name(name: str) -> str:
+    return _INVALID.sub("-", name)[:_NAME_LENGTH_MAX]
+
+
 async def without_conflicts(
-    engine: Engine, keys: Keys, account: str, export: IamExport
+    engine: Engine, keys: Keys, job: Import, export: IamExport
 ) -> IamExport:
     """Return an export without the access keys that cannot be used here, and say why.
 
@@ -40,18 +50,31 @@ async def without_conflicts(
         keys: the cluster's keys that are not in IAM.
     """
     directories, usable, omissions = DirectoryStore(engine), {}, list(export.omissions)
+    directory = (await directories.get(job.account)).directory
+    owners = {key.id: "" for _, key in directory.held_keys()}
+    owners |= {key.id: user.id for user in directory.users.values() for key in user.keys}
     for name, key in export.keys.items():
+        user_id = _imported_id(job, USER_ID, key.user)
         if not KEY_ID_FORM.fullmatch(name):
             omissions.append(f"access key {name!r}: its id is not valid here")
-        elif await keys.find(name) or await directories.holder(name) not in (None, account):
+        elif (
+            owners.get(name, user_id) != user_id
+            or await keys.find(name)
+            or await directories.holder(name) not in (None, job.account)
+        ):
             omissions.append(f"access key {name}: another user here has this id")
         else:
             usable[name] = key
+    ids = {name: user.id for name, user in directory.users.items()}
+    for name in export.users:
+        user_id = _imported_id(job, USER_ID, name)
+        if name != _valid_name(name) or ids.setdefault(name.lower(), user_id) != user_id:
+            omissions.append(f"the name of user {name!r}: it is taken or invalid, so gets a suffix")
     return replace(export, keys=usable, omissions=omissions)
 
 
 async def import_identities(
-    engine: Engine, sealer: Sealer, account: str, export: IamExport, known: Collection[str]
+    engine: Engine, sealer: Sealer, job: Import, export: IamExport
 ) -> set[str]:
     """Import what is not known yet, and return all that is known then; idempotent.
 
@@ -61,29 +84,30 @@ async def import_identities(
     directories, now_s = DirectoryStore(engine), int(wall_s(engine.world.clock))
 
     def change(directory: Directory) -> _Merge:
-        merge = _Merge(directory, display_name(account), set(known), now_s)
+        merge = _Merge(directory, job, now_s)
         merge.add(export, sealer)
         return merge
 
     try:
-        merge = await directories.change(account, change)
+        merge = await directories.change(job.account, change)
     except IamError as error:
         raise OperatorError(f"the IAM export cannot be imported: {error}") from error
     for name in merge.new_keys:
         key = export.keys[name]
         with suppress(PreconditionFailedError):  # an interrupted import has added it
-            await directories.add_key(name, account, KeyLimits(key.policy, key.expires_s))
+            await directories.add_key(name, job.account, KeyLimits(key.policy, key.expires_s))
     return merge.known
 
 
 class _Merge:
     """Changes a directory. An imported entity is recognized by its id, whatever its name here."""
 
-    def __init__(self, directory: Directory, account: str, known: set[str], now_s: int) -> None:
+    def __init__(self, directory: Directory, job: Import, now_s: int) -> None:
         self._directory = directory
-        self._account = account
+        self._job = job
+        self._account = display_name(job.account)
         self._now_s = now_s
-        self.known = known
+        self.known = set(job.identities)
         self.new_keys: list[str] = []
 
     def add(self, export: IamExport, sealer: Sealer) -> None:
@@ -122,14 +146,15 @@ class _Merge:
 
     def _entity(self, entities: dict[str, E], prefix: str, blank: E) -> E | None:
         """Return an imported entity, which is created if new; None if it was deleted here."""
-        entity_id = fixed_id(prefix, f"imported {self._account} {blank.name}")
-        name = _INVALID.sub("-", blank.name)[:_NAME_LENGTH_MAX]
+        entity_id = _imported_id(self._job, prefix, blank.name)
+        name = _valid_name(blank.name)
         stored = entities.get(name.lower())
         if stored is None or stored.id != entity_id:
             stored = next((one for one in entities.values() if one.id == entity_id), None)
         if not self._is_new(entity_id) or stored is not None:
             return stored
-        if not name or name.lower() in entities:
+        # An altered name could be that of another user, whose ${aws:username} it must not get.
+        if not name or name != blank.name or name.lower() in entities:
             name = f"{name[: _NAME_LENGTH_MAX - 9]}-{entity_id[-8:]}"
         created = entities[name.lower()] = blank._replace(name=name, id=entity_id)
         return created

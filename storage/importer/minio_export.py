@@ -182,7 +182,10 @@ def _statement(statement: dict[str, Any]) -> dict[str, Any] | None:
         actions = ["s3:*" if action == "*" else action for action in _list(result[name])]
         actions += [_IMPLIED[action] for action in actions if action in _IMPLIED]
         result[name] = sorted({action for action in actions if action.startswith("s3:")})
-        if not result[name]:
+        if not result[name] and name == "NotAction":  # it excepts nothing of S3
+            del result[name]
+            result["Action"] = ["s3:*"]
+        elif not result[name]:
             return None
     for name in {"Resource", "NotResource"} & result.keys():
         resources = [f"{_S3}*" if resource == "*" else resource for resource in _list(result[name])]

@@ -121,7 +121,7 @@ class Operations:
                 archive = await retrying(DELAYS_S, source.iam_export)
             requester = job.source.user, self.catalog.unseal(self.cluster_secret, job)
         export = read_export(archive, requester)
-        return await without_conflicts(self.store, self.keys, job.account, export)
+        return await without_conflicts(self.store, self.keys, job, export)
 
     async def _settings(self, job: Import, source: Source) -> dict[str, Settings]:
         """Read the configuration of the selected buckets; skip those deleted here."""
@@ -192,12 +192,12 @@ class Operations:
                 stored or job,
                 source=job.source,
                 sealed_secret=job.sealed_secret,
-                selection=job.selection,
+                selection=_widened((stored or job).selection, job.selection),
             ),
         )
         if export is not None:
             sealer = key_sealer(self.cluster_secret, self.store.world.random)
-            known = await import_identities(self.store, sealer, job.account, export, job.identities)
+            known = await import_identities(self.store, sealer, job, export)
             await self._update(job, lambda stored: replace(stored, identities=tuple(sorted(known))))
         if not is_running:
             await prepare_account(self.store, job.account, account)
@@ -265,12 +265,11 @@ class Operations:
     async def finish(self, job: Import, *, force: bool) -> None:
         """Forget an import, with its secret and the record of deletions. On cancel: repeat it."""
         containers = await self._containers(job)
-        links = [import_link(container) for container in containers]
-        is_partial = any(link is not None and link.falls_through for link in links)
+        is_partial = any(container.name not in job.buckets for container in containers)
         if not force and (job.state is not ImportState.COMPLETE or is_partial):
             raise OperatorError(
-                f"import {job.name} has not copied everything, and cannot be repeated once it is "
-                "finished; run it again, or use --force"
+                f"the latest run of import {job.name} has not copied everything, and a finished "
+                "import cannot be repeated; run it again without --bucket, or use --force"
             )
         await self.cancel(job)
         for container in containers:
@@ -281,16 +280,30 @@ class Operations:
             await DeletionLog(self.store).clear(container_id)
         await self.catalog.delete(job.name)
 
+    async def other_buckets(self, job: Import) -> list[str]:
+        """Return the names of the account's buckets that do not belong to an import."""
+        return [one.name for one in await self._of_account(job) if not _belongs(one, job)]
+
     async def _containers(self, job: Import) -> list[ContainerRecord]:
         """Return the buckets of an import, including those of an interrupted preparation."""
+        return [one for one in await self._of_account(job) if _belongs(one, job)]
+
+    async def _of_account(self, job: Import) -> list[ContainerRecord]:
         containers: list[ContainerRecord] = []
         query = Query()
         with suppress(AccountMissingError):
             while page := await self.store.list_containers(job.account, query):
-                for entry in page:
-                    container = await self.store.container(job.account, entry.name)
-                    link = None if container is None else import_link(container)
-                    if container is not None and link is not None and link.name == job.name:
-                        containers.append(container)
+                records = [await self.store.container(job.account, one.name) for one in page]
+                containers += [record for record in records if record is not None]
                 query = Query(marker=page[-1].name)
         return containers
+
+
+def _belongs(container: ContainerRecord, job: Import) -> bool:
+    link = import_link(container)
+    return link is not None and link.name == job.name
+
+
+def _widened(stored: tuple[str, ...], selected: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the selection to store: a run of some buckets must not drop the others."""
+    return tuple(sorted({*stored, *selected})) if stored and selected else ()

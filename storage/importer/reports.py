@@ -27,6 +27,11 @@ _COUNTS: Final = {
     "deleted": "deleted",
     "failed": "not copied",
 }
+_UNEXAMINED: Final = {
+    "s3": ("object ACLs", "additional checksums", "open multipart uploads", "MinIO's quotas"),
+    "swift": ("storage policies", "users"),
+}
+"""What is never carried over, and what a plan does not look for; by the kind of source."""
 
 
 def printable(text: str) -> str:
@@ -73,7 +78,20 @@ async def show(operations: Operations, job: Import, *, as_json: bool) -> bool:
     return job.state in (ImportState.COMPLETE, ImportState.RUNNING)
 
 
-def show_plan(plans: Sequence[BucketPlan], export: IamExport | None, *, as_json: bool) -> None:
+def warn_of_exposure(job: Import, others: Sequence[str]) -> None:
+    """Warn that rights from the source apply to the whole account, if it has other buckets."""
+    if others:
+        click.echo(
+            f"warning: {job.account} has {len(others):,} other buckets, such as {others[0]!r}. "
+            "Imported keys, policies and account ACLs also apply to them; --account selects "
+            "another account",
+            err=True,
+        )
+
+
+def show_plan(
+    job: Import, plans: Sequence[BucketPlan], export: IamExport | None, *, as_json: bool
+) -> None:
     """Show what a run would copy, and what cannot be carried over."""
     kinds = ("users", "groups", "policies", "keys")
     iam = None if export is None else {kind: sorted(getattr(export, kind)) for kind in kinds}
@@ -81,8 +99,10 @@ def show_plan(plans: Sequence[BucketPlan], export: IamExport | None, *, as_json:
     omissions += [] if export is None else export.omissions
     size_bytes = sum(plan.size_bytes for plan in plans)
     new_bytes = sum(plan.new_bytes for plan in plans)
+    unexamined = _UNEXAMINED[job.source.kind]
     if as_json:
         totals = {"size_bytes": size_bytes, "new_bytes": new_bytes, "omissions": omissions}
+        totals["unexamined"] = unexamined
         click.echo(json.dumps({"buckets": list(map(asdict, plans)), "iam": iam, **totals}))
         return
     for plan in plans:
@@ -94,6 +114,7 @@ def show_plan(plans: Sequence[BucketPlan], export: IamExport | None, *, as_json:
         click.echo(printable(f"{kind}: {', '.join(names) or 'none'}"))
     for omission in omissions:
         click.echo(f"cannot be carried over: {printable(omission)}")
+    click.echo(f"not carried over, if the source has any: {', '.join(unexamined)}")
     click.echo(f"{new_bytes:,} of {size_bytes:,} bytes would be copied")
 
 

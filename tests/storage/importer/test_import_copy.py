@@ -1,6 +1,7 @@
 """What an import keeps, how it catches up, and what it does with a faulty source."""
 
 import json
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any
 
@@ -370,6 +371,45 @@ async def test_a_finished_import_leaves_no_secret_and_cannot_be_repeated(
     assert await both.new.get("a", VersionId=version) == b"data"
     with pytest.raises(OperatorError, match="its import was finished"):
         await both.start()
+
+
+async def test_the_configuration_of_a_source_never_applies_to_earlier_objects(
+    both: Migration, autojump_clock: MockClock
+) -> None:
+    await both.create()
+    await both.new.call("CreateBucket")
+    await both.new.put("private")
+    with pytest.raises(OperatorError, match="not empty"):
+        await both.start()
+    await both.new.call("DeleteObject", "private")
+    assert (await both.run()).state is ImportState.COMPLETE
+
+
+async def test_an_acl_that_was_set_here_is_a_change_made_here(
+    both: Migration, autojump_clock: MockClock
+) -> None:
+    await both.create(ObjectOwnership="ObjectWriter")
+    await both.old.put("a")
+    await both.run()
+    await both.new.call("PutObjectAcl", "a", ACL="public-read")
+    await both.old.call("DeleteObject", "a")
+    await both.run(deletes=True)
+    assert (await both.target.anonymous.request("GET", f"/{BUCKET}/a")).body == b"data"
+
+
+async def test_a_run_of_one_bucket_does_not_hide_the_others(
+    both: Migration, autojump_clock: MockClock
+) -> None:
+    await both.create()
+    await both.old.put("a")
+    await both.old.client.call("CreateBucket", Bucket="empty")
+    await both.start()
+    await both.operations.cancel(await both.job())
+    await both.operations.start(replace(await both.job(), selection=("empty",)), None, owner="o")
+    job = await both.copy()
+    with pytest.raises(OperatorError, match="has not copied everything"):
+        await both.operations.finish(job, force=False)
+    assert await both.differences() == [("a", "it is missing here")]
 
 
 def test_format_1_of_an_import() -> None:

@@ -1,6 +1,7 @@
 """MinIO's IAM export: who may do what afterwards."""
 
 import json
+from dataclasses import replace
 from io import BytesIO
 from pathlib import Path
 from typing import Any
@@ -13,9 +14,11 @@ from trio.testing import MockClock
 
 from atoll.errors import OperatorError
 from storage.importer.cli import import_group
+from storage.importer.identities import import_identities
 from storage.importer.minio_export import read_export
+from storage.s3.iam.principals import key_sealer
 from storage.s3.iam.store import DirectoryStore
-from tests.storage.importer.migration import BUCKET, Migration
+from tests.storage.importer.migration import ADDRESS, BUCKET, SOURCE_SECRET, Migration
 from tests.storage.s3.s3_harness import Client
 
 
@@ -111,6 +114,41 @@ async def test_a_repeat_adds_what_is_new_and_restores_nothing(
         both, archive(user_mappings={"bob": {"policy": "read"}, "Alice": {"policy": "read"}})
     )
     assert [await rights(both, key) for key in ("bob", "alice", "Alice")] == ["", "", "r"]
+
+
+async def test_a_second_source_does_not_merge_with_the_identities_of_the_first(
+    both: Migration, autojump_clock: MockClock
+) -> None:
+    await both.create()
+    await both.old.put("a")
+    await start(both, archive())
+    data = archive(
+        policies={"write": policy("s3:ListBucket"), "put": policy("s3:PutObject")},
+        user_mappings={"bob": {"policy": "put"}},
+        svcaccts={"other": service_account("alice")},
+    )
+    address = replace(ADDRESS, url="http://second")
+    job = await both.operations.define("second", address, SOURCE_SECRET, "AUTH_test")
+    export = await both.operations.iam_export(job, data)
+    sealer = key_sealer(both.operations.cluster_secret, both.target.memory.world.random)
+    await import_identities(both.target.memory.store, sealer, job, export)
+    assert [await rights(both, key) for key in ("bob", "other")] == ["r", "l"]
+    assert "access key bob: another user here has this id" in export.omissions
+    assert any(text.startswith("the name of user 'bob'") for text in export.omissions)
+
+
+def test_a_denial_of_all_but_administration_stays_a_denial() -> None:
+    statement = {"Effect": "Deny", "NotAction": ["admin:*"], "Resource": ["arn:aws:s3:::a"]}
+    export = read_export(archive(policies={"p": {"Statement": [statement]}}))
+    [kept] = json.loads(export.policies["p"])["Statement"]
+    assert kept == {"Effect": "Deny", "Action": ["s3:*"], "Resource": ["arn:aws:s3:::a"]}
+
+
+async def test_other_buckets_that_imported_keys_could_reach_are_named(both: Migration) -> None:
+    await both.create()
+    await both.new.client.call("CreateBucket", Bucket="private")
+    await both.start()
+    assert await both.operations.other_buckets(await both.job()) == ["private"]
 
 
 def test_only_the_key_that_fetched_an_export_can_be_its_root() -> None:
