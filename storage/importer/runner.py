@@ -150,6 +150,7 @@ class _Run:
             self._failures.append(Failure(name, "", "", f"{rest} were not copied: {error}"))
             progress.tally.failed += 1
         if progress.tally.failed == progress.failed_before:
+            self._if_current(await self._catalog.find(self._job.name))  # a later run needs the link
             with self._copier.request():
                 await stop_falling_through(self._store, bucket.container)
 
@@ -228,14 +229,18 @@ class _Run:
             except StoreError as error:  # ending the run would restart its large copies
                 log.warning("the progress was not stored", name=self._job.name, reason=str(error))
 
+    def _if_current(self, stored: Import | None) -> Import:
+        """Return the stored import, unless this run has been superseded."""
+        if stored is None or (stored.run, stored.state) != (self._job.run, ImportState.RUNNING):
+            raise _SupersededError
+        return stored
+
     async def _save(self, state: ImportState) -> None:
         """Store the failures so far, and then the progress that has passed them."""
         progress = deepcopy(self._progress)
 
         def change(stored: Import | None) -> Import:
-            if stored is None or (stored.run, stored.state) != (self._job.run, ImportState.RUNNING):
-                raise _SupersededError
-            return replace(stored, state=state, progress=progress)
+            return replace(self._if_current(stored), state=state, progress=progress)
 
         with self._copier.request():
             for _ in range(len(self._failures)):

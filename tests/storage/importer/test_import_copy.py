@@ -412,6 +412,22 @@ async def test_a_run_of_one_bucket_does_not_hide_the_others(
     assert await both.differences() == [("a", "it is missing here")]
 
 
+async def test_a_superseded_run_does_not_end_the_fall_through_of_the_next(
+    both: Migration, autojump_clock: MockClock
+) -> None:
+    await both.create()
+    await both.old.put("a")
+    await both.start()
+
+    async def restart(size_bytes: int, operations: int) -> None:
+        if size_bytes:
+            await both.old.put("late")
+            await both.start(deletes=True)
+
+    assert (await both.copy(restart)).state is ImportState.RUNNING
+    assert await both.new.get("late") == b"data"
+
+
 def test_format_1_of_an_import() -> None:
     stored = (
         b'{"format_version": 1, "name": "n", "source": {"kind": "s3", "url": "http://h", '
