@@ -51,6 +51,15 @@ def is_up(instances: Iterable[RoleInstance], lives: Mapping[str, InstanceState])
     return all(life.tried for life in lives.values()) and running >= needed
 
 
+def missing_roles(
+    instances: Iterable[RoleInstance], lives: Mapping[str, InstanceState]
+) -> list[str]:
+    """Return the needed roles of which no instance runs."""
+    needed = [one for one in instances if one.is_missed]
+    running = {one.role for one in needed if lives[one.name].phase is Phase.RUNNING}
+    return sorted({one.role for one in needed} - running)
+
+
 def serves_in_part(instances: Iterable[RoleInstance], lives: Mapping[str, InstanceState]) -> bool:
     """Return whether the needed roles that must not be late serve, and there are such roles."""
     prompt = [one for one in instances if one.is_missed and not one.may_be_late]

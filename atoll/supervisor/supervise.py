@@ -260,12 +260,13 @@ class Supervisor:
         return ", ".join(name for name in lives if lives[name].phase is not Phase.RUNNING)
 
     def _screen(self) -> dict[str, object]:
-        """Return the start screen and the settings, with a note while the cloud serves in part."""
-        notes = list(self._bootstrap.problems)
-        if not order.is_up(self._instances, self._lives):
-            notes.append(f"Not ready yet: {self._late()}. See atoll status.")
-        settings = json.loads(self._config.dump())
-        return {"screen": self._bootstrap.screen, "notes": notes, "settings": settings}
+        """Return the start screen, the settings, and the needed roles that do not run."""
+        return {
+            "screen": self._bootstrap.screen,
+            "notes": list(self._bootstrap.problems),
+            "settings": json.loads(self._config.dump()),
+            "missing": order.missing_roles(self._instances, self._lives),
+        }
 
     def _start_failure(self) -> Exception | None:
         """Return why the cloud cannot serve, or None."""

@@ -31,11 +31,13 @@ class Screen:
         lines: addresses and examples; a plain text is printed as it is.
         notes: limits and problems.
         config: the cloud's settings; None if it runs a version that does not report them.
+        missing: the needed roles that are not ready; the others serve meanwhile.
     """
 
     lines: Sequence[ScreenLine | str]
     notes: Sequence[str]
     config: Config | None
+    missing: Sequence[str] = ()
 
 
 async def fetch_screen(world: World, folder: DataFolder, registry: str) -> Screen:
@@ -50,7 +52,7 @@ async def fetch_screen(world: World, folder: DataFolder, registry: str) -> Scree
         config = Config(answer["settings"], where="the running cloud", sections=sections)
     except KeyError:
         config = None
-    return Screen(parse_lines(answer), answer.get("notes", ()), config)
+    return Screen(parse_lines(answer), answer.get("notes", ()), config, answer.get("missing", ()))
 
 
 def parse_lines(answer: Answer) -> list[ScreenLine | str]:

@@ -78,9 +78,10 @@ def _confirm(request: StartRequest, world: World, pid: int, *, detached: bool) -
 
 
 def _present_detached(request: StartRequest, world: World, notes: Sequence[str]) -> int:
-    if ask_running(request.folder, partial(_present, request, world, notes, is_detached=True)):
+    present = partial(_present, request, world, notes, is_detached=True)
+    if not (problem := ask_running(request.folder, present)):
         return 0
-    logging.fatal("the cloud is running, but not all of its addresses answer; see atoll logs")
+    logging.fatal(problem)
     return EXIT_NOT_UP
 
 
@@ -150,8 +151,8 @@ async def _present_foreground(
         task_status.started()
         await _follow(request, world, bar, is_up.wait)
     try:
-        if not await _present(request, world, notes, is_detached=False):
-            log.error("not all addresses of the cloud answer")
+        if problem := await _present(request, world, notes, is_detached=False):
+            log.error("the cloud serves only in part", reason=problem)
     except _FAILURES as error:
         log.error("cannot show the start screen", reason=explain(error) or str(error))
 
@@ -173,8 +174,8 @@ async def _follow(
 
 async def _present(
     request: StartRequest, world: World, notes: Sequence[str], *, is_detached: bool
-) -> bool:
-    """Save the flags if requested, and print the screen; return whether all addresses answer.
+) -> str:
+    """Save the flags if requested, and print the screen; return what does not serve, if anything.
 
     Raises:
         ConnectionError: the cloud has stopped.
@@ -198,4 +199,9 @@ async def _present(
     link = screens.link_for(world, folder, screen) if sys.stdout.isatty() else ""
     shell = Shell.of(folder.root, is_this_shell=is_detached)
     click.echo("\n".join(screens.render(replace(screen, notes=notes), failures, shell, stop, link)))
-    return not failures
+    if screen.missing:
+        missing = ", ".join(screen.missing)
+        return f"not ready yet: {missing}; the rest of the cloud keeps running; see atoll status"
+    if failures:
+        return "the cloud is running, but not all of its addresses answer; see atoll logs"
+    return ""

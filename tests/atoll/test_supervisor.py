@@ -175,9 +175,10 @@ def test_role_that_is_never_ready_is_replaced(cloud: Cloud) -> None:
 
 
 def test_slow_service_does_not_stop_the_workers(cloud: Cloud) -> None:
-    done = cloud.up("--set", "toy.slow_service=true", "--set", "supervisor.ready_deadline_s=4")
-    assert done.returncode == 0, done.stderr
-    assert "Not ready yet: service" in done.stdout
+    first = cloud.up("--set", "toy.slow_service=true", "--set", "supervisor.ready_deadline_s=4")
+    for done in (first, cloud.up()):
+        assert done.returncode == 1
+        assert done.stderr.startswith("atoll: not ready yet: late; the rest of the cloud keeps")
     assert cloud.say("hello").startswith("worker-0")
 
 

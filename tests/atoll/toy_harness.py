@@ -84,7 +84,7 @@ class Cloud:
     def up(self, *flags: str) -> subprocess.CompletedProcess[str]:
         """Run `atoll up --detach`."""
         done = self.atoll(*self._up_arguments(flags), "--detach")
-        if done.returncode == 0:
+        if done.stdout:  # the start screen
             self.port = int(self._ask_status()["listen"].rpartition(":")[2])
         return done
 
