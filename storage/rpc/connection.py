@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import trio
 from typing_extensions import Buffer
@@ -21,6 +21,13 @@ from storage.rpc.message import CALL, CANCEL, ERROR, GOODBYE, PING, PONG, RESULT
 from storage.rpc.settings import RpcSettings
 from storage.rpc.wire import Wire, until_end
 
+EXTENSION_S_MAX: Final = 3.0
+"""How much later than its deadline a call may end if this process was late itself.
+
+An emptied device gets its vote once no write can count the answer of its predecessor any more. That
+needs a bound, below the margin `storage.replicator.duty.WITHDRAWAL_S`.
+"""
+
 
 class Reply(NamedTuple):
     """What a call returned.
@@ -37,12 +44,22 @@ class Reply(NamedTuple):
 class Call:
     """A call under way; see `Connection.start`."""
 
-    __slots__ = ("_connection", "deadline", "done", "error", "number", "reply", "size_bytes")
+    __slots__ = (
+        "_connection",
+        "deadline",
+        "done",
+        "error",
+        "late_s",
+        "number",
+        "reply",
+        "size_bytes",
+    )
 
     def __init__(self, connection: Connection, number: int, deadline: float) -> None:
         self._connection = connection
         self.number = number
         self.deadline = deadline
+        self.late_s = 0.0
         self.done = trio.Event()
         self.error: RpcError | None = None
         self.reply = Reply()
@@ -228,10 +245,10 @@ class Connection:
         settings = self._settings
         while self.is_open or not self.is_idle:
             if late_s := await self._wire.rest(settings.tick_s):
-                for call in self._calls.values():
-                    call.deadline += late_s  # its answer may be waiting in the socket
+                for call in self._calls.values():  # their answers may be waiting in the socket
+                    call.late_s = min(call.late_s + late_s, EXTENSION_S_MAX)
             now = trio.current_time()
-            for call in [call for call in self._calls.values() if call.deadline <= now]:
+            for call in [one for one in self._calls.values() if one.deadline + one.late_s <= now]:
                 self.give_up(call)
                 call.end(TimedOutError(f"{self._address} did not answer in time"))
             if now - min(self._wire.sent_at, self._wire.heard_at) >= settings.heartbeat_s:
