@@ -20,7 +20,7 @@ from ring import RingFileError, RingInputError
 from storage.model.errors import StoreError
 from storage.model.timestamp import ClockDriftError
 from storage.node.addresses import is_moving, with_new_address
-from storage.node.change import NodeFacts, next_step
+from storage.node.change import NodeFacts, next_step, step_back
 from storage.node.decisions import Decisions
 from storage.node.node import Node
 from storage.node.peers import RINGS
@@ -33,6 +33,8 @@ INTERVAL_S = 0.5
 DECISIONS_INTERVAL_S = 2.0
 PATIENCE_S = 60.0
 """How long a joining or leaving device may be silent until the change stops waiting for it."""
+URGENT_PATIENCE_S = 10.0
+"""The same while newcomers vote and several devices are silent: partitions may lack a majority."""
 PASSING = (StoreError, ClockDriftError, RpcError, DiskError, ConnectionError, trio.TooSlowError)
 log = get_logger()
 
@@ -125,10 +127,12 @@ class Mover:
         now_s = self._world.clock.monotonic_s()
         told = {number for facts in nodes.values() if facts is not None for number in facts.held}
         self._heard_s |= dict.fromkeys(told, now_s)
+        is_urgent = step_back(rings.file) is not None and len(rings.devices.keys() - told) > 1
+        patience_s = URGENT_PATIENCE_S if is_urgent else PATIENCE_S
         return (rings.out - told) | {
             number
             for number in rings.devices
-            if now_s - self._heard_s.setdefault(number, now_s) > PATIENCE_S
+            if now_s - self._heard_s.setdefault(number, now_s) > patience_s
         }
 
     async def _find_newer(self, epoch: int) -> RingsFile | None:

@@ -171,6 +171,16 @@ def test_a_second_death_does_not_block_the_repair():
     play(Shape(7, 1, 5, 1), story)
 
 
+def test_a_newcomer_that_dies_during_a_repair_soon_loses_its_vote():
+    async def story(scene):
+        kill(scene, 1)
+        await scene.until(lambda: scene.rings.file.stage is Stage.JOINING)
+        kill(scene, min(scene.rings.placement().joining - {0}))
+        await scene.until(lambda: scene.rings.file.stage is Stage.FILLING, seconds=30)
+
+    play(Shape(6, 1, 5, 1), story)
+
+
 def test_a_returning_device_is_taken_back_without_its_deleted_objects():
     async def delete(store):
         container = await store.container("a", "c0")
