@@ -29,11 +29,10 @@ DELAY_S_MAX: Final = 0.5
 BURST_S_MAX: Final = 2.0
 """How long a longer delay is tolerated before requests are shed."""
 TICK_S: Final = 0.05
-REFUSALS_PER_TICK: Final = 40
-"""A refusal costs a good part of a small request, so unpaced ones would displace all real work.
-
-That of a large body counts like its slots, because it also costs the connection.
-"""
+REFUSALS_PER_TICK: Final = 20
+"""A refusal costs a good part of a small request, so unpaced ones would displace all real work."""
+LARGE_BODY_REFUSALS: Final = 2
+"""How many refusals that of a large body counts as, because it also costs the connection."""
 STALLS_MAX: Final = 3
 """A fast client is found stalled now and then, for example just after `100 Continue`."""
 LEASE_TICKS: Final = 100
@@ -202,7 +201,7 @@ class Admission:
         budget = REFUSALS_PER_TICK
         while self._refused and budget > 0:
             ticket = self._refused.popleft()
-            budget -= ticket.slots
+            budget -= LARGE_BODY_REFUSALS if ticket.slots > 1 else 1
             _wake(ticket)
 
 

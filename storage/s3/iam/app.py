@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from hashlib import sha256
 from typing import Final
 
-from atoll.http.admission import SHED
+from atoll.http.admission import RETRY_AFTER, SHED
 from atoll.http.asgi import Receive, Scope, Send
 from atoll.log import get_logger, request_id
 from atoll.oidc import Providers
@@ -114,7 +114,8 @@ class IamApp:
         version = IAM_VERSION
         if SHED in scope:
             overload = IamError("ServiceUnavailable", "Please reduce your request rate.")
-            await self._respond(send, 503, error_document(overload, version, drawn), drawn)
+            document = error_document(overload, version, drawn)
+            await self._respond(send, 503, document, drawn, RETRY_AFTER)
             return
         try:
             parameters, body = await _read(scope, receive)
@@ -235,12 +236,15 @@ class IamApp:
         claim.check_signature(signed, key.secret, digest)
         return key, bool(claim.token)
 
-    async def _respond(self, send: Send, status: int, document: bytes, drawn: str) -> None:
+    async def _respond(
+        self, send: Send, status: int, document: bytes, drawn: str, *more: tuple[bytes, bytes]
+    ) -> None:
         headers = [
             (b"x-amzn-requestid", drawn.encode("ascii")),
             (b"content-type", b"text/xml"),
             (b"content-length", str(len(document)).encode("ascii")),
             (b"server", b"Atoll"),
+            *more,
         ]
         await send({"type": "http.response.start", "status": status, "headers": headers})
         await send({"type": "http.response.body", "body": document})

@@ -137,6 +137,7 @@ async def ask(
             (name.lower().encode(), value if isinstance(value, bytes) else str(value).encode())
             for name, value in headers.items()
         ],
+        **s3.connection,
     }
 
     async def receive() -> dict[str, Any]:

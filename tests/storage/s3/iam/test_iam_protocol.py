@@ -10,6 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from atoll.http.admission import SHED
 from storage.s3.iam.errors import STATUS, IamError
 from storage.s3.iam.limits import BODY_BYTES_MAX
 from storage.s3.iam.operations import OPERATIONS
@@ -28,6 +29,12 @@ def code(answer: Answer) -> str:
     assert b"<ErrorResponse xmlns=" in answer.body
     assert answer["x-amzn-requestid"].encode() in answer.body
     return answer.body[start : answer.body.index(b"</Code>")].decode()
+
+
+async def test_a_shed_request_is_told_to_retry(s3: S3) -> None:
+    s3.connection[SHED] = True
+    answer = await Iam(s3).post(LIST)
+    assert (answer.status, code(answer), answer["retry-after"]) == (503, "ServiceUnavailable", "1")
 
 
 def test_all_operations_are_aws_own() -> None:
