@@ -54,7 +54,7 @@ class PowerCut(FaultInjector):
     def step(self, process: Process, operation: str, path: Path) -> None:
         self._pass(process)
 
-    def commit(self, process: Process, step: str) -> None:
+    def commit(self, process: Process, device: int, step: str) -> None:
         process.check()
         self._pass(process)
 
