@@ -70,9 +70,10 @@ def trusting(ca_pem: str) -> ssl.SSLContext | None:
     Raises:
         ValueError: the text contains no certificate.
     """
+    text = ca_pem.encode("ascii", "replace").decode()  # bundles name authorities in comments
     try:
-        return ssl.create_default_context(cadata=ca_pem) if ca_pem else None
-    except (ssl.SSLError, TypeError) as error:
+        return ssl.create_default_context(cadata=text) if text else None
+    except ssl.SSLError as error:
         raise ValueError("the certificate authority is not a certificate in PEM format") from error
 
 

@@ -256,7 +256,7 @@ def _address(options: _Options, url: str) -> SourceAddress:
 
 def _secret(options: _Options) -> str:
     if options.secret_file is not None:
-        secret = _read_text(options.secret_file).strip("\n")
+        secret = _read_text(options.secret_file).strip()
     elif SECRET_VARIABLE in os.environ or not sys.stdin.isatty():
         secret = os.environ.get(SECRET_VARIABLE, "")
     else:

@@ -95,7 +95,11 @@ def _file(files: ZipFile, name: str) -> dict[str, Any]:
         data = file.read(FILE_BYTES_MAX + 1)
     if len(data) > FILE_BYTES_MAX:
         raise OperatorError(f"{path} in the IAM export is larger than {FILE_BYTES_MAX} bytes")
-    return dict(json.loads(data) or {})
+    try:
+        return dict(json.loads(data) or {})
+    except json.JSONDecodeError as error:
+        place = f"line {error.lineno}: {error.msg}"
+        raise OperatorError(f"{path} in the IAM export is not JSON: {place}") from error
 
 
 def _read(files: ZipFile, requester: tuple[str, str] | None) -> IamExport:
@@ -106,7 +110,9 @@ def _read(files: ZipFile, requester: tuple[str, str] | None) -> IamExport:
     mappings, accounts = _file(files, "user_mappings"), _file(files, "svcaccts")
     for name, user in _file(files, "users").items():
         export.users[name] = _attached(export, mappings.pop(name, None))
-        export.keys[name] = ExportedKey(name, _text(user["secretKey"]), user["status"] == "enabled")
+        export.keys[name] = ExportedKey(
+            name, _text(user["secretKey"]), _is_enabled(f"user {name!r}", user)
+        )
     if requester is not None and requester[0] not in {*export.users, *accounts}:
         export.policies[ROOT_POLICY] = _everything("Allow")
         export.users[requester[0]] = [ROOT_POLICY]
@@ -114,7 +120,7 @@ def _read(files: ZipFile, requester: tuple[str, str] | None) -> IamExport:
     group_mappings = _file(files, "group_mappings")
     for name, group in _file(files, "groups").items():
         attached = _attached(export, group_mappings.pop(name, None))
-        export.groups[name] = attached if group["status"] == "enabled" else []
+        export.groups[name] = attached if _is_enabled(f"group {name!r}", group) else []
         export.members[name] = [user for user in group["members"] or () if user in export.users]
     for name, account in accounts.items():
         _add_service_account(export, name, account)
@@ -123,6 +129,13 @@ def _read(files: ZipFile, requester: tuple[str, str] | None) -> IamExport:
         external += _file(files, "stsuser_mappings")
     export.omissions += [f"the policies of {name}, who signs in elsewhere" for name in external]
     return export
+
+
+def _is_enabled(subject: str, entry: dict[str, Any]) -> bool:
+    """Read a status. Guessing would lock a user out, or drop the denials of a group."""
+    if entry.get("status") not in ("enabled", "on", "disabled", "off"):
+        raise OperatorError(f'{subject} in the IAM export needs the status "enabled" or "disabled"')
+    return entry["status"] in ("enabled", "on")
 
 
 def _text(value: object) -> str:
@@ -152,7 +165,7 @@ def _add_service_account(export: IamExport, name: str, account: dict[str, Any]) 
     expires_s = max(int(datetime.fromisoformat(expiration).timestamp()), 0) if expiration else 0
     if expires_s and not policy:
         policy = _everything("Allow")  # a key with a policy cannot get a session that outlives it
-    is_active = parent.is_active and account["status"] in ("on", "enabled")
+    is_active = _is_enabled(f"access key {name!r}", account) and parent.is_active
     secret = _text(account["secretKey"])
     export.keys[name] = ExportedKey(parent.user, secret, is_active, policy, expires_s)
 
