@@ -15,7 +15,7 @@ from blake3 import blake3
 from atoll.errors import OperatorError
 from storage.importer.catalog import Import
 from storage.importer.links import ImportLink, import_link
-from storage.importer.source import DOCUMENT, Settings
+from storage.importer.source import DOCUMENT, Settings, SourceError
 from storage.model.container import ContainerRecord
 from storage.model.errors import ContainerMissingError
 from storage.model.imports import IMPORTED
@@ -23,7 +23,7 @@ from storage.model.version_rows import VersionQuery
 from storage.proxy.engine import Engine
 from storage.s3.configuration import Configurations
 from storage.s3.errors import S3Error
-from storage.s3.marks import VERSIONING
+from storage.s3.marks import OBJECT_LOCK, VERSIONING
 from storage.s3.names import BucketNames, is_addressable, is_marked
 
 BASELINE: Final = "x-s3-import-settings"
@@ -34,17 +34,32 @@ def _hash(value: str) -> str:
     return blake3(value.encode()).hexdigest(8) if value else ""
 
 
-def merge_settings(here: Mapping[str, str], there: Mapping[str, str]) -> dict[str, str]:
+def merge_settings(here: Mapping[str, str], there: Settings) -> dict[str, str]:
     """Return the changes that bring settings up to date, including that of `BASELINE`."""
     baseline: dict[str, str] = json.loads(here.get(BASELINE) or "{}")
     changes: dict[str, str] = {}
-    for name in sorted({*there, *baseline}):
-        local, remote = here.get(name, ""), there.get(name, "")
+    for name in sorted({*there.values, *baseline} - there.unreadable.keys()):
+        local, remote = here.get(name, ""), there.values.get(name, "")
         if local == remote or _hash(local) == baseline.get(name, ""):
             baseline[name] = _hash(remote)
             changes |= {} if local == remote else {name: remote}
     text = json.dumps({name: value for name, value in baseline.items() if value})
     return changes if text == here.get(BASELINE, "{}") else changes | {BASELINE: text}
+
+
+def mark_withdrawn(settings: Settings, container: ContainerRecord) -> None:
+    """Count as unreadable what was imported, and what the source now claims not to implement.
+
+    Raises:
+        SourceError: that is true of versioning or object lock, on which the copy depends.
+    """
+    baseline = json.loads(container.values.get(BASELINE) or "{}")
+    for name, reason in settings.unsupported.items():
+        if name in baseline:
+            if name in (VERSIONING, OBJECT_LOCK):
+                raise SourceError(reason)
+            settings.unreadable[name] = reason
+            settings.omissions.append(reason)
 
 
 async def settings_of(
@@ -100,7 +115,7 @@ async def prepare_bucket(
     """
     container = await engine.container(job.account, name)
     here = {} if container is None else await settings_of(engine, container, settings.values)
-    changes = merge_settings(here, settings.values)
+    changes = merge_settings(here, settings)
     baseline = changes.pop(BASELINE, "")
     values = {key: value for key, value in changes.items() if not key.startswith(DOCUMENT)}
     link = ImportLink(job.name, falls_through=True, has_versions=VERSIONING in settings.values)
@@ -127,6 +142,6 @@ async def prepare_bucket(
 async def prepare_account(engine: Engine, account: str, settings: Settings) -> None:
     """Take over the metadata and ACL of a Swift account."""
     stored = await engine.account(account)
-    changes = merge_settings({} if stored is None else stored[0].values, settings.values)
+    changes = merge_settings({} if stored is None else stored[0].values, settings)
     if changes:
         await engine.update_account(account, changes)

@@ -110,7 +110,7 @@ def run(data: Path, **given: Any) -> None:
         if export is not None or job.source.kind == "swift":
             reports.warn_of_exposure(job, await operations.other_buckets(job))
         if options.plan:
-            reports.show_plan(job, await operations.plan(job), export, as_json=options.as_json)
+            reports.show_plan(await operations.plan(job), export, as_json=options.as_json)
             return True
         await _check_upgraded(running)
         owner = next((user for user, account in _users(running) if account == job.account), "admin")

@@ -34,6 +34,7 @@ from storage.model.imports import source_version
 from storage.model.object import ObjectRecord
 from storage.model.timestamp import ZERO
 from storage.proxy.engine import Attributes
+from storage.s3.attributes.tags import TAGS
 
 DELAYS_S: Final = (0.0, 0.5, 1.0, 2.0, 4.0, 8.0, 15.0)
 """The pauses between attempts while the source, or this store, is unavailable."""
@@ -194,7 +195,12 @@ class NameImporter:
 
     async def _update(self, stored: ObjectRecord, remote: ObjectRecord) -> str:
         """Take over attributes that were changed at the source, such as tags or a retention."""
-        attributes = (await self._bucket.source.describe(remote)).attributes
+        description = await self._bucket.source.describe(remote)
+        attributes = description.attributes
+        if not description.knows_tags and TAGS in stored.system:
+            attributes = attributes._replace(
+                system={**attributes.system, TAGS: stored.system[TAGS]}
+            )
         if fingerprint(attributes) == fingerprint(stored):
             return "unchanged"
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -13,6 +13,7 @@ from storage.auth.keys import Keys
 from storage.importer.buckets import (
     BASELINE,
     find_obstacle,
+    mark_withdrawn,
     prepare_account,
     prepare_bucket,
     was_deleted,
@@ -32,7 +33,14 @@ from storage.importer.links import import_link
 from storage.importer.minio_export import IamExport, read_export
 from storage.importer.runner import stop_falling_through
 from storage.importer.s3_source import S3Source
-from storage.importer.source import Settings, Source, SourceAddress, SourceError, retrying
+from storage.importer.source import (
+    Settings,
+    Source,
+    SourceAddress,
+    SourceChangedError,
+    SourceError,
+    retrying,
+)
 from storage.importer.sources import open_source
 from storage.importer.survey import BucketPlan, Verification, Verifier, plan_bucket
 from storage.importer.swift_client import sign_in
@@ -123,17 +131,26 @@ class Operations:
         export = read_export(archive, requester)
         return await without_conflicts(self.store, self.keys, job, export)
 
-    async def _settings(self, job: Import, source: Source) -> dict[str, Settings]:
-        """Read the configuration of the selected buckets; skip those deleted here."""
+    async def _settings(
+        self, job: Import, source: Source, imported: Sequence[str] = ()
+    ) -> dict[str, Settings]:
+        """Read the configuration of the selected buckets; skip those deleted here.
+
+        Args:
+            imported: buckets to read even if they are not listed, and to skip if they are missing.
+        """
         settings: dict[str, Settings] = {}
         names = list(job.selection) or await retrying(DELAYS_S, source.buckets)
-        for name in sorted(set(names)):
+        for name in sorted({*names, *imported}):
             if not await was_deleted(self.store, job, name):
                 try:
                     read = partial(source.settings, name, self.store.policies)
                     settings[name] = await retrying(DELAYS_S, read)
+                    if (container := await self.store.container(job.account, name)) is not None:
+                        mark_withdrawn(settings[name], container)
                 except SourceError as error:
-                    raise OperatorError(f"cannot read bucket {name!r}: {error}") from error
+                    if not (isinstance(error, SourceChangedError) and name in imported):
+                        raise OperatorError(f"cannot read bucket {name!r}: {error}") from error
         return settings
 
     async def _bucket(
@@ -243,8 +260,16 @@ class Operations:
     async def verify(self, job: Import, report: Callable[[Failure], None]) -> Verification:
         """Compare both sides by content, and report each difference."""
         verifier = Verifier(self.store, report)
+        names = [container.name for container in await self._containers(job)]
+        imported = [name for name in names if name in (job.selection or names)]
         async with self._source(job) as source:
-            for name, settings in (await self._settings(job, source)).items():
+            if job.source.kind == "swift":
+                await verifier.verify_account(job.account, await retrying(DELAYS_S, source.account))
+            buckets = await self._settings(job, source, imported)
+            for name in imported:
+                if name not in buckets and not await was_deleted(self.store, job, name):
+                    verifier.differs(Failure(name, "", "", "the bucket was deleted at the source"))
+            for name, settings in buckets.items():
                 if await self.store.container(job.account, name) is None:
                     verifier.differs(Failure(name, "", "", "the bucket is missing here"))
                 else:

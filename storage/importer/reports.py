@@ -27,11 +27,6 @@ _COUNTS: Final = {
     "deleted": "deleted",
     "failed": "not copied",
 }
-_UNEXAMINED: Final = {
-    "s3": ("object ACLs", "additional checksums", "open multipart uploads", "MinIO's quotas"),
-    "swift": ("storage policies", "users"),
-}
-"""What is never carried over, and what a plan does not look for; by the kind of source."""
 
 
 def printable(text: str) -> str:
@@ -51,6 +46,7 @@ def progress_line(view: Mapping[str, Any]) -> str:
 
 def _failure_line(failure: Failure) -> str:
     path = f"{failure.bucket}/{failure.name}" if failure.name else f"bucket {failure.bucket}"
+    path = path if failure.bucket else "the account"
     version = "" if failure.version in ("", "null") else f" (version {failure.version})"
     return printable(f"{path}{version}: {failure.reason}")
 
@@ -89,9 +85,7 @@ def warn_of_exposure(job: Import, others: Sequence[str]) -> None:
         )
 
 
-def show_plan(
-    job: Import, plans: Sequence[BucketPlan], export: IamExport | None, *, as_json: bool
-) -> None:
+def show_plan(plans: Sequence[BucketPlan], export: IamExport | None, *, as_json: bool) -> None:
     """Show what a run would copy, and what cannot be carried over."""
     kinds = ("users", "groups", "policies", "keys")
     iam = None if export is None else {kind: sorted(getattr(export, kind)) for kind in kinds}
@@ -99,7 +93,7 @@ def show_plan(
     omissions += [] if export is None else export.omissions
     size_bytes = sum(plan.size_bytes for plan in plans)
     new_bytes = sum(plan.new_bytes for plan in plans)
-    unexamined = _UNEXAMINED[job.source.kind]
+    unexamined = sorted({text for plan in plans for text in plan.unexamined})
     if as_json:
         totals = {"size_bytes": size_bytes, "new_bytes": new_bytes, "omissions": omissions}
         totals["unexamined"] = unexamined
@@ -114,7 +108,8 @@ def show_plan(
         click.echo(printable(f"{kind}: {', '.join(names) or 'none'}"))
     for omission in omissions:
         click.echo(f"cannot be carried over: {printable(omission)}")
-    click.echo(f"not carried over, if the source has any: {', '.join(unexamined)}")
+    for text in unexamined:
+        click.echo(f"not carried over, if the source has any: {text}")
     click.echo(f"{new_bytes:,} of {size_bytes:,} bytes would be copied")
 
 

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from atoll.aws.s3_client import RemoteS3Error, S3Client
 from atoll.aws.xml import Element, XmlError, content_of, document, parse
+from storage.importer.s3_findings import UNSUPPORTED, has_grants
 from storage.importer.source import DOCUMENT, Settings
 from storage.model.policies import Policies
 from storage.s3.access.decision import OWNERSHIP, PUBLIC_BLOCK, Ownership, PublicBlock
@@ -26,9 +27,18 @@ from storage.s3.subresources.public_access import BLOCK_ELEMENTS
 from storage.s3.subresources.tagging import TAGGING, parse_tagging
 from storage.s3.subresources.website import SITE
 
-_ABSENT: Final = (404, 405, 501)
 _ESSENTIAL: Final = ("versioning", "object-lock")
 """Without these, objects would be imported wrongly."""
+_SETTINGS: Final = {
+    "versioning": (VERSIONING,),
+    "object-lock": (OBJECT_LOCK, BUCKET_DEFAULT),
+    "policy": (DOCUMENT + POLICY,),
+    "lifecycle": (DOCUMENT + LIFECYCLE,),
+    "publicAccessBlock": (PUBLIC_BLOCK,),
+    "ownershipControls": (OWNERSHIP,),
+    **{name: (DOCUMENT + name,) for name in ("encryption", CORS.name, SITE.name, TAGGING.name)},
+}
+"""The names of the settings that each sub-resource provides."""
 _LIFECYCLE_ROOT: Final = "LifecycleConfiguration"
 _CLUSTER_KEY: Final = document(
     "ServerSideEncryptionConfiguration",
@@ -55,13 +65,20 @@ async def read_settings(client: S3Client, bucket: str, policies: Policies) -> Se
         try:
             translate(name, (await client.request("GET", bucket, query={name: ""})).body)
         except (RemoteS3Error, S3Error, XmlError, PolicyError, ValueError) as error:
-            if isinstance(error, RemoteS3Error) and error.status in _ABSENT:
-                continue
-            if isinstance(error, RemoteS3Error) and error.is_transient:
-                raise
+            reason = f"its {name} configuration: {error}"
+            unknown = dict.fromkeys(_SETTINGS.get(name, ()), reason)
+            if isinstance(error, RemoteS3Error):
+                if error.is_transient or error.code == "NoSuchBucket":
+                    raise
+                if error.status == 404 and error.code:  # only this says that it is not set
+                    continue
+                if error.status in (404, *UNSUPPORTED):
+                    translation.settings.unsupported.update(unknown)
+                    continue
             if name in _ESSENTIAL:
                 raise RemoteS3Error(f"cannot read ?{name} of {bucket}: {error}", 400) from error
-            translation.omit(f"its {name} configuration: {error}")
+            translation.omit(reason)
+            translation.settings.unreadable.update(unknown)
     return translation.settings
 
 
@@ -157,9 +174,8 @@ class _Translation:
             self._values[OWNERSHIP] = Ownership(rule.value("ObjectOwnership")).value
 
     def _acl(self, _name: str, data: bytes) -> None:
-        grants = parse(data, "AccessControlPolicy").find("AccessControlList")
-        if grants is not None and len(grants.children) > 1:
-            self.omit("the grants of its ACL, and those of its objects; use a bucket policy")
+        if has_grants(parse(data, "AccessControlPolicy")):
+            self.omit("the grants of its ACL; use a bucket policy")
 
     def _not_carried(self, name: str, data: bytes) -> None:
         root, subject = _NOT_CARRIED[name]

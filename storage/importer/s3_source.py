@@ -9,6 +9,7 @@ from typing import Final
 
 from atoll.aws.s3_client import ListedObject, RemoteS3Error, S3Client, S3Endpoint
 from atoll.world import World
+from storage.importer.s3_findings import UNSUPPORTED, examine_bucket, examine_version, is_minio
 from storage.importer.s3_settings import read_settings
 from storage.importer.source import (
     ANSWER_S_MAX,
@@ -18,6 +19,7 @@ from storage.importer.source import (
     TIMEOUT_S,
     Content,
     Description,
+    Findings,
     Scan,
     Settings,
     SourceAddress,
@@ -127,7 +129,18 @@ class S3Source:
                 "HEAD", record.container, record.name, _selecting(record)
             )
             _check_etag(record, answer.headers)
-            return await self._description(record, answer.headers)
+            return await self._description(record, answer.headers, reads_tags=True)
+
+    async def examine_bucket(self, bucket: str) -> Findings:
+        """Look for open uploads and a quota."""
+        with _as_source_error():
+            return await examine_bucket(self._requests, bucket)
+
+    async def examine_version(self, record: ObjectRecord) -> Findings:
+        """Look for additional checksums and an ACL."""
+        with _as_source_error():
+            version = _selecting(record)
+            return await examine_version(self._requests, record.container, record.name, version)
 
     @asynccontextmanager
     async def read(
@@ -144,7 +157,10 @@ class S3Source:
                 _check_etag(record, headers)
                 content = content_of(status, headers, download, span)
                 if span is None and not part:
-                    content = content._replace(description=await self._description(record, headers))
+                    # MinIO counts tags on each GET, which saves a request for most objects.
+                    count = headers.get("x-amz-tagging-count", "0" if is_minio(headers) else "")
+                    description = await self._description(record, headers, reads_tags=count != "0")
+                    content = content._replace(description=description)
                 yield content
 
     async def aclose(self) -> None:
@@ -152,7 +168,9 @@ class S3Source:
         await self._requests.aclose()
         await self._downloads.aclose()
 
-    async def _description(self, record: ObjectRecord, headers: Mapping[str, str]) -> Description:
+    async def _description(
+        self, record: ObjectRecord, headers: Mapping[str, str], *, reads_tags: bool
+    ) -> Description:
         metadata, system = {}, _retention(headers)
         for name, value in headers.items():
             if name.startswith(_METADATA):
@@ -160,18 +178,30 @@ class S3Source:
             elif name in _SYSTEM:
                 system[_SYSTEM[name]] = decode(value.encode("latin-1"))
         system |= _storage_class(headers.get("x-amz-storage-class"))
-        if headers.get("x-amz-tagging-count", "0") != "0":
-            query = {"tagging": "", **_selecting(record)}
-            tagging = await self._requests.document("Tagging", record.container, record.name, query)
-            tags = {
-                tag.value("Key") or "": tag.value("Value") or ""
-                for tag in tagging.find("TagSet") or ()
-            }
+        tags = await self._tags(record, headers) if reads_tags else {}
+        if tags:
             system[TAGS] = format_stored(dict(sorted(tags.items())))
         content_type = decode(headers.get("content-type", CONTENT_TYPE).encode("latin-1"))
         encryption = headers.get("x-amz-server-side-encryption", "")
         attributes = Attributes(content_type, metadata, system)
-        return Description(attributes, bool(encryption), not encryption.startswith("aws:kms"))
+        has_md5 = not encryption.startswith("aws:kms")
+        return Description(attributes, bool(encryption), has_md5, knows_tags=tags is not None)
+
+    async def _tags(
+        self, record: ObjectRecord, headers: Mapping[str, str]
+    ) -> dict[str, str] | None:
+        """Return the tags of a version; None if the source does not implement tagging."""
+        query = {"tagging": "", **_selecting(record)}
+        try:
+            tagging = await self._requests.document("Tagging", record.container, record.name, query)
+        except RemoteS3Error as error:
+            if error.code == "NoSuchTagSet":
+                return {}
+            if error.status in UNSUPPORTED and headers.get("x-amz-tagging-count", "0") == "0":
+                return None
+            raise
+        tags = tagging.find("TagSet") or ()
+        return {tag.value("Key") or "": tag.value("Value") or "" for tag in tags}
 
 
 @contextmanager

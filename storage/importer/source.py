@@ -24,6 +24,8 @@ SHORT_BYTES_MAX: Final = 4 * 1024 * 1024
 DOCUMENT: Final = "document:"
 """Before the name of a bucket's setting that is a configuration document, and not metadata."""
 NULL: Final = "null"
+EXAMPLES_MAX: Final = 100
+"""How many names a sentence of a plan lists; it counts the others."""
 
 T = TypeVar("T")
 
@@ -109,11 +111,13 @@ class Description(NamedTuple):
     Attributes:
         is_encrypted: whether the source stores it encrypted.
         has_md5: false if its ETag is known not to follow from its content.
+        knows_tags: false if the source does not support reading them, so `attributes` has none.
     """
 
     attributes: Attributes
     is_encrypted: bool = False
     has_md5: bool = True
+    knows_tags: bool = True
 
 
 class Content(NamedTuple):
@@ -130,16 +134,33 @@ class Content(NamedTuple):
     description: Description | None = None
 
 
-class Settings(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class Settings:
     """The configuration of a bucket or account at the source, in this store's terms.
 
     Attributes:
         values: metadata by name, and configuration documents by `DOCUMENT` and kind.
         omissions: a sentence for each thing that cannot be carried over.
+        unreadable: the names of settings whose values are unknown, each with the reason.
+        unsupported: the same for settings that the source claims not to implement.
     """
 
     values: dict[str, str]
     omissions: list[str]
+    unreadable: dict[str, str] = field(default_factory=dict)
+    unsupported: dict[str, str] = field(default_factory=dict)
+
+
+class Findings(NamedTuple):
+    """The result of a search for things that an import never carries over.
+
+    Attributes:
+        found: those that the source has.
+        unexamined: those that it does not show, each with the reason.
+    """
+
+    found: list[str]
+    unexamined: list[str]
 
 
 class Source(Protocol):
@@ -165,6 +186,12 @@ class Source(Protocol):
     async def describe(self, record: ObjectRecord) -> Description:
         """Return the attributes of a version."""
 
+    async def examine_bucket(self, bucket: str) -> Findings:
+        """Look for what a bucket would lose, besides the omissions of its settings."""
+
+    async def examine_version(self, record: ObjectRecord) -> Findings:
+        """Look for the kinds of things that a version would lose."""
+
     def read(
         self, record: ObjectRecord, span: tuple[int, int] | None = None, part: int = 0
     ) -> AbstractAsyncContextManager[Content]:
@@ -176,6 +203,13 @@ class Source(Protocol):
 
     async def aclose(self) -> None:
         """Close all connections."""
+
+
+def enumeration(names: Sequence[str], count: int) -> str:
+    """List the first of `count` names, and say how many more there are."""
+    shown = names[:EXAMPLES_MAX]
+    more = f" and {count - len(shown):,} more" if count > len(shown) else ""
+    return ", ".join(shown) + more
 
 
 def error_for(status: int, message: str) -> SourceError:

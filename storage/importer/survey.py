@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import aclosing
 from dataclasses import dataclass, field
 from functools import partial
@@ -19,11 +20,14 @@ from storage.importer.fingerprints import fingerprint, is_same_write, is_untouch
 from storage.importer.history import History, SourceBucket, both_sides
 from storage.importer.source import (
     CONNECTIONS_MAX,
+    EXAMPLES_MAX,
     NULL,
+    Findings,
     Scan,
     Settings,
     SourceDownError,
     SourceError,
+    enumeration,
     retrying,
 )
 from storage.model.errors import StoreError
@@ -31,6 +35,7 @@ from storage.model.imports import is_imported, source_version
 from storage.model.link import STATIC_LARGE
 from storage.model.object import ObjectRecord
 from storage.proxy.store import Store
+from storage.s3.attributes.tags import TAGS
 
 OMISSIONS_MAX: Final = 1000
 """How many versions of a bucket a plan names; it counts the others."""
@@ -43,6 +48,7 @@ class BucketPlan:
     Attributes:
         new_bytes: the size of the versions that are neither here nor were deleted here.
         omissions: a sentence for each thing that cannot be carried over.
+        unexamined: what would not be carried over either, but the source does not show.
     """
 
     name: str
@@ -52,50 +58,82 @@ class BucketPlan:
     size_bytes: int = 0
     new_bytes: int = 0
     omissions: list[str] = field(default_factory=list)
+    unexamined: list[str] = field(default_factory=list)
+
+
+class _Examination:
+    """Asks the source about the versions of a bucket, and collects what they would lose."""
+
+    def __init__(self, bucket: SourceBucket, findings: Findings) -> None:
+        self._bucket = bucket
+        self._omissions = findings.found
+        self._unreadable = 0
+        self._counts = Counter[str]()
+        self._examples = defaultdict[str, list[str]](list)
+        self.unexamined = set(findings.unexamined)
+
+    async def add(self, record: ObjectRecord, *, is_new: bool) -> None:
+        source, delays_s = self._bucket.source, self._bucket.delays_s
+        try:
+            if is_new:
+                await retrying(delays_s, partial(source.describe, record))
+            findings = await retrying(delays_s, partial(source.examine_version, record))
+        except SourceDownError:
+            raise
+        except SourceError as error:
+            self._unreadable += 1
+            if self._unreadable <= OMISSIONS_MAX:
+                self._omissions.append(f"{_label(record)} cannot be read: {error}")
+            return
+        self.unexamined.update(findings.unexamined)
+        for kind in findings.found:
+            self._counts[kind] += 1
+            if self._counts[kind] <= EXAMPLES_MAX:
+                self._examples[kind].append(_label(record))
+
+    def omissions(self) -> Iterator[str]:
+        yield from self._omissions
+        if self._unreadable > OMISSIONS_MAX:
+            yield f"{self._unreadable - OMISSIONS_MAX} more versions cannot be read"
+        for kind, count in sorted(self._counts.items()):
+            yield f"{kind} ({count:,}): {enumeration(sorted(self._examples[kind]), count)}"
 
 
 async def plan_bucket(store: Store, bucket: SourceBucket, settings: Settings) -> BucketPlan:
-    """Count a bucket, and ask the source about each version that is not here yet.
+    """Count a bucket, and ask the source what it and each of its versions would lose.
 
     Raises:
         SourceError: the bucket cannot be listed, or the source is down.
     """
     container, deletions = bucket.container, DeletionLog(store)
-    plan, unreadable = BucketPlan(container.name, omissions=list(settings.omissions)), 0
-    send, receive = trio.open_memory_channel[ObjectRecord](0)
+    plan = BucketPlan(container.name)
+    findings = await retrying(bucket.delays_s, partial(bucket.source.examine_bucket, plan.name))
+    examination = _Examination(bucket, findings)
+    send, receive = trio.open_memory_channel[tuple[ObjectRecord, bool]](0)
 
-    async def describe() -> None:
-        nonlocal unreadable
-        async for record in receive:
-            try:
-                await retrying(bucket.delays_s, partial(bucket.source.describe, record))
-            except SourceDownError:
-                raise
-            except SourceError as error:
-                unreadable += 1
-                if unreadable <= OMISSIONS_MAX:
-                    plan.omissions.append(f"{_label(record)} cannot be read: {error}")
+    async def examine() -> None:
+        async for record, is_new in receive:
+            await examination.add(record, is_new=is_new)
 
     scan = Scan(bucket.has_versions)
     async with together() as nursery, send, aclosing(bucket.histories(scan)) as histories:
         for _ in range(CONNECTIONS_MAX):
-            nursery.start_soon(describe)
+            nursery.start_soon(examine)
         async for name, records in histories:
             plan.objects += bool(records) and records[0].is_data
             for record in records:
                 plan.versions += record.is_data
                 plan.delete_markers += not record.is_data
                 plan.size_bytes += record.size_bytes
-                stored = await store.object(container.local, name, record.version_id)
-                if stored is not None and (
-                    is_same_write(stored, record) or not is_untouched(stored)
-                ):
+                if not record.is_data or await deletions.has(container, name, record.version_id):
                     continue
-                if record.is_data and not await deletions.has(container, name, record.version_id):
-                    plan.new_bytes += record.size_bytes
-                    await send.send(record)
-    if unreadable > OMISSIONS_MAX:
-        plan.omissions.append(f"{unreadable - OMISSIONS_MAX} more versions cannot be read")
+                stored = await store.object(container.local, name, record.version_id)
+                if stored is None or is_untouched(stored):
+                    is_new = stored is None or not is_same_write(stored, record)
+                    plan.new_bytes += record.size_bytes if is_new else 0
+                    await send.send((record, is_new))
+    plan.omissions = [*settings.omissions, *examination.omissions()]
+    plan.unexamined = sorted(examination.unexamined)
     return plan
 
 
@@ -138,8 +176,7 @@ class Verifier:
             SourceError: the bucket cannot be listed, or the source is down.
         """
         here = await settings_of(self._store, bucket.container, settings.values)
-        for name in sorted(merge_settings(here, settings.values).keys() - {BASELINE}):
-            self.differs(Failure(bucket.container.name, "", "", f"the setting {name} differs"))
+        self._verify_settings(bucket.container.name, here, settings)
         send, receive = trio.open_memory_channel[tuple[History, list[bytes]]](0)
 
         async def compare() -> None:
@@ -151,6 +188,19 @@ class Verifier:
                 nursery.start_soon(compare)
             async for sides in names:
                 await send.send(sides)
+
+    async def verify_account(self, account: str, settings: Settings) -> None:
+        """Compare the configuration of the account. Its differences name no bucket."""
+        stored = await self._store.account(account)
+        self._verify_settings("", {} if stored is None else stored[0].values, settings)
+
+    def _verify_settings(self, bucket: str, here: Mapping[str, str], there: Settings) -> None:
+        for name in sorted(merge_settings(here, there).keys() - {BASELINE}):
+            self.differs(Failure(bucket, "", "", f"the setting {name} differs"))
+        for name, reason in sorted(there.unreadable.items()):
+            self.differs(
+                Failure(bucket, "", "", f"the setting {name} cannot be compared: {reason}")
+            )
 
     def differs(self, difference: Failure) -> None:
         """Count and report a difference."""
@@ -223,7 +273,9 @@ class Verifier:
                 here.update(piece)
         if stored.size_bytes and here.digest() != there.digest():
             return "its content differs"
-        description = content.description or await bucket.source.describe(remote)
+        description = await bucket.source.describe(remote)  # a download may not have read the tags
+        if is_untouched(stored) and TAGS in stored.system and not description.knows_tags:
+            return "its tags cannot be compared: the source does not show them"
         if is_untouched(stored) and fingerprint(description.attributes) != fingerprint(stored):
             return "its metadata, tags or lock differ"
         return ""

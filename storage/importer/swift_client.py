@@ -111,6 +111,14 @@ class SwiftClient:
             raise SourceDownError(str(error)) from error
         return self._check(answer)
 
+    async def info(self) -> bytes:
+        """Return the cluster's capabilities, which are beside the API's version in the path."""
+        try:
+            answer = await self._pool.request("GET", f"{self._path.rsplit('/', 2)[0]}/info", ())
+        except HttpFailedError as error:
+            raise SourceDownError(str(error)) from error
+        return _check(self._pool, answer).body
+
     @asynccontextmanager
     async def download(
         self, path: str, query: Mapping[str, str], headers: Mapping[str, str], *, is_short: bool

@@ -15,10 +15,12 @@ from storage.importer.source import (
     SHORT_BYTES_MAX,
     Content,
     Description,
+    Findings,
     Scan,
     Settings,
     SourceAddress,
     SourceChangedError,
+    SourceDownError,
     SourceEntry,
     SourceError,
     SourcePage,
@@ -116,6 +118,22 @@ class SwiftSource:
         path, query = f"{record.container}/{record.name}", _selecting(record) | _ITSELF
         return self._description(record, (await self._client.request("HEAD", path, query)).headers)
 
+    async def examine_bucket(self, bucket: str) -> Findings:
+        """Look for a storage policy other than the default one."""
+        findings = Findings([], ["users (Swift does not list them)"])
+        policy = _texts((await self._client.request("HEAD", bucket)).headers).get(
+            "x-storage-policy"
+        )
+        if policy is None:
+            findings.unexamined.append("storage policies (the source does not name them)")
+        elif policy not in await self._default_policies():
+            findings.found.append(f"its storage policy {policy!r}; it gets the default one here")
+        return findings
+
+    async def examine_version(self, record: ObjectRecord) -> Findings:
+        """Swift's objects have neither ACLs nor additional checksums."""
+        return Findings([], [])
+
     @asynccontextmanager
     async def read(
         self, record: ObjectRecord, span: tuple[int, int] | None = None, part: int = 0
@@ -134,6 +152,16 @@ class SwiftSource:
     async def aclose(self) -> None:
         """Close all connections."""
         await self._client.aclose()
+
+    async def _default_policies(self) -> list[str]:
+        """Return the name of the default storage policy, unless the source hides it."""
+        try:
+            policies = json.loads(await self._client.info())["swift"]["policies"]
+            return [policy["name"] for policy in policies if policy.get("default")]
+        except SourceDownError:
+            raise
+        except (SourceError, LookupError, TypeError, ValueError, AttributeError, RecursionError):
+            return []
 
     async def _list(self, path: str, query: Mapping[str, str]) -> list[dict[str, Any]]:
         sent = {name: value for name, value in query.items() if value}
@@ -214,4 +242,5 @@ def _settings(headers: Mapping[str, str], prefix: str) -> Settings:
                 settings.values[name] = clean(headers[name])
         except ValueError as error:
             settings.omissions.append(f"{name}: {error}")
+            settings.unreadable[name] = str(error)
     return settings

@@ -192,7 +192,8 @@ def test_minio_is_imported_while_a_client_uses_its_old_keys(
     views = [view for names in before.values() for views in names.values() for view in views]
     assert plan["new_bytes"] == sum(len(view.get("Body", b"")) for view in views)
     assert plan["iam"]["keys"] == ["alice", "app", "bob", "job"]
-    assert all("administration of MinIO" in omission for omission in plan["omissions"])
+    others = [text for text in plan["omissions"] if "administration of MinIO" not in text]
+    assert all("additional checksums" in text for text in others), "boto3 adds them by default"
 
     assert cloud.atoll("keeper", "pause", "importer").returncode == 0
     started = cloud.atoll(*run, "--iam", "--no-wait")

@@ -164,7 +164,7 @@ class Migration:
                 assert method in ("GET", "HEAD"), "an import never changes its source"
                 self.requests.append(f"{method} {target}")
                 path, _, query = target.partition("?")
-                headers = dict(re.findall(r"\n(range): (.*)\r", data.decode()))
+                headers = dict(re.findall(r"\n(range|x-amz-checksum-mode): (.*)\r", data.decode()))
                 query = query.replace("=v.", "=")
                 answer = await self.old.client.request(method, path, query, headers)
                 if "versions=" in query:

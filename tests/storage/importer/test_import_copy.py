@@ -123,7 +123,10 @@ async def test_configuration_is_merged_and_the_plan_names_the_rest(
     await old.put("a", b"12345")
     [plan] = await both.operations.plan(await both.job())
     assert (plan.objects, plan.size_bytes, plan.new_bytes) == (1, 5, 5)
-    assert ["ACL" in omission for omission in plan.omissions] == [True]
+    assert plan.omissions == [
+        "the grants of its ACL; use a bucket policy",
+        "additional checksums (1): 'a'",
+    ]
     assert await both.operations.catalog.imports() == []
     assert (await new.client.call("ListBuckets"))["Buckets"] == []
 
@@ -243,7 +246,7 @@ async def test_wrong_content_is_retried_named_and_never_stored(
 
     def tamper(method: str, target: str, answer: Answer) -> None:
         is_first = "once" in target and both.requests.count(f"GET {target}") == 1
-        if method == "GET" and (f"/{BUCKET}/bad" in target or is_first):
+        if method == "GET" and "tagging" not in target and (f"/{BUCKET}/bad" in target or is_first):
             fault(answer)
 
     both.tamper = tamper
@@ -277,7 +280,7 @@ async def test_content_without_a_usable_etag_is_read_twice(
     def tamper(method: str, target: str, answer: Answer) -> None:
         if "partNumber" in target:
             answer.status = 501
-        if method == "GET" and "/flaky" in target:
+        if method == "GET" and target.endswith("/flaky"):
             answer.body = b"%04d" % len(both.requests) + answer.body[4:]
 
     both.tamper = tamper

@@ -9,8 +9,10 @@ import trio
 
 from atoll.world import Stream, World
 from atoll.world.simulated import simulated_world
+from storage.importer.buckets import prepare_account
 from storage.importer.large_objects import read_manifest
-from storage.importer.source import Scan, SourceAddress, SourceError, retrying
+from storage.importer.source import Scan, Settings, SourceAddress, SourceError, retrying
+from storage.importer.survey import Verifier
 from storage.importer.swift_client import sign_in
 from storage.importer.swift_source import SwiftSource
 from storage.model.object import tombstone
@@ -30,7 +32,9 @@ LINE = {
 }
 
 
-async def serve(nursery: trio.Nursery, listing: Callable[[bytes], tuple[int, Any]]) -> World:
+async def serve(
+    nursery: trio.Nursery, listing: Callable[[bytes], tuple[int, Any]], headers: str = ""
+) -> World:
     """Be Keystone, which numbers its tokens, and a Swift that answers with a listing."""
     world, tokens = simulated_world(0), iter(range(9))
     listener = await world.network.listen("swift:80")
@@ -46,8 +50,8 @@ async def serve(nursery: trio.Nursery, listing: Callable[[bytes], tuple[int, Any
                 status, content = 201 if b'"password": "right"' in request else 401, catalog
                 header = f"X-Subject-Token: t{next(tokens)}\r\n"
             else:
-                (status, content), header = listing(request), ""
-            body = json.dumps(content)
+                (status, content), header = listing(request), headers
+            body = "" if content is None else json.dumps(content)
             head = f"HTTP/1.1 {status} -\r\n{header}Content-Length: {len(body)}\r\n\r\n"
             await stream.send((head + body).encode())
 
@@ -89,3 +93,31 @@ def test_a_manifest_must_match_its_etag_and_the_listed_size() -> None:
         read_manifest(remote, data.replace(b"2-4", b"3-5"), md5(data))
     with pytest.raises(SourceError, match="listed size"):
         read_manifest(remote._replace(size_bytes=4), data, md5(data))
+
+
+@pytest.mark.parametrize(
+    ("policy", "status", "is_named"), [("gold", 200, False), ("ec", 200, True), ("gold", 403, True)]
+)
+async def test_a_plan_names_a_storage_policy_unless_it_is_the_default(
+    nursery, policy, status, is_named
+):
+    info = {"swift": {"policies": [{"name": "ec"}, {"name": "gold", "default": True}]}}
+    world = await serve(
+        nursery,
+        lambda request: (status, info) if request.startswith(b"GET /info ") else (200, None),
+        f"X-Storage-Policy: {policy}\r\n",
+    )
+    findings = await SwiftSource(world, ADDRESS, "right").examine_bucket("c")
+    assert [repr(policy) in text for text in findings.found] == [True] * is_named
+
+
+async def test_an_unreadable_acl_of_an_account_stays_and_is_reported(both, nursery):
+    name, store, reported = "x-account-access-control", both.target.memory.store, []
+    await both.new.call("CreateBucket")
+    await prepare_account(store, "AUTH_test", Settings({name: '{"admin":["a"]}'}, []))
+    world = await serve(nursery, lambda _: (200, None), f"{name}: not JSON\r\n")
+    settings = await SwiftSource(world, ADDRESS, "right").account()
+    await prepare_account(store, "AUTH_test", settings)
+    assert (await store.account("AUTH_test"))[0].values[name] == '{"admin":["a"]}'
+    await Verifier(store, reported.append).verify_account("AUTH_test", settings)
+    assert ["cannot be compared" in one.reason for one in reported] == [True]
