@@ -30,7 +30,7 @@ from dashboard.pages import (
 )
 from dashboard.pages.networks import addresses, balancers, networks, reach, rules
 from dashboard.pages.objects import archives, buckets, details, folders, transfers
-from dashboard.pages.operator import audit, hosts, imports, nodes, resources, users
+from dashboard.pages.operator import audit, backups, hosts, imports, nodes, resources, users
 from dashboard.pages.servers import consoles, listing, new, tabs
 from dashboard.rendering import Templates
 from dashboard.routing import show_error
@@ -49,7 +49,7 @@ _SUBJECTS = (
     *(reach, networks, addresses, rules, balancers),
     *(buckets, folders, details, transfers, archives),
     *(stacks, usage, access),
-    *(resources, nodes, hosts, imports, users, audit),
+    *(resources, nodes, hosts, imports, backups, users, audit),
 )
 ROUTES = tuple(chain.from_iterable(subject.ROUTES for subject in _SUBJECTS))
 

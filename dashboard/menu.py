@@ -40,6 +40,7 @@ MENU: Final = (
     MenuEntry("server", "operator/hosts", "Hosts and services", is_operators=True),
     MenuEntry("people", "operator/users", "Users and quotas", is_operators=True),
     MenuEntry("download", "operator/imports", "Imports", "admin", is_operators=True),
+    MenuEntry("clock", "operator/backups", "Off-site backups", "admin", is_operators=True),
     MenuEntry("list", "operator/audit", "Audit", "admin", is_operators=True),
 )
 

@@ -171,6 +171,12 @@ REHEARSALS_FAILED = Metric(
     "gauge",
     "Backups that could not be restored in the last round of rehearsals.",
 )
+OFFSITE_SCHEDULES = Metric(
+    "atoll_offsite_schedules",
+    "gauge",
+    "The cluster's schedules of off-site backups, by state: ok, running, late or failed.",
+    ("state",),
+)
 
 METRICS = (
     PARTITIONS_UNREADABLE,
@@ -199,6 +205,7 @@ METRICS = (
     BACKUPS,
     BACKUP_NEWEST,
     REHEARSALS_FAILED,
+    OFFSITE_SCHEDULES,
     RINGS_EPOCH,
     NODES_SILENT,
     OUTBOX_ENTRIES,

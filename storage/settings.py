@@ -109,7 +109,8 @@ class StorageSettings:
     )
     volume_rehearsal_interval_s: float = setting(
         30 * 86400.0,
-        "Each backup of `atoll volume` is restored on trial once in this time; 0 for never.",
+        "Each backup of `atoll volume`, and the newest of each off-site schedule, is restored on "
+        "trial once in this time; 0 for never.",
         low=0,
         high=3650 * 86400,
     )

@@ -48,6 +48,7 @@ from volume.service.usage import QUOTAS
 
 ENDING_INTERVAL_S = 3.0
 BASES_INTERVAL_S = 3.0
+SCHEDULES_INTERVAL_S = 15.0
 REHEARSAL_INTERVAL_S = 60.0
 
 _READER, _MEMBER, _ADMIN = "admin or reader@project", "admin or member@project", "admin"
@@ -196,5 +197,6 @@ SERVICE: Service[Volumes] = Service(
         Duty("keep_bases", Volumes.keep_bases, interval_s=BASES_INTERVAL_S),
         Duty(census.NAME, _take_census, interval_s=census.INTERVAL_S),
         Duty("rehearse", Volumes.rehearse, interval_s=REHEARSAL_INTERVAL_S),
+        Duty("follow_schedules", Volumes.follow_schedules, interval_s=SCHEDULES_INTERVAL_S),
     ),
 )

@@ -181,3 +181,11 @@ groups:
         annotations:
           summary: "A volume backup has failed, or cannot be restored."
           runbook: docs/how-to/troubleshoot.md#atollbackupfailed
+
+      - alert: AtollOffsiteBackupMissing
+        expr: max by (job, state) (atoll_offsite_schedules{state=~"late|failed"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Off-site backups of volumes are in the state {{ $labels.state }}."
+          runbook: docs/how-to/troubleshoot.md#atolloffsitebackupmissing

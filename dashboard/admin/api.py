@@ -26,6 +26,7 @@ from dashboard.admin.audit import AuditIndex
 from dashboard.admin.faults import Faults
 from dashboard.admin.model import SCHEMA
 from storage.model.errors import StoreError
+from storage.volume.errors import UnreachableError
 
 if TYPE_CHECKING:
     from storage.node.running import Running
@@ -86,7 +87,7 @@ def _as_failure() -> Iterator[None]:
     except OperatorError as error:
         reason = str(error)
         raise ConflictError(f"{reason[:1].upper()}{reason[1:]}.") from error
-    except (StoreError, ConnectionError) as error:
+    except (StoreError, UnreachableError, ConnectionError) as error:
         raise UnavailableError(f"The store does not respond: {error}.") from error
 
 
@@ -122,6 +123,15 @@ async def list_imports(admin: Admin, _call: Call[None]) -> ResponseBody:
 
     with _as_failure():
         return {"imports": await Catalog((await admin.running()).node.store).views()}
+
+
+async def list_backup_schedules(admin: Admin, _call: Call[None]) -> ResponseBody:
+    """List the schedules of off-site backups, and whether each is late or has failed."""
+    from storage.volume.offsite.catalog import OffsiteCatalog
+
+    running = await admin.running()
+    with _as_failure():
+        return {"schedules": await OffsiteCatalog.of_node(running.world, running.node).views()}
 
 
 async def get_safety(admin: Admin, _call: Call[None]) -> ResponseBody:
@@ -186,6 +196,7 @@ ROUTES = (
     Route("GET", "/v1/faults", get_faults, "admin:get_fleet"),
     Route("GET", "/v1/ledger", get_ledger, "admin:get_fleet"),
     Route("GET", "/v1/imports", list_imports, "admin:get_fleet"),
+    Route("GET", "/v1/backup-schedules", list_backup_schedules, "admin:get_fleet"),
     Route("GET", "/v1/safety", get_safety, "admin:get_safety"),
     Route("POST", "/v1/drain", drain, "admin:drain_devices", body=Drain, status=202),
     Route(

@@ -23,6 +23,7 @@ from storage.duties.progress import Progress
 
 DUTIES: Mapping[str, str] = {
     "auditor": "reads and verifies everything once in an interval",
+    "backup": "backs up volumes to off-site targets on their schedules",
     "expirer": "deletes what has expired, forgets old marks of deletions",
     "healer": "marks dead devices out, and takes returning ones back",
     "importer": "copies buckets from the sources of imports",

@@ -71,6 +71,8 @@ def check_objects(counts: Mapping[str, Any]) -> Iterator[Reason]:
 def check_fleet(fleet: Mapping[str, Any], clock_drift_s_max: float) -> Iterator[Reason]:
     """Yield what is wrong with the nodes and devices of `storage.fleet.status.fleet_status`."""
     # These come first, because `atoll status` shows only the first few warnings.
+    for problem in fleet.get("backup_problems", ()):
+        yield _warning("offsite_backup", problem)
     for check, sentence in repair_findings(fleet):
         yield _warning(check, sentence)
     for node in fleet["nodes"]:

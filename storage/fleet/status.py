@@ -55,6 +55,9 @@ def fleet_status(
         "weights_obstacle": max(
             _keeper(one).get("weights_obstacle", "") for one in reports.values()
         ),
+        "backup_problems": max(
+            (_keeper(one).get("backup_problems", []) for one in reports.values()), key=len
+        ),
         "under_replicated": worst.get("short"),
         "durability": worst,
         "outbox": sum(one["outbox"] for one in devices),

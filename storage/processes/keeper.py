@@ -60,6 +60,7 @@ from storage.swift.settings import SwiftSettings
 from storage.swift.sync.existing import send_existing
 from storage.swift.sync.realms import Realms
 from storage.swift.sync.sending import Synchronizer
+from storage.volume.offsite.duty import OffsiteDuty
 
 LEDGER_INTERVAL_S_MIN = 2.0
 LEDGER_PAUSES, LEDGER_PAUSES_SHORT = 30, 5
@@ -123,6 +124,7 @@ async def _work(context: RoleContext, changed: trio.Event) -> None:
                 nursery.start_soon(keeper.duties[name].run, work)
             nursery.start_soon(keeper.move_rings)
             nursery.start_soon(keeper.duties["mover"].run, keeper.reweighting.run)
+            nursery.start_soon(keeper.offsite.run)
             nursery.start_soon(keeper.remember)
             nursery.start_soon(keeper.registrar.run)
             for end in (context.stopping, node.local.changed, changed):
@@ -174,6 +176,9 @@ class Keeper:
             context.world, node, self._ask, self._settings.reweight_interval_s
         )
         self._healer = Healer(context.world, node, self._ask, self._settings.handoff_delay_s)
+        self.offsite = OffsiteDuty(
+            context.world, node, self.duties["backup"], self._settings.volume_rehearsal_interval_s
+        )
         self.registrar = Registrar(node, os.uname().nodename)
         self._delivery: Delivery | None = None
         self._replicator = Replicator(context.world, node.store, self._s3_settings, self._count)
@@ -198,6 +203,8 @@ class Keeper:
             rings["rings_wait"] = self._mover.waiting
         if self.reweighting.obstacle:
             rings["weights_obstacle"] = self.reweighting.obstacle
+        if problems := self.offsite.report(self._metrics):
+            rings["backup_problems"] = problems
         waiting = {} if self._delivery is None else self._delivery.status()
         return {
             **actions,

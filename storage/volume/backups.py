@@ -200,7 +200,7 @@ class Backups:
             known = set() if is_full else {*await self._etags(renew)} - damaged
             stamps, hashes = stamps or {}, {} if is_full else await self._hashes(volume, known)
             chunks: list[bytes] = []
-            new_bytes, source = 0, _Chunks(export, size_bytes)
+            new_bytes, source = 0, ChunkReader(export, size_bytes)
             for number, offset in enumerate(range(0, size_bytes, CHUNK_BYTES)):
                 await renew()
                 if stamps.get(number) in hashes:
@@ -318,7 +318,7 @@ class Backups:
         proof = self._proof(backup, await self._etags())
         await self._account.delete(CONTAINER, _PROOFS + name)
         await self.restore(backup, scratch)
-        source = _Chunks(scratch, backup.size_bytes)
+        source = ChunkReader(scratch, backup.size_bytes)
         for number, digest in enumerate(backup.chunks):
             offset = number * CHUNK_BYTES
             data = await source.read(offset)
@@ -401,7 +401,7 @@ class Backups:
             return b"".join([bytes(chunk) async for chunk in opened.chunks])
 
 
-class _Chunks:
+class ChunkReader:
     """Reads chunks in ascending order. Within a hole, it asks further and further ahead."""
 
     def __init__(self, export: Source, size_bytes: int) -> None:

@@ -19,9 +19,18 @@ import click
 from atoll.commands import data_option
 from atoll.console import progress
 from atoll.errors import OperatorError
-from storage.volume.errors import ERRORS, InUseError, MissingError, NoRoomError
+from storage.volume.errors import InUseError, MissingError, NoRoomError
 from storage.volume.model import DEFAULT_ATTACHMENT, Limits, Mode, Rate, VolumeInfo
-from storage.volume.printing import UNITS, attach_lines, backup_line, facts, size_text, volume_lines
+from storage.volume.offsite.cli import offsite_group
+from storage.volume.printing import (
+    UNITS,
+    attach_lines,
+    backup_line,
+    explained,
+    facts,
+    size_text,
+    volume_lines,
+)
 
 if TYPE_CHECKING:
     from storage.node.running import Running
@@ -70,6 +79,9 @@ def volume_group(context: click.Context) -> None:
         (signal.SIGTERM, lambda *_: signal.raise_signal(signal.SIGINT)),
     ):
         context.call_on_close(partial(signal.signal, number, signal.signal(number, handler)))
+
+
+volume_group.add_command(offsite_group)
 
 
 @volume_group.command()
@@ -219,10 +231,17 @@ def detach(data: Path, name: str, attachment: str | None, is_forced: bool, as_js
 @volume_group.command()
 @data_option
 @_source_argument
+@click.option("--with-snapshots", is_flag=True, help="Delete the volume's snapshots too.")
 @_json_option
-def delete(data: Path, source: str, as_json: bool) -> None:
+def delete(data: Path, source: str, with_snapshots: bool, as_json: bool) -> None:
     """Remove a volume, or a snapshot. Clones stay as they are."""
-    _do(data, lambda client: client.delete(*_split(source)))
+    name, kept = _split(source)
+    if not with_snapshots:
+        _do(data, lambda client: client.delete(name, kept))
+    elif kept is None:
+        _do(data, lambda client: client.delete_with_snapshots(name))
+    else:
+        raise click.UsageError("--with-snapshots needs a volume, not a snapshot")
     _print({"deleted": source}, [f"{source} is deleted"], as_json)
 
 
@@ -452,7 +471,7 @@ def _do(data: Path, work: Callable[[VolumeClient], Awaitable[T]]) -> T:
     from storage.volume.client import VolumeClient
 
     client = VolumeClient(real_world().network, find_node(data).root)
-    return trio.run(_explained, work(client))
+    return trio.run(explained, work(client))
 
 
 def _archive(data: Path, work: Callable[[Archive], Awaitable[T]]) -> T:
@@ -461,20 +480,9 @@ def _archive(data: Path, work: Callable[[Archive], Awaitable[T]]) -> T:
     from storage.volume.copying import Archive
 
     async def on_node(running: Running) -> T:
-        return await _explained(work(Archive(running.world, running.data, running.node.store)))
+        return await explained(work(Archive(running.world, running.data, running.node.store)))
 
     return run_on_cloud(data, on_node)
-
-
-async def _explained(work: Awaitable[T]) -> T:
-    from atoll.failures import Failure
-    from atoll.world import DiskError
-    from storage.volume.nbd.client import ExportError
-
-    try:
-        return await work
-    except (*ERRORS, ExportError, Failure, DiskError, OSError) as error:
-        raise OperatorError(str(error)) from error
 
 
 def _show(volume: VolumeInfo, as_json: bool) -> None:

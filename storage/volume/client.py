@@ -141,6 +141,10 @@ class VolumeClient:
         """Remove a detached volume without snapshots, or a snapshot."""
         await self._ask("delete", name=name, snapshot=snapshot)
 
+    async def delete_with_snapshots(self, name: str) -> None:
+        """Remove a detached volume and all its snapshots, or nothing."""
+        await self._ask("delete_with_snapshots", name=name)
+
     async def attach(
         self,
         name: str,

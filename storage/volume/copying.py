@@ -39,11 +39,12 @@ class Frozen(NamedTuple):
 
 
 class Scratch:
-    """Scratch volumes for those of `atoll volume`. Methods raise as those of `VolumeClient`."""
+    """Scratch volumes for those of a pool. Methods raise as those of `VolumeClient`."""
 
-    def __init__(self, world: World, data: Path) -> None:
+    def __init__(self, world: World, data: Path, pool: str = DEFAULT_POOL) -> None:
         self.client = VolumeClient(world.network, data, SCRATCH_POOL)
-        self._users = VolumeClient(world.network, data)
+        self._users = VolumeClient(world.network, data, pool)
+        self._pool = pool
         self._random = world.random
 
     @asynccontextmanager
@@ -72,7 +73,7 @@ class Scratch:
             await self.client.create(own, size_bytes)
             yield (await self.client.attach(own, ATTACHMENT)).uri or ""
             if new is not None:
-                await self.client.clone(own, new, into=DEFAULT_POOL)
+                await self.client.clone(own, new, into=self._pool)
 
     @asynccontextmanager
     async def _name(self) -> AsyncIterator[str]:

@@ -11,6 +11,8 @@ NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
 """Of pools, volumes, snapshots, attachments and backups: URIs and shells take it as it is."""
 DEFAULT_POOL: Final = "default"
 """A pool is a name space of volumes. This is the one of `atoll volume`."""
+CINDER_POOL: Final = "cinder"
+"""The disks of the volume service's `store` back end."""
 SCRATCH_POOL: Final = "scratch"
 """Of volumes that a command needs while it runs. They are deleted when nobody is connected."""
 DEFAULT_ATTACHMENT: Final = "default"

@@ -3,18 +3,34 @@
 from __future__ import annotations
 
 import shlex
+from collections.abc import Awaitable
 from dataclasses import asdict
 from datetime import UTC, datetime
 from html import escape
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 from urllib.parse import parse_qs, urlsplit
 from zlib import crc32
 
+from atoll.errors import OperatorError
+from storage.volume.errors import ERRORS
 from storage.volume.model import AttachmentInfo, VolumeInfo
 
 UNITS: Final = {"": 0, "K": 10, "M": 20, "G": 30, "T": 40}
+T = TypeVar("T")
 NODE_NAME_MAX: Final = 31
 """QEMU's limit for the names of its block nodes, which also have to begin with a letter."""
+
+
+async def explained(operation: Awaitable[T]) -> T:
+    """Await an operation, and raise its expected errors as OperatorError."""
+    from atoll.failures import Failure
+    from atoll.world import DiskError
+    from storage.volume.nbd.client import ExportError
+
+    try:
+        return await operation
+    except (*ERRORS, ExportError, Failure, DiskError, OSError) as error:
+        raise OperatorError(str(error)) from error
 
 
 def facts(volume: VolumeInfo) -> dict[str, Any]:

@@ -292,11 +292,12 @@ class Volumes:
                 findings.append(Finding("failed", key, str(error)))
         return findings
 
-    async def delete(self, key: str) -> None:
-        """Remove a volume without snapshots. Clones do not need it."""
+    async def delete(self, key: str, *, with_snapshots: bool = False) -> None:
+        """Remove a volume that has no snapshots, or together with them. Clones do not need it."""
 
         def delete(now: Register) -> Register:
-            if names := ", ".join(one.name for one in now.snapshots if one.name[0] != PASSING):
+            names = ", ".join(one.name for one in now.snapshots if one.name[0] != PASSING)
+            if names and not with_snapshots:
                 raise InUseError(f"{now.name} has snapshots, which have to go first: {names}")
             return _deleted(now)
 

@@ -37,6 +37,10 @@ CONDITIONS = {
         "atoll_partitions_short": (0, 1),
     },
     "AtollNodeSilent": {"atoll_nodes_silent": (0, 1)},
+    "AtollOffsiteBackupMissing": {
+        'atoll_offsite_schedules{state="ok"}': (3, 2),
+        'atoll_offsite_schedules{state="late"}': (0, 1),
+    },
     "AtollProcessCrashing": {"atoll_role_deaths_total": (0, 1)},
     "AtollProcessDown": {"atoll_role_running": (1, 0)},
     "AtollRepairHeld": {'atoll_repair_held{guard="no_spare"}': (0, 1)},

@@ -15,6 +15,7 @@ from tests.cloud.prometheus import needs_prometheus, watching
 from tests.cloud.swift_client import SwiftClient
 from tests.cloud.test_cloud_monitoring import fail_device
 from tests.cloud.test_cloud_payload_damage import flip_at
+from tests.cloud.test_cloud_s3 import s3_client
 from tests.cloud.volume_commands import qemu_io, volume
 from tests.cluster.hosts import SCRAPED, hosts, start
 from tests.volume.volume_cloud import FLAGS, VolumeCloud
@@ -133,3 +134,29 @@ def test_alerts_of_services(tmp_path, request):
         prometheus.wait_until_firing("AtollServiceErrors", provoke=upload)
         cloud.do("DELETE", f"projects/{project['id']}", kind="identity")
         prometheus.wait_until_firing("AtollAgentDown", "AtollDutyFailing", "AtollSagaStuck")
+
+
+@needs_prometheus
+@pytest.mark.long
+def test_the_alert_of_offsite_backups(cloud, tmp_path):
+    """The target is a bucket of the cloud itself, which is then deleted."""
+    cloud.start("--workers", "1")
+    keys, secret = cloud.credentials(), tmp_path / "secret"
+    secret.write_text(keys["AWS_SECRET_ACCESS_KEY"])
+    s3 = s3_client(cloud, keys)
+    s3.create_bucket(Bucket="far")
+    volume(cloud, "create", "disk", "--size", "8M")
+    target = (
+        *("far", f"{keys['AWS_ENDPOINT_URL']}/far", "--region", keys["AWS_REGION"]),
+        *("--access-key", keys["AWS_ACCESS_KEY_ID"], "--secret-file", str(secret)),
+        *("--new-key-file", str(tmp_path / "key")),
+    )
+    added = cloud.atoll("volume", "offsite", "add-target", *target)
+    assert added.returncode == 0, added.stderr
+    for one in s3.list_objects_v2(Bucket="far").get("Contents", ()):
+        s3.delete_object(Bucket="far", Key=one["Key"])
+    s3.delete_bucket(Bucket="far")
+    with watching([cloud], tmp_path / "prometheus") as prometheus:
+        assert prometheus.firing() <= OF_THIS_MACHINE
+        cloud.atoll("volume", "offsite", "schedule", "disk", "far", "--last", "1")
+        prometheus.wait_until_firing("AtollOffsiteBackupMissing")

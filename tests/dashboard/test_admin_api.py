@@ -68,6 +68,7 @@ def test_the_nodes_of_a_real_cloud(tmp_path: Path) -> None:
         wait_for(lambda: "only one replica" in browser.get(url).text or None)
         assert "disk-1" in browser.get(f"{url}operator/hosts").text
         assert cloud.fleet()["rings"]["stage"] == "rest", "a preview changes nothing"
+        assert "No volume has a schedule" in browser.get(f"{url}operator/backups").text
         assert "There are no imports" in browser.get(f"{url}operator/imports").text
         run_on_cloud(cloud.folder.root, store_an_import)
         imports = browser.get(f"{url}operator/imports").text

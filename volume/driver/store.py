@@ -19,13 +19,13 @@ from storage.volume.errors import (
     UnreachableError,
     VolumeError,
 )
-from storage.volume.model import Limits, Mode, Origin
+from storage.volume.model import CINDER_POOL, Limits, Mode, Origin
 from storage.volume.nbd.client import ExportError, open_export
 from volume.driver.blocks import Blocks
 from volume.driver.interface import DriverError, check_fit
 from volume.protocol import Capacity, Open
 
-POOL = "cinder"
+POOL = CINDER_POOL
 RETRIES_S = 20.0
 """How long a call with an unknown outcome is retried; the `nbd` process may be restarting."""
 RETRY_S = 0.5

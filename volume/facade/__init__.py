@@ -45,6 +45,7 @@ from volume.service import (
     uploads,
     volumes,
 )
+from volume.service.offsite import ScheduleFollower
 from volume.service.tables import VolumeRunner
 from volume.service.transaction import Transaction
 from volume.service.usage import QUOTAS
@@ -136,6 +137,7 @@ class Volumes(VolumeRunner):
         self._cloud, self._epoch = cloud, context.epoch
         self.bases_bytes_max = self._settings.bases_bytes_max
         self._nursery = nursery
+        self._schedules = ScheduleFollower(self, context.store)
         self._opened_ms = wall_ms(context.world.clock)
 
     async def quotas(self, project_id: str) -> Mapping[str, int]:
@@ -166,6 +168,10 @@ class Volumes(VolumeRunner):
         report = await self.write(SYSTEM, run)
         await uploader.end_abandoned(self, self.images)
         return report
+
+    async def follow_schedules(self) -> DutyReport:
+        """Keep the schedules of off-site backups up to date with their volumes."""
+        return await self._schedules.run_once()
 
     async def _connected(self) -> dict[str, bool | None]:
         """Return whether each overdue attachment's export has a client; None if unknown."""

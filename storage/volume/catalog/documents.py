@@ -7,24 +7,32 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
-from typing import Any, Final, Generic, TypeVar
+from functools import cache
+from typing import Any, Final, Generic, Protocol, TypeVar, cast
 
 import trio
 from pydantic import TypeAdapter, ValidationError
 
 from atoll.world import Random
-from storage.volume.catalog.register import Family, Pool, Register
 from storage.volume.cluster import Objects
 from storage.volume.errors import DamagedError, MissingError, UnreachableError
-from storage.volume.waiting import Locks
+from storage.volume.waiting import Locks, gather
 
 HEAD: Final = b"ATOLLVOL\x01"
 ATTEMPTS_MAX: Final = 64
 BACK_OFF_S: Final = 0.005
-D = TypeVar("D", Register, Family, Pool)
-_CODECS: Final[dict[type, TypeAdapter[Any]]] = {
-    one: TypeAdapter(one) for one in (Register, Family, Pool)
-}
+
+
+class Revised(Protocol):
+    """A dataclass that counts its changes, so that no two of its versions have the same ETag."""
+
+    @property
+    def revision(self) -> int:
+        """How often it was stored."""
+
+
+D = TypeVar("D", bound=Revised)
+_codec: Callable[[type], TypeAdapter[Any]] = cache(TypeAdapter)
 
 
 class Documents(Generic[D]):
@@ -36,11 +44,24 @@ class Documents(Generic[D]):
         self._objects = objects
         self._random = random
         self._locks = Locks()
+        self._listed: dict[str, tuple[D | None, str | None]] = {}
 
     async def names(self, prefix: str = "") -> list[str]:
         """Return the names that begin so."""
         listed = await self._objects.listing(self._prefix + prefix)
         return [one.name.removeprefix(self._prefix) for one in listed]
+
+    async def all(self) -> list[D]:
+        """Return all documents, by name. Only those that changed since the last call are read."""
+
+        async def read(name: str) -> tuple[D | None, str | None]:
+            cached = self._listed.get(name)
+            return cached if cached and cached[1] == etags[name] else await self._read(name)
+
+        listed = await self._objects.listing(self._prefix)
+        etags = {entry.name.removeprefix(self._prefix): entry.etag for entry in listed}
+        self._listed = dict(zip(etags, await gather(read, etags), strict=True))
+        return [document for document, _ in self._listed.values() if document is not None]
 
     async def get(self, name: str) -> D | None:
         """Return a document as it is now."""
@@ -61,8 +82,8 @@ class Documents(Generic[D]):
                 if new is None:
                     is_done = await self._objects.delete(self._prefix + name, etag or "")
                 else:
-                    new = replace(new, revision=new.revision + 1)
-                    data = HEAD + _CODECS[self._kind].dump_json(new)
+                    new = replace(cast("Any", new), revision=new.revision + 1)
+                    data = HEAD + _codec(self._kind).dump_json(new)
                     is_done = await self._objects.put(self._prefix + name, [data], etag)
                 if is_done:
                     return new
@@ -88,7 +109,7 @@ def decode(kind: type[D], name: str, data: bytes | bytearray) -> D:
     if not data.startswith(HEAD):
         raise DamagedError(f"{name} has a format that this version does not know")
     try:
-        found: D = _CODECS[kind].validate_json(data[len(HEAD) :])
+        found: D = _codec(kind).validate_json(data[len(HEAD) :])
     except ValidationError as error:
         raise DamagedError(f"{name} cannot be read: {error}") from error
     return found

@@ -114,6 +114,11 @@ class Operations:
             await self._exports.wait_unused(kept.id, f"{name}@{snapshot} is being read")
             await self._volumes.delete_snapshot(key, snapshot)
 
+    async def _do_delete_with_snapshots(self, name: str) -> None:
+        for kept in (await self._volumes.catalog.named(key := self._key(name))).snapshots:
+            await self._exports.wait_unused(kept.id, f"{name}@{kept.name} is being read")
+        await self._volumes.delete(key, with_snapshots=True)
+
     async def _do_attach(
         self, name: str, attachment: str, mode: str, is_read_only: bool, is_remote: bool
     ) -> Json:

@@ -1,0 +1,1 @@
+"""Scheduled, encrypted backups of volumes to S3 endpoints."""

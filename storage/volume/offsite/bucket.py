@@ -1,0 +1,146 @@
+"""The objects at a target, each compressed, encrypted, and bound to its name.
+
+8 bytes   ATOLLOFF
+1 byte    the version of the whole format
+8 bytes   the id of the key
+the rest  a zstd frame, sealed with AES-256-GCM under a key derived for this name
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Final, TypeVar
+
+import trio
+from backports import zstd
+from blake3 import blake3
+
+from atoll.aws.s3_client import RemoteS3Error, S3Client, S3Endpoint
+from atoll.sealer import Sealer, UnsealError
+from atoll.world import World
+from storage.volume.errors import DamagedError, UnreachableError, VolumeError
+from storage.volume.offsite.model import OffsiteTarget
+
+MAGIC: Final = b"ATOLLOFF"
+VERSION: Final = 1
+KEY_BYTES: Final = 32
+OBJECT_BYTES_MAX: Final = 2**29
+RETRIES_S: Final = (0.5, 2.0, 8.0)
+"""The pauses between attempts. A longer outage fails the run, and the schedule repeats that."""
+_HEADER_BYTES: Final = len(MAGIC) + 1 + 8
+
+T = TypeVar("T")
+
+
+class UnreadableError(DamagedError):
+    """An object at the target is missing, damaged, or was written with another key or version."""
+
+
+class Envelope:
+    """Packs and unpacks objects with one key. Its methods take milliseconds for each MiB."""
+
+    def __init__(self, key: bytes, world: World) -> None:
+        self._key = key
+        self._random = world.random
+        self._id = blake3(key, derive_key_context="atoll off-site backups 1: key id").digest(8)
+        self._hash_key = blake3(key, derive_key_context="atoll off-site backups 1: hash").digest()
+
+    def hash(self, data: bytes) -> bytes:
+        """Return a keyed hash, from which the target cannot recognize well-known content."""
+        return blake3(data, key=self._hash_key).digest()
+
+    def pack(self, name: str, data: bytes) -> bytes:
+        """Return the object that stores data under a name."""
+        header = MAGIC + bytes([VERSION]) + self._id
+        return header + self._sealer(name).seal(zstd.compress(data), header)
+
+    def unpack(self, name: str, packed: bytes) -> bytes:
+        """Return the data in an object, or raise UnreadableError."""
+        header = packed[:_HEADER_BYTES]
+        if len(header) < _HEADER_BYTES or not header.startswith(MAGIC):
+            raise UnreadableError(f"{name} is damaged: it lacks the header of a backup")
+        if (version := header[len(MAGIC)]) != VERSION:
+            raise UnreadableError(f"{name} has format version {version}; Atoll reads {VERSION}")
+        if (key_id := header[len(MAGIC) + 1 :]) != self._id:
+            raise UnreadableError(
+                f"wrong key: {name} needs the key with the id {key_id.hex()}, "
+                f"but this key has the id {self._id.hex()}"
+            )
+        try:
+            return zstd.decompress(self._sealer(name).open(packed[_HEADER_BYTES:], header))
+        except UnsealError as error:
+            raise UnreadableError(f"{name} is damaged: its authentication failed") from error
+
+    def _sealer(self, name: str) -> Sealer:
+        return Sealer(self._key + name.encode(), "atoll off-site backups 1: object", self._random)
+
+
+class EncryptedBucket:
+    """A connection to a target. Names are relative to its prefix, so the folder can be moved.
+
+    Methods raise UnreachableError while the target is down, and VolumeError if it refuses a
+    request. On cancel: a write may still be carried out.
+    """
+
+    def __init__(self, world: World, target: OffsiteTarget, secret: str, key: bytes) -> None:
+        endpoint = S3Endpoint(
+            url=target.url,
+            access_key=target.access_key,
+            secret=secret,
+            region=target.region,
+            ca_pem=target.ca_pem,
+        )
+        self.address = target.address
+        self._client = S3Client(world, endpoint, answer_size_bytes_max=OBJECT_BYTES_MAX)
+        self._envelope = Envelope(key, world)
+        self._bucket, self._prefix = target.bucket, target.prefix
+        self._threads = world.threads
+
+    async def hash(self, data: bytes) -> bytes:
+        """Return the keyed hash of some data."""
+        return await self._threads.run(self._envelope.hash, data)
+
+    async def put(self, name: str, data: bytes) -> None:
+        """Store an object."""
+        packed = await self._threads.run(self._envelope.pack, name, data)
+        await self._retry(lambda: self._client.put(self._bucket, self._prefix + name, packed))
+
+    async def get(self, name: str) -> bytes:
+        """Return what was stored under a name, or raise UnreadableError."""
+        try:
+            packed = await self._retry(lambda: self._client.get(self._bucket, self._prefix + name))
+        except UnreadableError as error:
+            raise UnreadableError(f"{name} is missing") from error
+        return await self._threads.run(self._envelope.unpack, name, packed)
+
+    async def delete(self, name: str) -> None:
+        """Delete an object; idempotent."""
+        await self._retry(lambda: self._client.delete(self._bucket, self._prefix + name))
+
+    async def names(self, folder: str) -> list[str]:
+        """Return the names of the objects below a folder, relative to it and sorted."""
+        prefix = self._prefix + folder
+
+        async def list_all() -> list[str]:
+            listed = self._client.objects(self._bucket, prefix)
+            return sorted([entry.key.removeprefix(prefix) async for entry in listed])
+
+        return await self._retry(list_all)
+
+    async def aclose(self) -> None:
+        """Close all connections."""
+        await self._client.aclose()
+
+    async def _retry(self, request: Callable[[], Awaitable[T]]) -> T:
+        pauses_s = iter(RETRIES_S)
+        while True:
+            try:
+                return await request()
+            except RemoteS3Error as error:
+                if error.code == "NoSuchKey":
+                    raise UnreadableError(str(error)) from error
+                if not error.is_transient:
+                    raise VolumeError(f"{self.address} refused a request: {error}") from error
+                if (pause_s := next(pauses_s, None)) is None:
+                    raise UnreachableError(f"{self.address} is unavailable: {error}") from error
+            await trio.sleep(pause_s)
