@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Annotated, Any, ClassVar, Literal
 
-from pydantic import ConfigDict, Field, TypeAdapter
+from pydantic import ConfigDict, Field, SerializerFunctionWrapHandler, TypeAdapter, model_serializer
 
 from atoll.agent import liveness
 
@@ -64,6 +64,14 @@ class Disk:
     size_bytes: Count = 0
     is_read_only: bool = False
     is_cd: bool = False
+
+    @model_serializer(mode="wrap")
+    def _serialize(self, handler: SerializerFunctionWrapHandler) -> dict[str, Any]:
+        """Omit a false `is_cd`: older agents refuse unknown fields, also in a live migration."""
+        fields: dict[str, Any] = handler(self)
+        if not self.is_cd:
+            del fields["is_cd"]
+        return fields
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -158,7 +166,4 @@ def parse(body: object) -> Document:
 def dump(document: Document) -> dict[str, Any]:
     """Return a document as a JSON body."""
     body: dict[str, Any] = _DOCUMENT.dump_python(document, mode="json")
-    for disk in body["guest"]["disks"] if document.guest else ():
-        if not disk["is_cd"]:
-            del disk["is_cd"]  # older agents refuse unknown fields, and never get a CD
     return body

@@ -12,7 +12,7 @@ from atoll.errors import OperatorError
 from compute.driver.qemu import users as users_module
 from compute.driver.qemu.command_line import command_line
 from compute.driver.qemu.devices import device_id, device_name, disk_node, explain
-from compute.driver.qemu.folder import Spec
+from compute.driver.qemu.folder import SPEC, Spec
 from compute.driver.qemu.users import GuestUsers
 from compute.protocol.desired_state import Disk, Document, dump, parse
 from tests.compute.rigs import CLOUD, Tap, guest, new_id
@@ -38,6 +38,12 @@ def test_older_agents_get_no_unknown_field():
     document = Document(cloud=CLOUD, epoch=1, revision=1, id=desired.id, guest=desired)
     assert ["is_cd" in disk for disk in dump(document)["guest"]["disks"]] == [False, True]
     assert parse(dump(document)) == document
+
+    spec = Spec(
+        cloud=CLOUD, guest=desired, machine="q35", cpu="max", accelerator="tcg", user=0, folders={}
+    )
+    migrated = json.loads(SPEC.dump_json(spec))["guest"]["disks"]
+    assert ["is_cd" in disk for disk in migrated] == [False, True]
 
 
 def test_a_disk_is_reached_through_its_folder() -> None:
