@@ -169,6 +169,29 @@ async def test_launch_ssh_ls_rm(shell, tmp_path):
     assert not hosts.exists()
 
 
+async def test_names_that_others_chose_are_not_trusted(shell, tmp_path, monkeypatch):
+    async def no_log(_cloud, _server):
+        return ""
+
+    monkeypatch.setattr(Cloud, "console_log", no_log)
+    await shell.run("launch small web --size nano --timeout 0")
+    (web,) = await shell.get("compute/v2.1/servers/detail")
+    await shell.compute.write(SYSTEM, lambda tx: tx.delete(model.key_pairs, true()))
+    await shell.run("ssh web")
+    assert f'-oIdentityFile="{tmp_path}/.ssh/atoll_ed25519"' in shell.executed.pop()
+
+    metadata = {"metadata": {"login_user": "a;b"}}
+    await shell.get(f"compute/v2.1/servers/{web['id']}/metadata", "POST", metadata)
+    assert "'a;b' is not a valid user name" in await shell.run("ssh web")
+
+    (tmp_path / "mine.pub").write_text(KEY)
+    mine = {"keypair": {"name": "atoll-launch-mine", "public_key": KEY}}
+    await shell.get("compute/v2.1/os-keypairs", "POST", mine)
+    await shell.run("launch small db --size nano --timeout 0 --key mine.pub")
+    assert await shell.run("rm db") == "deleted db\n"
+    assert "atoll-launch-mine" in await shell.resources()
+
+
 async def test_a_failed_launch_leaves_only_what_it_names(shell, tmp_path):
     before = await shell.resources()
     (tmp_path / "empty.img").touch()

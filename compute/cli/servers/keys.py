@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
+from hashlib import sha256
 from pathlib import Path
 from typing import Final
 
@@ -27,6 +29,8 @@ from compute.defaults.names import ssh_key
 from compute.service.public_keys import read_public_keys
 
 GENERATED: Final = "atoll_ed25519"
+LAUNCH_PAIR: Final = re.compile(r"atoll-launch-[0-9a-f]{12}")
+"""The names of the key pairs that launches create, and may share; see `Key.pair_name`."""
 _NAMES: Final = (GENERATED, "id_ed25519", "id_ecdsa", "id_rsa")
 _FILE_SIZE_BYTES_MAX: Final = 2**16
 
@@ -42,6 +46,11 @@ class Key:
 
     path: Path
     public: str
+
+    @property
+    def pair_name(self) -> str:
+        """The name of the key pair that a launch creates for this key."""
+        return f"atoll-launch-{sha256(self.public.encode()).hexdigest()[:12]}"
 
     def pair_in(self, pairs: Iterable[Resource]) -> Resource | None:
         """Return the key pair that contains this key, if any."""

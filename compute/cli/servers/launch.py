@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from hashlib import sha256
 from pathlib import Path
 from typing import Final
 
@@ -133,7 +132,7 @@ class Launch:
         )
         if pair := key.pair_in(pairs):
             return str(pair["name"])
-        self._key_name = removal.KEY_PREFIX + sha256(key.public.encode()).hexdigest()[:12]
+        self._key_name = key.pair_name
         body = {"keypair": {"name": self._key_name, "public_key": key.public}}
         await self._cloud.compute("POST", "os-keypairs", body)
         return self._key_name

@@ -20,6 +20,8 @@ from compute.cli.servers.keys import Key, local_keys
 
 USER: Final = "login_user"
 """The item of a server's metadata that names the user to log in as."""
+_USER_NAME: Final = re.compile(r"\w[\w.@+-]{0,255}")
+"""Other people can set it in an image or in metadata, and ssh_config can pass it to a shell."""
 _HOST_KEYS: Final = re.compile(
     r"-----BEGIN SSH HOST KEY KEYS-----((?:(?!-----BEGIN).)*?)-----END SSH HOST KEY KEYS-----",
     re.DOTALL,
@@ -85,7 +87,7 @@ async def ssh_command(
     """Return the command that logs in to a server.
 
     Raises:
-        OperatorError: the server is not running, or has no address.
+        OperatorError: the server is not running or has no address, or the user is invalid.
     """
     if server["status"] in (
         "BUILD",
@@ -101,9 +103,9 @@ async def ssh_command(
         raise OperatorError(f"{server['name']!r} has no address; try: atoll console")
     logged_user = await learn_from_console(cloud, server)
     user = user or logged_user or server["metadata"].get(USER) or await _image_user(cloud, server)
-    if key is None:
-        pairs = [pair for pair in await cloud.key_pairs() if pair["name"] == server["key_name"]]
-        key = next((key for key in local_keys(data) if key.pair_in(pairs)), None)
+    if not _USER_NAME.fullmatch(user):
+        raise OperatorError(f"{user!r} is not a valid user name; give one as in: USER@SERVER")
+    key = key or await _key_of(cloud, server, data)
     hosts = _prepared(known_hosts(server))
     is_known = hosts.exists() and hosts.stat().st_size > 0  # `ssh-keygen -R` leaves it empty
     if not is_known:
@@ -127,6 +129,14 @@ async def ssh_command(
         "--",
         address,
     ]
+
+
+async def _key_of(cloud: Cloud, server: Resource, data: Path) -> Key | None:
+    """Return the local key of a server. `atoll rm` in another project may have deleted its pair."""
+    name = server["key_name"]
+    pairs = [pair for pair in await cloud.key_pairs() if pair["name"] == name]
+    keys = (key for key in local_keys(data) if key.pair_in(pairs) or key.pair_name == name)
+    return next(keys, None)
 
 
 async def _image_user(cloud: Cloud, server: Resource) -> str:

@@ -15,11 +15,10 @@ from atoll.client.launch import Resource
 from atoll.client.session import CloudError
 from atoll.errors import OperatorError
 from compute.cli.servers.cloud import POLL_S, Cloud
+from compute.cli.servers.keys import LAUNCH_PAIR
 from compute.cli.servers.login import known_hosts
 
 LAUNCH_ID: Final = "launch_id"
-KEY_PREFIX: Final = "atoll-launch-"
-"""The start of the names of key pairs that launches created, and may share."""
 DELETE_DEADLINE_S: Final = 360.0
 
 
@@ -73,7 +72,7 @@ async def created_by(cloud: Cloud, launch_id: str, key_name: str) -> list[tuple[
         (f"security group {group['name']}", f"security-groups/{group['id']}")
         for group in await cloud.list_network("security-groups", **filters)
     ]
-    if key_name.startswith(KEY_PREFIX):
+    if LAUNCH_PAIR.fullmatch(key_name):
         resources.append((f"key pair {key_name}", f"os-keypairs/{key_name}"))
     return resources
 
