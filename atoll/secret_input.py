@@ -29,7 +29,7 @@ def read_small_file(path: Path) -> str:
 def read_secret(path: Path | None, variable: str, prompt: str) -> str:
     """Return the secret in `--secret-file` or else in a variable, or ask for it on a terminal."""
     if path is not None:
-        secret = read_small_file(path).strip("\r\n")
+        secret = read_small_file(path).strip()
     elif variable in os.environ or not sys.stdin.isatty():
         secret = os.environ.get(variable, "")
     else:

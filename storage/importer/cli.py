@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import re
 import sys
 from collections.abc import Awaitable, Callable
@@ -15,6 +14,7 @@ import click
 
 from atoll.commands import data_option
 from atoll.errors import OperatorError
+from atoll.secret_input import read_secret, read_small_file
 
 if TYPE_CHECKING:  # imported when a command runs, so that `atoll --help` is fast
     from storage.importer.catalog import Import
@@ -217,22 +217,13 @@ def _read(path: Path) -> bytes:
     return data
 
 
-def _read_text(path: Path) -> str:
-    from atoll.text_files import decode_text
-
-    try:
-        return decode_text(_read(path))
-    except ValueError as error:
-        raise OperatorError(f"{path}: {error}") from error
-
-
 def _address(options: _Options, url: str) -> SourceAddress:
     from urllib.parse import urlsplit
 
     from atoll.aws.s3_client import check_origin, trusting
     from storage.importer.source import SourceAddress
 
-    ca_pem = "" if options.ca_file is None else _read_text(options.ca_file)
+    ca_pem = "" if options.ca_file is None else read_small_file(options.ca_file)
     try:
         check_origin(urlsplit(url)._replace(path="").geturl() if options.swift else url)
         if options.ca_file and not (trusting(ca_pem) and url.startswith("https:")):
@@ -255,17 +246,7 @@ def _address(options: _Options, url: str) -> SourceAddress:
 
 
 def _secret(options: _Options) -> str:
-    if options.secret_file is not None:
-        secret = _read_text(options.secret_file).strip()
-    elif SECRET_VARIABLE in os.environ or not sys.stdin.isatty():
-        secret = os.environ.get(SECRET_VARIABLE, "")
-    else:
-        secret = click.prompt(f"Secret of {options.user}", hide_input=True, err=True)
-    if not secret or not secret.isprintable():
-        raise OperatorError(
-            f"give the source's secret, as one line, in --secret-file or in ${SECRET_VARIABLE}"
-        )
-    return secret
+    return read_secret(options.secret_file, SECRET_VARIABLE, f"Secret of {options.user}")
 
 
 async def _job(

@@ -1,13 +1,11 @@
 """The files that an import reads, as people save them."""
 
-from types import SimpleNamespace
-
 import pytest
 import trustme
 
 from atoll.aws.s3_client import trusting
 from atoll.errors import OperatorError
-from storage.importer import cli
+from atoll.secret_input import read_secret
 from storage.importer.minio_export import read_export
 from tests.storage.importer.test_import_identities import archive, service_account
 
@@ -15,7 +13,7 @@ from tests.storage.importer.test_import_identities import archive, service_accou
 @pytest.mark.parametrize("data", [b"a b \n", b"a b\n  \n", "a b\r\n".encode("utf-16")])
 def test_white_space_around_a_secret_is_ignored(tmp_path, data):
     (tmp_path / "secret").write_bytes(data)
-    assert cli._secret(SimpleNamespace(secret_file=tmp_path / "secret")) == "a b"
+    assert read_secret(tmp_path / "secret", "UNUSED", "") == "a b"
 
 
 def test_a_ca_bundle_may_have_comments_in_any_script():
