@@ -44,12 +44,13 @@ class Pacer:
             await self._probe()
 
     async def _probe(self) -> None:
-        """Time one turn of the event loop, and adapt the limit."""
+        """Time two turns of the event loop, and adapt the limit."""
         self._is_probing = True
         started = trio.current_time()
-        await trio.lowlevel.cancel_shielded_checkpoint()
+        for _ in range(2):  # this task may run last in one turn, and first in the next
+            await trio.lowlevel.cancel_shielded_checkpoint()
         self._is_probing = False
-        if trio.current_time() - started > TURN_S_MAX:
+        if trio.current_time() - started > 2 * TURN_S_MAX:
             self._limit = max(self._limit // 2, ITEMS_MIN)
         elif self._waiting:
             self._limit = min(self._limit * 2, ITEMS_MAX)
