@@ -39,8 +39,9 @@ class NodeIdentity:
 
     def owns(self, device: Device) -> bool:
         """Tell whether a device of the rings belongs to this node."""
-        is_here = rpc_address(device) == self.address
-        return not self.address or is_here or device.id in self.moved_devices
+        if not self.address:
+            return True
+        return rpc_address(device) == self.address or device.id in self.moved_devices
 
 
 ALONE = NodeIdentity("0" * 32)

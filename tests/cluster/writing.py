@@ -63,7 +63,7 @@ def _check(client: SwiftClient, container: str, writers: Sequence[Writer]) -> No
         for name, states in possible.items()
         if listed.get(name) not in [state and state.size_bytes for state in states]
     ]
-    assert wrong == []
+    assert not wrong, wrong
     counters = client.head(f"/{container}").headers
     assert int(counters["x-container-object-count"]) == len(listed)
     assert int(counters["x-container-bytes-used"]) == sum(listed.values())
