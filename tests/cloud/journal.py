@@ -42,6 +42,7 @@ class Journal:
 
     Attributes:
         possible: by name, in the order of the writes.
+        listable: the same since the last acknowledged write; a listing may lag behind a read.
         violations: what should not have been seen.
         acknowledged: how many writes were.
         unknown: how many answers were lost.
@@ -49,6 +50,7 @@ class Journal:
 
     def __init__(self) -> None:
         self.possible: dict[str, list[Version | None]] = {}
+        self.listable: dict[str, list[Version | None]] = {}
         self.violations: list[str] = []
         self.acknowledged = 0
         self.unknown = 0
@@ -56,10 +58,12 @@ class Journal:
     def begin(self, name: str, state: Version | None) -> None:
         """Note that a write is sent: from now on its effect may be seen."""
         self.possible.setdefault(name, [None]).append(state)
+        self.listable.setdefault(name, [None]).append(state)
 
     def acknowledge(self, name: str, state: Version | None) -> None:
         """Note that a write was acknowledged: nothing else is right any more."""
         self.possible[name] = [state]
+        self.listable[name] = [state]
         self.acknowledged += 1
 
     def observe(self, name: str, answer: Answer) -> None:

@@ -53,20 +53,35 @@ def _check(client: SwiftClient, container: str, writers: Sequence[Writer]) -> No
         for name in writer.journal.possible:
             writer.journal.observe(name, client.get(f"/{container}/{name}"))
     assert [one for writer in writers for one in writer.journal.violations] == []
-    listed = {row["name"]: row["bytes"] for row in client.listing(f"/{container}")}
-    possible = {
-        name: states for writer in writers for name, states in writer.journal.possible.items()
-    }
-    assert listed.keys() <= possible.keys()
-    wrong = [
-        f"{name}: {listed.get(name)}, not {states}"
-        for name, states in possible.items()
-        if listed.get(name) not in [state and state.size_bytes for state in states]
-    ]
+    journals = [writer.journal for writer in writers]
+    listed = _listed(client, container)
+    assert listed.keys() <= {name for journal in journals for name in journal.possible}
+    wrong = _mislisted(listed, [journal.listable for journal in journals])
     assert not wrong, wrong
+
+    # If a writer died, its record may be read before the keeper has added its row.
+    def has_caught_up() -> bool:
+        nonlocal listed
+        listed = _listed(client, container)
+        return not _mislisted(listed, [journal.possible for journal in journals])
+
+    wait_for(has_caught_up, PATIENCE_S)
     counters = client.head(f"/{container}").headers
     assert int(counters["x-container-object-count"]) == len(listed)
     assert int(counters["x-container-bytes-used"]) == sum(listed.values())
+
+
+def _listed(client: SwiftClient, container: str) -> dict[str, int]:
+    return {row["name"]: row["bytes"] for row in client.listing(f"/{container}")}
+
+
+def _mislisted(listed: dict[str, int], allowed: Sequence[dict]) -> list[str]:
+    return [
+        f"{name}: {listed.get(name)}, not {states}"
+        for of_writer in allowed
+        for name, states in of_writer.items()
+        if listed.get(name) not in [state and state.size_bytes for state in states]
+    ]
 
 
 @contextmanager
