@@ -89,6 +89,8 @@ def _run_module(
         for line in reports.read_text(encoding="utf-8").splitlines():
             told = json.loads(line)
             report = config.hook.pytest_report_from_serializable(config=config, data=told)
+            if isinstance(report.longrepr, list):  # the reason for a skip; JSON has no tuples
+                report.longrepr = tuple(report.longrepr)
             found[report.nodeid].append(report)
     for id_ in ids:
         if not any(report.when == "teardown" for report in found[id_]):
