@@ -112,14 +112,18 @@ def code_of(call: Any, **parameters: Any) -> str:
 
 
 def rights(url: str, key: str, version: str) -> list[str]:
-    s3, old = s3_client(url, key, SECRET), {"Bucket": "history", "Key": KEYS[1]}
+    def ask(operation: str, **parameters: Any) -> str:
+        # MinIO sometimes drops a connection after an answer, so each request gets its own.
+        return code_of(getattr(s3_client(url, key, SECRET), operation), **parameters)
+
+    old = {"Bucket": "history", "Key": KEYS[1]}
     return [
-        code_of(s3.list_objects_v2, Bucket="history"),
-        code_of(s3.list_objects_v2, Bucket="plain"),
-        code_of(s3.list_object_versions, Bucket="history"),
-        code_of(s3.get_object, **old, VersionId=version),
-        code_of(s3.get_object, Bucket="plain", Key="sealed"),
-        code_of(s3.delete_object, **old, VersionId="00000000-0000-4000-8000-000000000000"),
+        ask("list_objects_v2", Bucket="history"),
+        ask("list_objects_v2", Bucket="plain"),
+        ask("list_object_versions", Bucket="history"),
+        ask("get_object", **old, VersionId=version),
+        ask("get_object", Bucket="plain", Key="sealed"),
+        ask("delete_object", **old, VersionId="00000000-0000-4000-8000-000000000000"),
     ]
 
 
