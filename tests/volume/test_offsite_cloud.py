@@ -140,8 +140,7 @@ def test_a_new_cloud_restores_what_a_deleted_one_backed_up(tmp_path: Path) -> No
             assert operator.transfer("default", "again", SIZE_BYTES) == data
 
             volume_id = operator.json("restore far db database --cinder")["volume"]
-            volume = cloud.do("GET", f"volumes/{volume_id}")
-            assert volume["status"] == "available"
+            volume = cloud.settled(f"volumes/{volume_id}")
             assert (volume["name"], volume["size"], volume["bootable"]) == ("database", 1, "true")
             assert volume["metadata"] == {"role": "primary"}
             assert volume["volume_image_metadata"] == {"hw_firmware_type": "uefi"}

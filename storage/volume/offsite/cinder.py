@@ -5,8 +5,6 @@ from __future__ import annotations
 from typing import Any, Final
 from urllib.parse import quote
 
-import trio
-
 from atoll.client.session import CloudError, Session
 from atoll.errors import OperatorError
 from storage.volume.model import CINDER_POOL
@@ -14,8 +12,6 @@ from storage.volume.offsite.model import BackupSubject
 
 _HEADERS: Final = {"OpenStack-API-Version": "volume 3.21"}
 _BACK_END: Final = "@store"
-ADOPTION_S_MAX: Final = 120.0
-POLL_S: Final = 0.25
 
 
 class CinderClient:
@@ -82,18 +78,6 @@ class CinderClient:
         }
         response = await self._request("POST", "manageable_volumes", {"volume": volume})
         return str(response["volume"]["id"])
-
-    async def wait_until_adopted(self, volume_id: str) -> None:
-        """Wait until a volume that `adopt` has created can be used."""
-        status = "creating"
-        with trio.move_on_after(ADOPTION_S_MAX):
-            while status in ("creating", "managing"):
-                await trio.sleep(POLL_S)
-                status = (await self._request("GET", f"volumes/{volume_id}"))["volume"]["status"]
-        if status != "available":
-            raise OperatorError(
-                f"the data is restored, but the Cinder volume {volume_id} has the status {status}"
-            )
 
     async def set_image_metadata(self, volume_id: str, metadata: dict[str, str]) -> None:
         """Set the properties of the image that a volume came from."""

@@ -99,7 +99,6 @@ class OffsiteOperations:
             raise
         if backup.subject.image_metadata:
             await client.set_image_metadata(volume_id, backup.subject.image_metadata)
-        await client.wait_until_adopted(volume_id)
         return volume_id, gaps
 
     async def rehearse(self, repository: OffsiteRepository, backup: BackupSummary) -> None:
