@@ -19,8 +19,8 @@ ITEMS_MAX: Final = 512
 class Pacer:
     """An async context manager that limits how many items of bulk operations run at once.
 
-    The limit is halved while a turn of the event loop takes longer than `TURN_S_MAX`, and doubled
-    while turns are short and items wait. Items enter in the order of their arrival.
+    The limit is halved while turns of the event loop average more than about `TURN_S_MAX`, and
+    doubled while they are short and items wait. Items enter in the order of their arrival.
     """
 
     def __init__(self) -> None:

@@ -6,6 +6,7 @@ background budget is the default one. rsync copies as many files of the same siz
 
 Meanwhile a client reads small objects through the other nodes, one at a time, 200 a second at most.
 All nodes share the cores and the disk of one machine.
+The keeper's lower priority (`storage.keeper_nice`) protects the client's latency only in part.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Clients that write through several nodes of a cluster, and what must be true of it afterwards."""
 
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
 from tests.cloud.journal import Writer
@@ -65,7 +65,10 @@ def _check(client: SwiftClient, container: str, writers: Sequence[Writer]) -> No
         listed = _listed(client, container)
         return not _mislisted(listed, [journal.possible for journal in journals])
 
-    wait_for(has_caught_up, PATIENCE_S)
+    with suppress(AssertionError):
+        wait_for(has_caught_up, PATIENCE_S)
+    wrong = _mislisted(listed, [journal.possible for journal in journals])
+    assert not wrong, wrong
     counters = client.head(f"/{container}").headers
     assert int(counters["x-container-object-count"]) == len(listed)
     assert int(counters["x-container-bytes-used"]) == sum(listed.values())
