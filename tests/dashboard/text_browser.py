@@ -166,12 +166,12 @@ class Browser:
         raise AssertionError(f"{url} leads to nowhere")
 
     async def crawl(self, below: str = "", *, once_a_kind: bool = False) -> list[Page]:
-        """Return all pages that links lead to. Those of nodes and imports need real processes."""
+        """Return all pages that links lead to, except those that need a real store."""
         found: dict[str, Page] = {}
         left = [self.root]
         for url in left:
             key = re.sub(r"[0-9a-f-]{32,36}|=[^&]*", "", url) if once_a_kind else url
-            if key not in found and not re.search("operator/(nodes|imports)", url):
+            if key not in found and not re.search("operator/(nodes|imports|backups)", url):
                 page = found[key] = await self.get(url)
                 assert page.status == 200, page
                 links = (
