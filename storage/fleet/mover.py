@@ -125,11 +125,13 @@ class Mover:
     def _find_gone(self, rings: Rings, nodes: Mapping[str, NodeFacts | None]) -> set[int]:
         """Return the devices that have been silent for too long since the change began."""
         now_s = self._world.clock.monotonic_s()
-        told = {number for facts in nodes.values() if facts is not None for number in facts.held}
-        self._heard_s |= dict.fromkeys(told, now_s)
-        is_urgent = step_back(rings.file) is not None and len(rings.devices.keys() - told) > 1
+        reporting = {
+            number for facts in nodes.values() if facts is not None for number in facts.held
+        }
+        self._heard_s |= dict.fromkeys(reporting, now_s)
+        is_urgent = step_back(rings.file) is not None and len(rings.devices.keys() - reporting) > 1
         patience_s = URGENT_PATIENCE_S if is_urgent else PATIENCE_S
-        return (rings.out - told) | {
+        return (rings.out - reporting) | {
             number
             for number in rings.devices
             if now_s - self._heard_s.setdefault(number, now_s) > patience_s

@@ -31,13 +31,13 @@ async def plan_removal(
     Waits while the running change is at a step that cannot be superseded.
 
     Args:
-        tell: is told what it is waiting for.
+        tell: called with what it is waiting for.
         is_preview: neither wait nor change anything; the plan must not be begun then.
 
     Raises:
         RingInputError: too few devices would be left.
     """
-    node, told = running.node, ""
+    node, reported = running.node, ""
     ask = ask_supervisor(running.world, DataFolder(running.data))
     while True:
         rings = node.follower.rings
@@ -54,8 +54,8 @@ async def plan_removal(
             return await running.world.threads.run(plan, running, remove_devices(numbers), rings)
         if dead & node.placement.joining and (back := step_back(rings.file)):
             await _decide(running, back)
-        if waiting != told:
-            tell(told := waiting)
+        if waiting != reported:
+            tell(reported := waiting)
         await trio.sleep(LOOK_INTERVAL_S)
 
 

@@ -27,8 +27,8 @@ def set_address(disk: Disk, data: Path, address: str) -> None:
     Raises:
         OperatorError: the address is invalid or taken, or the node cannot change it now.
     """
-    if complaint := address_error(address):
-        raise OperatorError(f"the address {complaint}")
+    if message := address_error(address):
+        raise OperatorError(f"the address {message}")
     if not int(address.rpartition(":")[2]):
         raise OperatorError("the address needs a port other than 0")
     identity, folder = read_node(disk, data), StorageFolder(data)

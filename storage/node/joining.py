@@ -184,7 +184,7 @@ async def ask_to_join(
     peer = Peer(world, identity, seed, RpcSettings(), tls=tls)
     found: list[Welcome] = []
     data = msgpack.packb(space) if space else b""
-    failure, told, request = "", "", asdict(node)
+    failure, reported, request = "", "", asdict(node)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(peer.run)
         with trio.move_on_after(PATIENCE_S):
@@ -201,14 +201,14 @@ async def ask_to_join(
                         tell(f"{seed} runs an older version; use atoll device class later")
                     elif _WAIT not in str(error):
                         failure = str(error)
-                    elif told != str(error):
-                        told = str(error)
-                        tell(told)
+                    elif reported != str(error):
+                        reported = str(error)
+                        tell(reported)
                     await trio.sleep(RETRY_S)
                 except RpcError as error:
                     failure = f"{seed} does not answer: {error}"
         nursery.cancel_scope.cancel()
     if not found:
-        raise OperatorError(failure or told or f"{seed} does not answer")
+        raise OperatorError(failure or reported or f"{seed} does not answer")
     welcome = found[0]
     return NodeIdentity(node_id, welcome.number, node.address), welcome

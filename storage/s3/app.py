@@ -210,12 +210,12 @@ class S3App:
 
     def _explain(self, error: S3Error | StoreError, request: Request) -> Response:
         """Return the response for an error. Errors that are not the client's fault are logged."""
-        told = error
-        if isinstance(told, StoreError):
-            told = of_store_error(told, request.bucket, request.key)
-        if told.status >= 500 and told.status != 501 and told.code != "SlowDown":
-            log.error("request failed", error, method=request.method, status=told.status)
-        return self._refusal(told, request)
+        s3_error = error
+        if isinstance(s3_error, StoreError):
+            s3_error = of_store_error(s3_error, request.bucket, request.key)
+        if s3_error.status >= 500 and s3_error.status != 501 and s3_error.code != "SlowDown":
+            log.error("request failed", error, method=request.method, status=s3_error.status)
+        return self._refusal(s3_error, request)
 
     def _refusal(self, error: S3Error, request: Request) -> Response:
         resource = request.raw_path.decode("latin-1")

@@ -305,10 +305,10 @@ class Quiet:
         """
         for _ in range(LEDGER_ATTEMPTS_MAX):
             before = self._count(away)
-            told = await self._anyone(lambda _: self._read_ledger(away))
-            if told.silent.difference(self._cluster.lost) or before != self._count(away):
+            stock = await self._anyone(lambda _: self._read_ledger(away))
+            if stock.silent.difference(self._cluster.lost) or before != self._count(away):
                 continue
-            expect(_numbers(told) == before, f"the ledger says {_numbers(told)}, disks {before}")
+            expect(_numbers(stock) == before, f"the ledger says {_numbers(stock)}, disks {before}")
             return
 
     async def _read_ledger(self, away: int | None) -> Stock:

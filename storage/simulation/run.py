@@ -179,19 +179,17 @@ class _Run:
     async def _live_a_day(self, steps: int) -> None:
         """Let clients work under faults, up to this many steps or to the end of the day."""
         self._faults.is_quiet = False
-        async with trio.open_nursery() as troubles:
-            troubles.start_soon(self._faults.trouble)
-            troubles.start_soon(self._disasters.run)
-            troubles.start_soon(self._operators.run)
+        async with trio.open_nursery() as faults:
+            faults.start_soon(self._faults.trouble)
+            faults.start_soon(self._disasters.run)
+            faults.start_soon(self._operators.run)
             if self._report.shape.has_tiers:
-                troubles.start_soon(
-                    lambda: self._transitions.run(is_slow=self._deaths.are_possible)
-                )
+                faults.start_soon(lambda: self._transitions.run(is_slow=self._deaths.are_possible))
             ends_at = trio.current_time() + self._day_s
             async with trio.open_nursery() as clients:
                 for client in self._clients:
                     clients.start_soon(client.run, steps // len(self._clients), ends_at)
-            troubles.cancel_scope.cancel()
+            faults.cancel_scope.cancel()
 
     async def _rest(self) -> None:
         """Stop all faults, wait for running operations, and let tombstones grow old.

@@ -123,7 +123,7 @@ class Faults:
             raise DiskError(operation, path, "injected")
 
     def end(self) -> None:
-        """End all troubles. A death that is still due happens now, while the guests are idle."""
+        """End all faults. A death that is still due happens now, while the guests are idle."""
         if self.troubles.death and self._has_spare:
             self._fleet.counts["death"] += 1
             self._kill_first()

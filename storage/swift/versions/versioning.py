@@ -98,7 +98,7 @@ def asked_version(request: Request, container: ContainerRecord, *, owner: bool) 
     return version
 
 
-def parse_version(container: ContainerRecord, text: bytes, complaint: str) -> bytes:
+def parse_version(container: ContainerRecord, text: bytes, message: str) -> bytes:
     """Parse the id of a version; an id in Swift's own form exists only in an imported container.
 
     Raises:
@@ -110,7 +110,7 @@ def parse_version(container: ContainerRecord, text: bytes, complaint: str) -> by
         return bytes.fromhex(text.decode("ascii"))
     if _OTHER_ID.fullmatch(text):
         return foreign_write_id(container, text.decode("ascii")) or _NO_VERSION
-    raise SwiftError(400, complaint)
+    raise SwiftError(400, message)
 
 
 def marked_deleted(record: ObjectRecord) -> SwiftError:

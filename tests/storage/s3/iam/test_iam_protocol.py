@@ -31,7 +31,7 @@ def code(answer: Answer) -> str:
     return answer.body[start : answer.body.index(b"</Code>")].decode()
 
 
-async def test_a_shed_request_is_told_to_retry(s3: S3) -> None:
+async def test_a_shed_request_gets_retry_after(s3: S3) -> None:
     s3.connection[SHED] = True
     answer = await Iam(s3).post(LIST)
     assert (answer.status, code(answer), answer["retry-after"]) == (503, "ServiceUnavailable", "1")
