@@ -198,5 +198,4 @@ class Provider:
             raise ConfigError("oidc", name, f"cannot read {path}: {error}") from error
         if not text:
             raise ConfigError("oidc", name, f"{path} is empty")
-        # Bundles of certificates have comments in any script, which the ssl module refuses.
-        return text.encode("ascii", "ignore").decode() if setting == "ca_file" else text
+        return text
