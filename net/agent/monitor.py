@@ -12,6 +12,7 @@ from net.agent.host import Host
 from net.agent.kernel.neighbours import answers, open_interface
 from net.agent.kernel.nftables import RulesError, counters
 from net.agent.kernel.state import attached
+from net.agent.least_connections import LeastConnections
 from net.agent.netns import inside
 from net.agent.rules.balancers import COUNTERS
 from net.agent.rules.router import meter_name
@@ -42,6 +43,7 @@ class Observer:
         self._host = host
         self._leases: dict[tuple[str, int, int], dict[str, int]] = {}  # by file mtime and size
         self._prober = Prober()
+        self._least_connections = LeastConnections(host.cloud)
         self._counted: dict[str, dict[str, tuple[int, int]]] = {}  # by router, then by counter
         self._count_at_s = 0.0
 
@@ -123,6 +125,7 @@ class Observer:
                 }
                 by_balancer[balancer.id] = stats
         host.failing = failing
+        self._least_connections.poll(routers, failing, now_s)
         return by_balancer
 
     def _udp(self, router: str, listener: str) -> dict[str, int]:

@@ -49,6 +49,5 @@ def test_api(tmp_path: Path) -> None:
             outcomes += run(folder, settings, PACKAGE, wanted=pattern, workers=6, programs=programs)
     finally:
         end(cloud)
-    # Without least connections for UDP, the usual 97 % are out of reach.
-    plugins.check(outcomes, Path(__file__).with_name("octavia_plugin.toml"), passed_min=0.95)
+    plugins.check(outcomes, Path(__file__).with_name("octavia_plugin.toml"))
     assert cloud.surprises() == []

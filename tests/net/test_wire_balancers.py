@@ -361,6 +361,17 @@ def test_udp_is_balanced_by_the_kernel(wire: Lab) -> None:
         assert not udp.ask(client, within_s=SILENCE_S)
 
 
+def test_udp_clients_go_to_the_member_with_the_fewest_flows(wire: Lab) -> None:
+    least = replace(UDP_POOL, algorithm="LEAST_CONNECTIONS")
+    with Datagrams() as udp:
+        wire.reconcile(balanced(UDP, replace(least, members=MEMBERS[:1])))
+        assert {udp.ask() for _ in range(6)} == {ONE}
+        wire.reconcile(balanced(UDP, least))
+        Observer(wire.host).poll(0)
+        assert not wire.host.drift()
+        assert [udp.ask() for _ in range(10)] == [TWO] * 6 + [ONE, TWO] * 2
+
+
 def test_udp_is_balanced_over_ipv6(wire: Lab) -> None:
     leg = replace(ROUTER.thing.legs[0], addresses=(ip_interface("fd00::1/64"),))
     pool = replace(UDP_POOL, members=(replace(MEMBERS[1], address=ip_address("fd00::12")),))

@@ -1,4 +1,4 @@
-"""Deletes entries from the kernel's connection tracking table."""
+"""Lists and deletes entries of the kernel's connection tracking table."""
 
 from __future__ import annotations
 
@@ -13,15 +13,33 @@ from net.agent.kernel.state import SETTINGS
 from net.protocol.networks import ICMP, ICMP6
 
 
+def list_connections(count_max: int) -> list[Flow]:
+    """Return the tracked connections in this thread's namespace; none if there are too many.
+
+    Raises:
+        OSError: the kernel refuses.
+    """
+    from pyroute2 import Conntrack  # slow to import, and often not needed
+
+    flows: list[Flow] = []
+    for family in (AF_INET, AF_INET6) if 0 < _count() <= count_max else ():
+        with Conntrack(nfgen_family=family) as table:
+            flows += map(_flow, table.dump_entries())
+    return flows
+
+
 def delete_connections(allows: Callable[[Flow], bool]) -> None:
     """Delete the tracked connections in this thread's namespace that `allows` rejects.
 
     Raises:
         OSError: the kernel refuses.
     """
-    if int((SETTINGS / "netfilter/nf_conntrack_count").read_text()):
-        for family in (AF_INET, AF_INET6):
-            _delete_connections(family, allows)
+    for family in (AF_INET, AF_INET6) if _count() else ():
+        _delete_connections(family, allows)
+
+
+def _count() -> int:
+    return int((SETTINGS / "netfilter/nf_conntrack_count").read_text())
 
 
 def _delete_connections(family: int, allows: Callable[[Flow], bool]) -> None:

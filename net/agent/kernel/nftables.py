@@ -52,6 +52,16 @@ def load_rules(rules: str, stamp: Stamp, place: Place) -> None:
         run(f"add chain inet {place.stamps} {_seal(place)}")
 
 
+def amend_rules(commands: str, place: Place) -> None:
+    """Change rules in a namespace of Atoll's own, so that `loaded_stamp` still trusts them.
+
+    Raises:
+        RulesError: the commands were refused, or another program has altered the rules.
+    """
+    seal, number = f"chain inet {place.stamps}", generation()
+    run(f"{commands}\ndelete {seal} g{number}\nadd {seal} g{number + 1}")
+
+
 def loaded_stamp(place: Place) -> Stamp | None:
     """Return the version stamp of the loaded rules; its digest is empty if they were altered."""
     words = _listing(place.stamps).split()

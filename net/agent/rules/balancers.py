@@ -6,12 +6,12 @@ source becomes the router's address, so that replies return the same way.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from itertools import accumulate
 
 from net.agent.rules.table import IP, chain, counter, digest, hook, table, without_table
 from net.protocol.host_names import leg
-from net.protocol.load_balancers import Balancer, Listener, Pool
+from net.protocol.load_balancers import Balancer, Listener, Member, Pool
 from net.protocol.networks import UDP, Router
 from net.protocol.values import Address
 
@@ -84,16 +84,35 @@ def balancing_rules(router: Router, failing: Collection[str]) -> str:
     )
 
 
+def serving(pool: Pool, failing: Collection[str]) -> list[Member]:
+    """Return the members that get new clients."""
+    usable = [one for one in pool.members if one.weight and one.id not in failing]
+    return [one for one in usable if not one.is_backup] or usable
+
+
+def order_commands(listener: Listener, members: Sequence[Member]) -> str:
+    """Return the commands that send a listener's next clients to these members, in this order."""
+    name = f"udp_{listener.id}"
+    turns = ", ".join(f"{turn} : goto {_target(name, one)}" for turn, one in enumerate(members))
+    return (
+        f"flush chain inet balancing {name}\n"
+        f"add rule inet balancing {name} numgen inc mod {len(members)} vmap {{ {turns} }}"
+    )
+
+
+def _target(name: str, member: Member) -> str:
+    return f"{name}_{member.id}"
+
+
 def _choice(name: str, ip: str, pool: Pool, failing: Collection[str]) -> Iterator[str]:
     """Yield a chain that picks a member by weight, and one for each member."""
-    usable = [one for one in pool.members if one.weight and one.id not in failing]
-    members = [one for one in usable if not one.is_backup] or usable
-    shares, end = [], 0
+    members, shares, end = serving(pool, failing), [], 0
     for member, end in zip(members, accumulate(one.weight for one in members), strict=True):
         address = member.address if member.address.version == 4 else f"[{member.address}]"
-        yield chain(f"{name}_{end}", f"meta l4proto udp dnat {ip} to {address}:{member.port}")
+        target = _target(name, member)
+        yield chain(target, f"meta l4proto udp dnat {ip} to {address}:{member.port}")
         numbers = f"{end - member.weight}-{end - 1}" if member.weight > 1 else end - 1
-        shares.append(f"{numbers} : goto {name}_{end}")
+        shares.append(f"{numbers} : goto {target}")
     is_sticky = "SOURCE_IP" in (pool.algorithm, pool.persistence)
     number = f"jhash {ip} saddr mod {end} seed 1" if is_sticky else f"numgen inc mod {end}"
     yield chain(name, f"{number} vmap {{ {', '.join(shares)} }}" if shares else "drop")

@@ -167,9 +167,8 @@ def _checked(pool: PoolRow) -> PoolRow:
         raise BalancerInvalid("cookie_name is required for APP_COOKIE, and only allowed there")
     if kind in ("APP_COOKIE", "HTTP_COOKIE") and pool["protocol"] in ("TCP", "UDP", "HTTPS"):
         raise BalancerInvalid(f"a {pool['protocol']} pool does not support cookie persistence")
-    is_proxied = pool["tls_enabled"] or pool["lb_algorithm"] == "LEAST_CONNECTIONS"
-    if pool["protocol"] == "UDP" and is_proxied:
-        raise BalancerUnsupported("TLS or LEAST_CONNECTIONS in a UDP pool")
+    if pool["protocol"] == "UDP" and pool["tls_enabled"]:
+        raise BalancerUnsupported("TLS in a UDP pool")
     return pool
 
 
