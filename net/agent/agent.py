@@ -9,6 +9,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
+from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
 import trio
@@ -32,6 +33,7 @@ if TYPE_CHECKING:
     from net.agent.host import Host
     from net.agent.monitor import Observer
     from net.protocol.upstreams import Upstreams
+    from net.protocol.values import Endpoint
 
 CONTROL = "net"
 """The bus address to which agents send "wanted", "report" and "beat" requests."""
@@ -79,6 +81,7 @@ class Agent:
         self._about = {"features": [EXITS]} | ({"about": about} if about else {})
         self._own_upstreams = own_upstreams
         self._has_cloud_access = False
+        self._apis: frozenset[Endpoint] = frozenset()
         self._heartbeat = Heartbeat(self._call)
         self._name = name
         self._bus = bus
@@ -188,7 +191,7 @@ class Agent:
             self._is_reported &= ids is not None
             if (host := self._host) is None or self._observer is None:
                 return
-            host.set_cloud_access(is_enabled=self._has_cloud_access)
+            host.set_cloud_access(is_enabled=self._has_cloud_access, apis=self._apis)
             if ids is None or ids or host.pending:
                 due = None if ids is None else ids | host.pending
                 self._report = await self._world.threads.run(host.reconcile, due)
@@ -244,6 +247,8 @@ class Agent:
                 response = await self._call({"wanted": self._version._asdict(), **self._about})
                 self._heartbeat.follow(response.get("watch", ()))
                 self._set_upstreams(response.get("upstreams"))
+                apis = response.get("apis", ())
+                self._apis = frozenset((ip_address(at), int(port)) for at, port in apis)
                 if response["documents"]:
                     async with self._kernel_lock:
                         changed |= await self._store(response["documents"])

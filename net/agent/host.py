@@ -43,7 +43,7 @@ from net.plugins.interface import Site, load_plugin
 from net.plugins.links import guests
 from net.protocol import host_names
 from net.protocol.networks import Document, Network, Router, Thing
-from net.protocol.values import Address
+from net.protocol.values import Address, Endpoint
 from net.settings import NetSettings, parse_lan
 
 UPLINKS, PLUGIN = "host", "plugin"
@@ -84,6 +84,7 @@ class Host:
         self.pending: set[str] = set()
         self.failing: set[str] = set()
         self._has_cloud_access = False
+        self._apis: frozenset[Endpoint] = frozenset()
         self._hosts: set[Address] = set()  # this host's addresses, and its peers'
         self._in_force: dict[str, Thing] = {}  # the state last applied to open connections
         self._done: dict[str, int] = {}
@@ -112,8 +113,19 @@ class Host:
         self.desired[document.id] = document
         self._unchanged.forget(host_names.namespace(self.cloud, document.id))
 
-    def set_cloud_access(self, *, is_enabled: bool) -> None:
-        """Let guests reach the cloud's APIs, or not, from the next `reconcile` on."""
+    def set_cloud_access(
+        self, *, is_enabled: bool, apis: frozenset[Endpoint] = frozenset()
+    ) -> None:
+        """Let guests reach the cloud's APIs, or not, from the next `reconcile` on.
+
+        Args:
+            is_enabled: whether their connections to the metadata address are relayed.
+            apis: the hosts' addresses and ports to which they may also connect directly.
+        """
+        if apis != self._apis:
+            self._apis = apis
+            self._unchanged.clear()
+            self.pending.update(self.desired)
         if is_enabled != self._has_cloud_access:
             self._has_cloud_access = is_enabled
             self.pending.update(self.sockets)
@@ -325,11 +337,13 @@ class Host:
         for id_, network in networks.items():
             with suppress(ValueError):  # reported as a problem of the network
                 cables |= self.plugin.host_links(self._site, id_, network)
-        return host_shape(self.cloud, networks, cables, machine, self._lan)
+        return host_shape(self.cloud, networks, cables, machine, self._lan, self._apis)
 
     def _shape(self, document: Document, thing: Thing) -> Shape:
         if isinstance(thing, Router):
-            shape = router_shape(self.cloud, document.id, thing, self._hosts, self.failing)
+            shape = router_shape(
+                self.cloud, document.id, thing, self._hosts, self.failing, self._apis
+            )
         else:
             wiring = self.plugin.links(self._site, document.id, thing)
             shape = network_shape(self._site, document.id, thing, wiring)

@@ -31,6 +31,7 @@ Address6: TypeAlias = Annotated[IPv6Address, _NO_ZONE]
 Range6: TypeAlias = Annotated[IPv6Network, _NO_ZONE]
 Address: TypeAlias = Annotated[IPv4Address | Address6, _IN_ORDER]
 Range: TypeAlias = Annotated[IPv4Network | Range6, _IN_ORDER]
+Endpoint: TypeAlias = tuple[Address, int]
 Interface: TypeAlias = Annotated[IPv4Interface | Annotated[IPv6Interface, _NO_ZONE], _IN_ORDER]
 """An address with the length of its subnet's prefix."""
 

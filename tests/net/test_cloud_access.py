@@ -1,6 +1,6 @@
 """Guests' access to the cloud's APIs and the range on the LAN, without packets."""
 
-from ipaddress import IPv4Network
+from ipaddress import IPv4Address, IPv4Network
 
 import pytest
 import trio
@@ -94,6 +94,26 @@ async def test_the_lan_range_comes_and_goes_and_reach_knows_who_has_a_route(clou
     migrated = update(model.progress).values(has_cloud_access=False)
     await net.write(SYSTEM, lambda tx: tx.execute(migrated))
     assert not await net.read(SYSTEM, cloud_access.is_default)
+
+
+@pytest.mark.parametrize(
+    ("settings", "is_open"),
+    [
+        ({}, True),
+        ({"metrics.allowed_networks": ["10.9.9.9", "fd00::/8"]}, True),
+        ({"server.listen": "127.0.0.1:8080"}, False),
+        ({"metrics.allowed_networks": ["172.24.9.7"]}, False),
+        ({"control.trusted_proxies": ["172.16.0.0/12"]}, False),
+        ({"swift.operator_networks": ["0.0.0.0/0"]}, False),
+    ],
+)
+async def test_guests_connect_directly_unless_they_would_be_trusted(
+    cloud, tmp_path, settings, is_open
+):
+    await cloud.net.write(SYSTEM, create_networks, "h1", IPv4Network("172.24.9.0/24"))
+    config = Config().replace("the test", {"server.listen": "10.1.2.3:8080", **settings})
+    endpoints = await cloud.net.read(SYSTEM, cloud_access.CloudAccess(config, tmp_path).direct)
+    assert (IPv4Address("10.1.2.3"), 8080) in endpoints if is_open else not endpoints
 
 
 async def test_a_guest_is_remote_even_if_control_takes_its_host_for_another():

@@ -215,6 +215,18 @@ def test_a_guest_cannot_send_vxlan_under_the_address_of_its_host(wire: Lab, worl
             far.recv(9)
 
 
+def test_a_guest_reaches_only_the_apis_on_its_host(wire: Lab) -> None:
+    port, host = guest_port(11, OPEN), str(OUTSIDE[1])
+    wire.reconcile(*routed(port))
+    guest = wire.leased(port).name
+    for apis in (frozenset({(OUTSIDE[1], 8080)}), frozenset()):
+        wire.host.set_cloud_access(is_enabled=True, apis=apis)
+        assert not wire.host.reconcile(wire.host.pending.copy()).problems
+        if apis:
+            assert caller(guest, "", host, 8080) == "172.30.0.50"
+        assert is_stopped(guest, "", host, 8081 if apis else 8080)
+
+
 def test_extra_routes_lead_on_and_a_scan_does_not_fill_the_table_of_neighbours(
     wire: Lab, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -17,11 +17,12 @@ from net.agent.rules.table import (
     name_set,
     named_set,
     table,
+    to_endpoints,
     without_table,
 )
 from net.protocol.host_names import host_table
 from net.protocol.networks import Segment
-from net.protocol.values import Interface
+from net.protocol.values import Endpoint, Interface
 from net.settings import Lan
 
 VXLAN_PORT = 4789
@@ -33,6 +34,7 @@ def host_rules(
     uplinks: Mapping[str, frozenset[Interface]],
     tunnels: Collection[Segment],
     lan: Lan | None = None,
+    apis: Collection[Endpoint] = (),
 ) -> str:
     """Return the host namespace's table, or its deletion if there are no uplinks or tunnels.
 
@@ -40,6 +42,7 @@ def host_rules(
         uplinks: the addresses of the host's interfaces in external networks, by interface name.
         tunnels: the VXLAN segments that end here. Other programs' VNIs are left alone.
         lan: addresses that are not masqueraded on the LAN.
+        apis: the cloud's own addresses and ports that guests may connect to.
     """
     if not uplinks and not tunnels:
         return without_table("inet", host_table(cloud))
@@ -71,6 +74,7 @@ def host_rules(
             *(f"{vxlan} {ip} saddr != @peers{v} {_VNI} @vnis counter drop" for v, ip in IP.items()),
             "iifname != @uplinks accept",
             "ct state established,related accept",
+            *(f"{match} accept" for match in to_endpoints(apis)),
             "icmp type echo-request accept",
             "icmpv6 type echo-request accept",
             f"{NEIGHBOURS} accept",

@@ -19,10 +19,11 @@ from net.agent.rules.table import (
     named_map,
     named_set,
     table,
+    to_endpoints,
 )
 from net.protocol.host_names import leg
 from net.protocol.networks import Forwarding, Meter, Router, Traffic
-from net.protocol.values import Address
+from net.protocol.values import Address, Endpoint
 
 NOT_ROUTED = ("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3", "fd00:ec2::254")
 """Destinations that no router forwards to. They include the host's own metadata service."""
@@ -33,11 +34,12 @@ NEW_NEIGHBOURS = "100/second burst 500 packets"
 _UNTRANSLATED = "iifname @gateway meta nfproto ipv4 ct status ! dnat"
 
 
-def router_rules(router: Router, hosts: Iterable[Address]) -> str:
+def router_rules(router: Router, hosts: Iterable[Address], apis: Iterable[Endpoint] = ()) -> str:
     """Return the rule set of a router's namespace.
 
     Args:
         hosts: the addresses of the cloud's hosts, which guests must not reach.
+        apis: the exceptions to that: the addresses and ports of the cloud's own APIs.
     """
     recent = "flags dynamic,timeout; timeout 5m; size 65535;"
     return table("ip", "translation", *_translation(router)) + table(
@@ -51,7 +53,7 @@ def router_rules(router: Router, hosts: Iterable[Address]) -> str:
             named_set(f"neighbours{version}", f"type ipv{version}_addr", (), recent)
             for version in IP
         ),
-        chain("opening", *_opening()),
+        chain("opening", *_opening(apis)),
         chain("passing", *(_passing(router) if router.is_up else ()), hook=hook("forward", "drop")),
         chain(
             "to_the_router", *(_input(router) if router.is_up else ()), hook=hook("input", "drop")
@@ -70,8 +72,9 @@ def meter_name(meter: Meter) -> str:
     return f"label_{meter.id}"
 
 
-def _opening() -> Iterator[str]:
+def _opening(apis: Iterable[Endpoint]) -> Iterator[str]:
     """Yield the rules that block forbidden destinations, for guests and load balancers alike."""
+    yield from (f"oifname @gateway {match} return" for match in to_endpoints(apis))
     for version, ip in IP.items():
         yield f"{ip} daddr @not_routed{version} counter drop"
         yield (

@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from net.protocol.values import Address, Range
+from net.protocol.values import Address, Endpoint, Range
 
 IP = {4: "ip", 6: "ip6"}
 """The nftables name of the IP header, by IP version."""
@@ -76,6 +76,11 @@ def address_sets(name: str, members: Iterable[Address | Range]) -> str:
 def name_set(name: str, interfaces: Iterable[str]) -> str:
     """Return the nftables definition of a set of interface names."""
     return named_set(name, "type ifname", (f'"{one}"' for one in interfaces))
+
+
+def to_endpoints(endpoints: Iterable[Endpoint]) -> list[str]:
+    """Return a match for the TCP packets to each of these addresses and ports."""
+    return sorted(f"{IP[at.version]} daddr {at} tcp dport {port}" for at, port in endpoints)
 
 
 def counter(name: str) -> str:

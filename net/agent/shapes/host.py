@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import replace
 
 from net.agent.rules.host import host_rules
@@ -11,6 +11,7 @@ from net.agent.shape import End, Link, Place, Shape
 from net.protocol import host_names
 from net.protocol.host_names import host_stamps, host_table
 from net.protocol.networks import Network
+from net.protocol.values import Endpoint
 from net.settings import Lan
 
 SETTINGS: Mapping[str, str] = {"ipv4/ip_forward": "1"}
@@ -32,6 +33,7 @@ def host_shape(
     cables: Mapping[str, Link],
     machine: Shape,
     lan: Lan | None = None,
+    apis: Collection[Endpoint] = (),
 ) -> tuple[Shape, list[str]]:
     """Return the desired shape in the host's namespace, and errors for the parts left out.
 
@@ -40,6 +42,7 @@ def host_shape(
         cables: the veth pairs that the plug-in needs.
         machine: the observed shape, including other programs' interfaces.
         lan: the range that may lie within that of the host's interface to the LAN.
+        apis: the addresses and ports that guests may connect to.
     """
     uplinks = {
         host_names.uplink(cloud, id_): Link(
@@ -72,7 +75,7 @@ def host_shape(
     ranges = {name: link.addresses for name, link in links.items() if name in uplinks}
     segments = (network.segment for network in networks.values())
     tunnels = [one for one in segments if one and one.kind == "vxlan" and one.peers]
-    rules = host_rules(cloud, ranges, tunnels, lan)
+    rules = host_rules(cloud, ranges, tunnels, lan, apis)
     stamp = Stamp(0, 0, digest(rules)) if links or tunnels or machine.stamp else None
     settings = SETTINGS if ranges else {}
     return Shape(links=links, settings=settings, rules=rules, stamp=stamp), problems

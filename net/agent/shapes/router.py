@@ -16,7 +16,7 @@ from net.agent.shapes.haproxy import balancer_server
 from net.agent.shapes.network import STATIC, with_link_local
 from net.protocol import host_names
 from net.protocol.networks import Leg, Router
-from net.protocol.values import Address, Interface, Range
+from net.protocol.values import Address, Endpoint, Interface, Range
 
 EVERYWHERE = {4: ip_network("0.0.0.0/0"), 6: ip_network("::/0")}
 SETTINGS: Mapping[str, str] = MappingProxyType(
@@ -33,13 +33,19 @@ SETTINGS: Mapping[str, str] = MappingProxyType(
 
 
 def router_shape(
-    cloud: str, id_: str, router: Router, hosts: Iterable[Address], failing: Collection[str] = ()
+    cloud: str,
+    id_: str,
+    router: Router,
+    hosts: Iterable[Address],
+    failing: Collection[str] = (),
+    apis: Iterable[Endpoint] = (),
 ) -> Shape:
     """Return the desired state of a router's namespace: its interfaces, routes and rules.
 
     Args:
         hosts: the addresses of the cloud's hosts.
         failing: the ids of load balancer members that are down.
+        apis: the hosts' addresses and ports that guests may connect to.
     """
     legs = (*router.legs, *router.gateways)
     folder = place(cloud, id_).folder
@@ -48,7 +54,7 @@ def router_shape(
         links={host_names.leg(leg.id): _link(cloud, router, leg) for leg in legs},
         ways=_ways(router, legs),
         settings=SETTINGS,
-        rules=router_rules(router, hosts)
+        rules=router_rules(router, hosts, apis)
         + balancing_rules(router, failing)
         + firewall_rules(router),
         servers=(*advertisers(router, folder), *balancers),

@@ -38,10 +38,12 @@ async def answer(net: Net, message: Message) -> Body | None:
     watch = await net.write(SYSTEM, agents.register, host, body.get("about") or {})
     known = int(body["wanted"]["epoch"]), int(body["wanted"]["revision"])
     features = body.get("features") or ()
+    apis = await net.read(SYSTEM, net.cloud_access.direct) if net.cloud_access else ()
     return {
         **await net.read(SYSTEM, delivery.changes_since, net.cloud, host, *known, features),
         "watch": watch,
         "upstreams": net.cloud_access.upstreams(host) if net.cloud_access else None,
+        "apis": [[str(address), port] for address, port in apis],
     }
 
 

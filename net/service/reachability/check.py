@@ -80,7 +80,9 @@ def _trace_to_the_edges(tx: Transaction, net: Net, body: Json) -> Trace:
     result = trace(tx, body)
     try:
         if result.receiver is OUTSIDE:
-            edges.check_not_host(result.packet)
+            edges.check_not_host(
+                result.packet, net.cloud_access.direct(tx) if net.cloud_access else ()
+            )
         elif result.receiver and result.hops[0].row is OUTSIDE:
             edges.check_entry(tx, result.packet, net.lan)
     except Obstacle as obstacle:

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from ipaddress import ip_address, ip_network
 
 from atoll.guest_access import ADDRESS, PORTS, SERVICES_PORT, STORE_PORT
 from atoll.world.own_address import is_own
 from net import model
 from net.model.rows import PortRow
-from net.protocol.values import Address
+from net.protocol.values import Address, Endpoint
 from net.service import addresses
 from net.service.ports import subnets_of
 from net.service.reachability import guards
@@ -44,9 +45,10 @@ def check_cloud(tx: Transaction, port: PortRow, packet: Packet, *, has_cloud_acc
     guards.check_groups(tx, port, "egress", packet)
 
 
-def check_not_host(packet: Packet) -> None:
-    """Check that a packet that leaves the cloud is not for this machine."""
-    if packet.port and is_own(packet.target):
+def check_not_host(packet: Packet, apis: Collection[Endpoint]) -> None:
+    """Check that a packet that leaves the cloud is not for this machine, except for its `apis`."""
+    is_for_api = packet.protocol == "tcp" and (packet.target, packet.port) in apis
+    if packet.port and not is_for_api and is_own(packet.target):
         predicate = f"is a host of the cloud at {packet.target}, which guests may only ping"
         raise Obstacle("host_protected", "outside", OUTSIDE, predicate, _USE_THE_RELAY)
 
