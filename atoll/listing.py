@@ -118,6 +118,7 @@ class Listing:
         strict_sort: whether `sort` excludes `sort_key` and `sort_dir`, and there must be either
             one `sort_dir` for all keys or one for each. Otherwise the remaining keys ascend.
         zero_is_empty: whether `limit=0` requests no entries, instead of the default limit.
+        is_paged: whether the API has a limit, a marker and sort keys for this listing.
     """
 
     filters: tuple[str, ...] = ()
@@ -129,6 +130,7 @@ class Listing:
     descending: bool = False
     strict_sort: bool = False
     zero_is_empty: bool = False
+    is_paged: bool = True
 
     def read(self, query: Iterable[tuple[str, str]]) -> Page:
         """Return the page that a query asks for.
@@ -139,7 +141,7 @@ class Listing:
         filters: dict[tuple[str, str], list[str]] = {}
         plain: dict[str, list[str]] = {}
         for name, value in query:
-            if name in _RESERVED:
+            if name in _RESERVED and self.is_paged:
                 plain.setdefault(name, []).append(value)
             elif name not in self.also:
                 key, operator = self._filter(name)

@@ -83,6 +83,7 @@ SERVICES: Mapping[str, tuple[int, str]] = MappingProxyType(
         "load-balancer": (9876, "net.api.octavia.declaration:SERVICE"),
         "volume": (8776, "volume.declaration:SERVICE"),
         "compute": (8774, "compute.declaration:SERVICE"),
+        "placement": (8778, "compute.placement.declaration:SERVICE"),
         "console": (6080, "compute.console.declaration:SERVICE"),
         "ec2": (8788, "compute.ec2.declaration:SERVICE"),
         "ssm": (8789, "compute.ssm.declaration:SERVICE"),

@@ -93,11 +93,11 @@ def _listing_parameters(listing: Listing) -> Iterable[dict[str, Any]]:
     kinds: dict[str, dict[str, Any]] = {
         name: {"type": "string"} for name in (*listing.filters, *listing.also)
     }
-    kinds |= {
+    paging: dict[str, dict[str, Any]] = {
         "limit": {"type": "integer", "minimum": 0, "maximum": listing.limit_max},
         "marker": {"type": "string"},
         "sort_key": {"enum": list(listing.sort)},
         "sort_dir": {"enum": ["asc", "desc"]},
     }
-    for name, schema in kinds.items():
+    for name, schema in (kinds | paging if listing.is_paged else kinds).items():
         yield {"name": name, "in": "query", "schema": schema}
