@@ -18,10 +18,11 @@ from collections.abc import AsyncIterable, AsyncIterator, Callable, Mapping, Seq
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import NamedTuple, Protocol
+from typing import NamedTuple, Protocol, TypeAlias
 
 from atoll.catalog import CatalogEntry
 from atoll.config import Config
+from atoll.failures import ConflictError
 from atoll.world import World
 
 BINARY = "application/octet-stream"
@@ -50,6 +51,14 @@ class StoredObject:
     modified_s: float
     metadata: Mapping[str, str] = field(default_factory=dict)
     sha256: str = ""
+
+
+Condition: TypeAlias = Callable[[StoredObject | None], bool]
+"""Decides from the current object, or None, whether a write happens. It may be called often."""
+
+
+class ConditionError(ConflictError):
+    """The current object does not meet the condition of a write. Nothing has changed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -159,13 +168,16 @@ class Account(Protocol):
         content_type: str = BINARY,
         metadata: Mapping[str, str] | None = None,
         with_sha256: bool = False,
+        condition: Condition | None = None,
     ) -> StoredObject:
         """Store an object, replacing an existing one; create its container if it is missing.
 
         It is durable when this returns. On cancel, and if `chunks` raises, either the old or the
-        new object is there, never a partial one.
+        new object is there, never a partial one. Checking the condition and writing are one
+        atomic step for the whole cluster. After UnavailableError, the write may still take effect.
 
         Raises:
+            ConditionError: the condition is not met.
             TooLargeError: it is larger than an object or the account's quota may be.
         """
 
@@ -187,8 +199,14 @@ class Account(Protocol):
     async def usage(self) -> Held | None:
         """Return what the account holds, or None if nothing was ever written to it."""
 
-    async def delete(self, container: str, name: str) -> None:
-        """Delete an object. It is no error if there is none."""
+    async def delete(
+        self, container: str, name: str, *, condition: Condition | None = None
+    ) -> None:
+        """Delete an object. It is no error if there is none.
+
+        Raises:
+            ConditionError: the condition is not met.
+        """
 
     async def delete_all(self) -> None:
         """Delete the account for good, with everything in it.
@@ -196,6 +214,17 @@ class Account(Protocol):
         That includes whatever is written to it later. The store deletes it in the background, so
         some of it stays readable for a while.
         """
+
+
+async def once(data: bytes) -> AsyncIterator[bytes]:
+    """Yield bytes as the only chunk of an object."""
+    yield data
+
+
+async def read_whole(account: Account, container: str, name: str) -> tuple[StoredObject, bytes]:
+    """Return the attributes and bytes of a small object; raises as `Account.read` does."""
+    async with account.read(container, name) as opened:
+        return opened.about, b"".join([bytes(chunk) async for chunk in opened.chunks])
 
 
 class Transfer(NamedTuple):

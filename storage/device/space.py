@@ -8,7 +8,7 @@ write                               leaves free
 new data of objects and volumes     the *floor*: the reserve, and headroom for closing segments
 index entries of repairs            the reserve
 trims and maps of volumes           three quarters of the reserve
-closed segments, and rings          an eighth of the reserve
+closed segments, rings, commit log  an eighth of the reserve
 deletions                           nothing
 ==================================  =============================================================
 
@@ -23,7 +23,7 @@ from typing import Final, NamedTuple
 
 from atoll.world import Disk, DiskError, DiskFullError, World
 from atoll.world.moment import moment
-from storage.model.reserved import RINGS, SYSTEM_ACCOUNT, VOLUME_SEGMENTS, VOLUMES
+from storage.model.reserved import CONTROL_ACCOUNT, RINGS, SYSTEM_ACCOUNT, VOLUME_SEGMENTS, VOLUMES
 
 RESERVE_FILE: Final = "reserve"
 SEGMENT_BYTES_MAX: Final = 33 * 1024 * 1024
@@ -89,8 +89,11 @@ def measure_new_folder(world: World, path: Path) -> DeviceSpace:
 def may_use_reserve(account: str, container: str) -> bool:
     """Tell whether a full device stores the objects of a container.
 
-    Volumes have to write in order to free space, and new rings are how a disk is added.
+    Volumes have to write in order to free space, and new rings are how a disk is added. Deleting
+    a volume or an image needs a commit of its service.
     """
+    if account == CONTROL_ACCOUNT:
+        return True
     return account == SYSTEM_ACCOUNT and container in (VOLUMES, VOLUME_SEGMENTS, RINGS)
 
 

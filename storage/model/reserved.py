@@ -13,8 +13,11 @@ from storage.model.path import RESERVED_PREFIX
 SYSTEM_ACCOUNT: Final = "\0atoll"
 """The cluster's own account."""
 
+CONTROL_ACCOUNT: Final = "\0control"
+"""The account with the services' commit log, its checkpoints, and the lease on the services."""
+
 BUCKET_NAMES: Final = "buckets"
-"""Its container of claimed bucket names: one object for each S3 bucket."""
+"""The system account's container of claimed bucket names: one object for each S3 bucket."""
 
 ACCESS_KEYS: Final = "keys"
 """Its container of access keys of users in `users.toml`: one object for each."""

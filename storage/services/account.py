@@ -19,10 +19,11 @@ from atoll.failures import (
     NotFoundError,
     UnavailableError,
 )
-from atoll.object_store import BINARY, Held, OpenObject, StoredObject
+from atoll.object_store import BINARY, Condition, Held, OpenObject, StoredObject
 from storage.model.errors import (
     AccountMissingError,
     ObjectMissingError,
+    PreconditionFailedError,
 )
 from storage.model.listing import Query
 from storage.model.object import ObjectRecord
@@ -88,6 +89,7 @@ class StoredAccount:
         content_type: str = BINARY,
         metadata: Mapping[str, str] | None = None,
         with_sha256: bool = False,
+        condition: Condition | None = None,
     ) -> StoredObject:
         """Store an object."""
         with answering(), self._epochs.request():
@@ -96,7 +98,9 @@ class StoredAccount:
         attributes = Attributes(content_type, metadata or {}, {})
         body = ChunkBody(chunks, with_sha256=with_sha256)
         with translating(), self._epochs.request():  # engine and body bound their own waits
-            return body.describe(await engine.put_object(place, name, attributes, body))
+            check = _check(name, condition)
+            record = await engine.put_object(place, name, attributes, body, condition=check)
+        return body.describe(record)
 
     def multipart(self, container: str, name: str) -> StoredMultipart:
         """Return an object that is written in parts."""
@@ -137,18 +141,32 @@ class StoredAccount:
         sizes = {policies.name_of(number): one.size_bytes for number, one in by_policy.items()}
         return Held(total.objects, total.size_bytes, sizes)
 
-    async def delete(self, container: str, name: str) -> None:
+    async def delete(
+        self, container: str, name: str, *, condition: Condition | None = None
+    ) -> None:
         """Delete an object."""
         with answering(), self._epochs.request(), suppress(ObjectMissingError):
             engine = await self._engine()
             place = await engine.container(self._name, container)
             if place is not None:
-                await engine.delete_object(place, name)
+                await engine.delete_object(place, name, _check(name, condition))
 
     async def delete_all(self) -> None:
         """Delete the account."""
         with answering(), self._epochs.request(), suppress(AccountMissingError):
             await (await self._engine()).delete_account(self._name)
+
+
+def _check(name: str, condition: Condition | None) -> Callable[[ObjectRecord | None], None] | None:
+    """Return a service's condition in the engine's form."""
+    if condition is None:
+        return None
+
+    def check(current: ObjectRecord | None) -> None:
+        if not condition(None if current is None else describe(current)):
+            raise PreconditionFailedError(f"{name} does not meet the condition")
+
+    return check
 
 
 async def _chunks(pieces: AsyncIterator[bytes | memoryview]) -> AsyncGenerator[bytes | memoryview]:

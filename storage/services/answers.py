@@ -17,12 +17,13 @@ from atoll.failures import (
     TooLargeError,
     UnavailableError,
 )
-from atoll.object_store import StoredObject
+from atoll.object_store import ConditionError, StoredObject
 from storage.model.errors import (
     BodyIncompleteError,
     BodyTooLargeError,
     EtagMismatchError,
     LockedError,
+    PreconditionFailedError,
     QuotaExceededError,
     SealedError,
     StoreError,
@@ -39,6 +40,7 @@ _FAILURES: Final[Mapping[type[StoreError], type[Failure]]] = {
     EtagMismatchError: InvalidError,
     LockedError: ConflictError,
     MultipartError: ConflictError,
+    PreconditionFailedError: ConditionError,
     SealedError: ForbiddenError,
     BodyTooLargeError: TooLargeError,
     QuotaExceededError: TooLargeError,

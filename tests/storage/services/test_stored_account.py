@@ -1,6 +1,7 @@
 """What services write to the store is there, whole or not at all, and errors say why."""
 
 from collections.abc import AsyncIterator
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -8,7 +9,7 @@ import trio
 
 from atoll.config import Config
 from atoll.failures import InvalidError, NotFoundError, TooLargeError, UnavailableError
-from atoll.object_store import Account, Held
+from atoll.object_store import Account, ConditionError, Held, once, read_whole
 from atoll.world import real_world
 from storage.model.listing import Query
 from storage.model.row import STORAGE_CLASS
@@ -132,3 +133,23 @@ async def test_usage_has_the_bytes_of_each_storage_policy() -> None:
         archived = Attributes("", {}, {STORAGE_CLASS: "GLACIER"})
         await opened.store.put_object(container, "cold", archived, BytesBody(b"defgh"))
         assert await account.usage() == Held(2, 8, {"hot": 3, "cold": 5})
+
+
+async def test_only_one_of_several_conditional_writers_succeeds(account: Account) -> None:
+    winners = []
+
+    async def create(writer: str) -> None:
+        with suppress(ConditionError):
+            body, metadata = once(writer.encode()), {"writer": writer}
+            await account.write("c", "o", body, metadata=metadata, condition=lambda old: not old)
+            winners.append(writer)
+
+    async with trio.open_nursery() as nursery:
+        for writer in "abcd":
+            nursery.start_soon(create, writer)
+    stored, data = await read_whole(account, "c", "o")
+    assert winners == [data.decode()] == [stored.metadata["writer"]]
+    await account.write("c", "o", once(b"new"), condition=lambda old: old == stored)
+    with pytest.raises(ConditionError):
+        await account.delete("c", "o", condition=lambda old: old == stored)
+    assert (await read_whole(account, "c", "o"))[1] == b"new"
