@@ -107,6 +107,9 @@ which is also served at its root.
 STORE = "storage.services.declaration:STORE"
 """The store's declaration for the services, an `atoll.object_store.StoreDeclaration`."""
 
+NODE = "storage.placement.node_file:read_node"
+"""Returns an `atoll.control.location.Node`: ``def read(disk, data)``."""
+
 DRAIN_HOST = "compute.cli:drain_host"
 """Moves all servers off a host before its node leaves: ``def drain(data, name)``."""
 

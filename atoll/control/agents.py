@@ -21,6 +21,7 @@ from atoll.bus.remote import HubAddress, RemoteBus
 from atoll.cluster import secret_of
 from atoll.config import Config, ServerSettings
 from atoll.control.addresses import enabled_services
+from atoll.control.settings import ControlSettings
 from atoll.data_folder import DataFolder
 from atoll.node_tls import NodesSettings
 from atoll.registry import AGENTS, SERVICES
@@ -51,6 +52,8 @@ def has_other_hosts(config: Config) -> bool:
 
 def runs_agent(config: Config, service: str) -> bool:
     """Return whether this machine has a service's agent: beside it, or as a host that joined."""
+    if config[ControlSettings].agents is False:
+        return False
     if here := enabled_services(config, SERVICES):
         return service in here
     return bool(config[BusSettings].host) and has_other_hosts(config)

@@ -1,7 +1,11 @@
-"""Which machine runs the cluster's services, once a restore has moved them.
+"""A node's part in running the cluster's services, from the files of its data folder.
 
-The settings decide until the first restore, and the store's `LocationRecords` after it. Each
-node also notes the latest answer in a file of its data folder, which overrides its settings.
+    member.json   the roles that the node was given when it joined
+    host.json     its name and address, if `atoll node host` made it a host
+    control.json  that it may run the services, or else where it last found them
+
+`settle` turns these into settings. Which node runs the services right now is decided by the lease
+(`atoll.control.failover`), and repeated in `LocationRecords` for nodes without `member.json`.
 """
 
 from __future__ import annotations
@@ -10,17 +14,21 @@ import json
 from collections.abc import AsyncIterator
 from dataclasses import asdict, dataclass
 from pathlib import Path
-from typing import TypeVar
+from typing import Protocol, TypeVar
 
+from atoll.bus.settings import BusSettings
 from atoll.config import Config
-from atoll.control.addresses import STORE
+from atoll.config.database import DatabaseSettings
+from atoll.control.addresses import STORE, listening, origin_of
 from atoll.control.settings import ControlSettings
 from atoll.errors import RefusedError
 from atoll.object_store import Account
-from atoll.registry import CONFIG_SECTIONS, HOME_SETTINGS, load
+from atoll.registry import CONFIG_SECTIONS, HOME_SETTINGS, NODE, SERVICES, load
 from atoll.world import Disk, read_file
 
-FILE_NAME, HOST_FILE_NAME = "control.json", "host.json"
+FILE_NAME, HOST_FILE_NAME, MEMBER_FILE_NAME = "control.json", "host.json", "member.json"
+NODE_FILE_NAME = "node.json"
+NODE_PORT, BUS_PORT = 6201, 6202
 FILE_SIZE_BYTES_MAX = 4096
 SERVICE, HOMES = "control", "homes"
 
@@ -33,8 +41,8 @@ class Home:
 
     Attributes:
         epoch: the epoch of their tables; of two answers the one with the higher epoch is right.
-        url: the address of all services, such as "http://10.0.0.2:5000"; empty if they run on this
-            node, "-" while they run nowhere.
+        url: the address of all services, such as "http://10.0.0.2:5000"; empty if this node may
+            run them, "-" while they run nowhere.
         bus: address ("host:port") for agents on other machines, if there is one.
     """
 
@@ -58,6 +66,81 @@ class Host:
     name: str
     address: str
     version: int = 1
+
+
+@dataclass(frozen=True, slots=True)
+class Member:
+    """The roles of a node besides storage. It forwards to the services in any case.
+
+    Attributes:
+        name: its name as a host.
+        is_standby: whether it may run the services.
+        is_host: whether it runs agents, and so servers, volumes and routers.
+    """
+
+    name: str
+    is_standby: bool = True
+    is_host: bool = True
+    version: int = 1
+
+    def __post_init__(self) -> None:
+        """Raise ValueError if a file had something else."""
+        if self.version != 1:
+            raise ValueError(f"it has version {self.version!r}, and this program knows version 1")
+        if tuple(map(type, (self.name, self.is_standby, self.is_host))) != (str, bool, bool):
+            raise ValueError("name must be a string, and is_standby and is_host booleans")
+
+
+class Node(Protocol):
+    """How the store knows a node of a cluster."""
+
+    @property
+    def node_id(self) -> str:
+        """An ID that never changes."""
+
+    @property
+    def number(self) -> int:
+        """0 for the node that created the cluster."""
+
+    @property
+    def address(self) -> str:
+        """The "host:port" at which other nodes reach its store."""
+
+    @property
+    def name(self) -> str:
+        """Its name; empty for the machine's."""
+
+
+def read_node(disk: Disk, data: Path) -> Node | None:
+    """Return the node of a data folder; None unless it belongs to a cluster of several machines."""
+    if not (data / NODE_FILE_NAME).exists():  # spares a lone node's processes the import
+        return None
+    node: Node = load(NODE)(disk, data)
+    return node if node.address else None
+
+
+def uses_lease(config: Config, disk: Disk, data: Path) -> bool:
+    """Return whether only the holder of the lease may run the services."""
+    return not config[DatabaseSettings].url and read_node(disk, data) is not None
+
+
+def bus_address(config: Config, node: Node) -> str:
+    """Return the address at which a node listens for agents and for other nodes' forwarders.
+
+    A node on an unusual port may share its machine with others, so it takes a free port.
+    """
+    host, _, port = node.address.rpartition(":")
+    return config[BusSettings].listen or f"{host}:{BUS_PORT if int(port) == NODE_PORT else 0}"
+
+
+def write_member(disk: Disk, data: Path, member: Member) -> None:
+    """Record a node's roles, for its next start."""
+    disk.replace(data / MEMBER_FILE_NAME, json.dumps(asdict(member)).encode() + b"\n")
+
+
+def read_member(disk: Disk, data: Path) -> Member | None:
+    """Return the roles that a node joined with, if any; raises as `read_home` does."""
+    return _read(disk, data / MEMBER_FILE_NAME, Member)
 
 
 def become_host(disk: Disk, data: Path, host: Host, home: Home) -> None:
@@ -95,22 +178,55 @@ def write_home(disk: Disk, data: Path, home: Home) -> None:
 
 
 def settle(config: Config, disk: Disk, data: Path) -> Config:
-    """Return the settings, changed according to where the services run now.
+    """Return the settings, changed according to the node's roles.
 
     Raises:
-        RefusedError: the node's note is damaged.
+        RefusedError: one of the node's files is damaged.
     """
     if host := read_host(disk, data):
         named = {"bus.host": host.name, "bus.address": host.address}
         config = config.replace(str(data / HOST_FILE_NAME), named)
-    home = read_home(disk, data)
-    if home is None:
-        return config
+    home, member, node = read_home(disk, data), read_member(disk, data), read_node(disk, data)
+    is_here = home is not None and home.url == HERE
+    if node and member and (is_here or not _is_store_only(config)):
+        config = _with_bus(config, data / MEMBER_FILE_NAME, node, member.name)
+        if config[ControlSettings].agents is None:
+            is_host = member.is_host or host is not None
+            config = config.replace(str(data / MEMBER_FILE_NAME), {"control.agents": is_host})
+        if not is_here:
+            return config if member.is_standby else _forwarding(config, data)
+    elif node and host and is_here:
+        config = _with_bus(config, data / HOST_FILE_NAME, node, host.name)
+    return config if home is None else _at_home(config, data, home)
+
+
+def _is_store_only(config: Config) -> bool:
+    services = config[ControlSettings].services
+    return services is not None and not set(services) - {STORE}
+
+
+def _with_bus(config: Config, source: Path, node: Node, name: str) -> Config:
+    """Return the settings with defaults that let the bus span machines."""
+    bus = config[BusSettings]
+    listen = bus_address(config, node)
+    address = bus.address or ("" if bus.listen else listen.rpartition(":")[0].strip("[]"))
+    changes = {"bus.host": bus.host or name, "bus.address": address, "bus.listen": listen}
+    return config.replace(str(source), changes)
+
+
+def _forwarding(config: Config, data: Path) -> Config:
+    """Return the settings of a node that reaches the services through its own forwarder."""
+    url = origin_of(config, listening(config, SERVICES, tuple(SERVICES))[0])
+    homes = {name: f"{url}{path}" for name, path in HOME_SETTINGS.items()}
+    return config.replace(str(data / MEMBER_FILE_NAME), {**homes, "control.services": []})
+
+
+def _at_home(config: Config, data: Path, home: Home) -> Config:
     is_here = home.url == HERE
     services = config[ControlSettings].services
     if not is_here:
         services = ()
-    elif services is not None and not set(services) - {STORE}:
+    elif _is_store_only(config):
         services = None
     is_known = home.url not in (HERE, NOWHERE)
     changes: dict[str, object] = {

@@ -27,6 +27,11 @@ class ControlSettings:
     services: tuple[str, ...] | None = setting(
         None, "Names of the services to run; unset is all there are, none is the store alone."
     )
+    agents: bool | None = setting(
+        None,
+        "Whether this node is a host, which runs the agents for servers, volumes and networks. "
+        "Unset follows the roles that it joined with; a node with services is a host otherwise.",
+    )
     listen: str = setting(
         "",
         "The address of all services, each below its name (`/identity`, …). Empty is port 5000, "
