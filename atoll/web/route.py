@@ -49,6 +49,7 @@ class Route(Generic[S, B]):
         path: below the service's root, such as "/v3/users/{user_id}".
         handler: performs the operation; the first line of its docstring appears in the reference.
         permission: the permission that the caller needs: a key of the service's permissions.
+        alias: a second path of the same operation, which the reference does not list.
         requires: further permissions that the caller needs in their own project: those of other
             services, which the operation changes or reads on the caller's behalf.
         admits: a weaker permission that suffices to reach the handler, which then checks
@@ -70,6 +71,7 @@ class Route(Generic[S, B]):
     path: str
     handler: Callable[[S, Call[B]], Awaitable[ResponseBody | Response]]
     permission: str
+    alias: str = field(default="", kw_only=True)
     requires: tuple[str, ...] = field(default=(), kw_only=True)
     admits: str = field(default="", kw_only=True)
     body: type[B] | None = field(default=None, kw_only=True)
@@ -135,7 +137,9 @@ class RouteTable:
         """
         self._root = _PathNode()
         for route in routes:
-            self._add(route)
+            self._add(route, route.path)
+            if route.alias:
+                self._add(route, route.alias)
 
     def find(self, raw_path: str) -> Found | None:
         """Return the operations of a path as it was sent. A slash at its end is ignored."""
@@ -147,16 +151,16 @@ class RouteTable:
                 return Found(node.routes, dict(zip(node.names, values, strict=True)))
         return None
 
-    def _add(self, route: Route[Any, Any]) -> None:
+    def _add(self, route: Route[Any, Any], path: str) -> None:
         node, names = self._root, []
-        for segment in route.path.strip("/").split("/"):
+        for segment in path.strip("/").split("/"):
             if segment.startswith("{"):
                 names.append(segment[1:-1])
                 node.any_child = node.any_child or _PathNode()
                 node = node.any_child
             else:
                 node = node.children.setdefault(segment, _PathNode())
-        invariant(node.names in ((), tuple(names)), "a place has one set of names", at=route.path)
+        invariant(node.names in ((), tuple(names)), "a place has one set of names", at=path)
         node.names = tuple(names)
         same = node.routes.setdefault(route.method, [])
         overlaps = any(

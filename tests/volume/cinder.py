@@ -136,6 +136,16 @@ class Cinder:
         with trio.fail_after(PATIENCE_S):
             await self.volumes.until(lambda tx: backends.by_name(tx).get(name))
 
+    async def member(self) -> User:
+        """Return a member of a new project."""
+        admin, password = self.cloud.admin, "a long password"
+        project = await admin.make("/v3/projects", "project", name="tenant")
+        user = await admin.make("/v3/users", "user", name="member", password=password)
+        (role,) = (await admin.get("/v3/roles?name=member"))["roles"]
+        await admin.do("PUT", f"/v3/projects/{project['id']}/users/{user['id']}/roles/{role['id']}")
+        person = await self.cloud.person("member", password, {"project": {"id": project["id"]}})
+        return User(replace(person, app=self.cloud.apps["volume"]), project["id"])
+
     async def mark_down(self, name: str) -> None:
         """Do what control does once a back end whose agent was stopped has been silent for long."""
 

@@ -48,7 +48,7 @@ def configuration(cloud: VolumeCloud, folder: Path) -> dict[str, dict[str, Any]]
         "compute-feature-enabled": {"volume_multiattach": True},
         "image": {"container_formats": "bare"},
         "volume": {
-            "max_microversion": "3.66",
+            "max_microversion": "3.71",
             "build_timeout": 120,
             "backend_names": "store,files",
             "storage_protocol": "nbd",

@@ -164,7 +164,7 @@ async def test_listings(cloud: Cinder) -> None:
     }.items():
         assert [one["name"] for one in await alice.get(f"volumes?{query}")] == names.split()
     assert (await alice.ask("GET", "volumes?limit=1&with_count=true")).json["count"] == 3
-    for query in ("a=b", "offset=-1", "metadata=[", "created_at=gt:soon", f"size={10**30}"):
+    for query in ("sort=a", "offset=-1", "metadata=[", "created_at=gt:soon", f"size={10**30}"):
         await alice.refused(400, "GET", f"volumes?{query}")
 
 

@@ -10,9 +10,10 @@ from atoll.failures import InvalidError
 from atoll.web import Call
 from volume import model
 from volume.api.bodies import Closed, Id, Name, Nothing, OptionalText, Size
-from volume.api.calls import action, body_of, charged, transaction
+from volume.api.calls import action, body_of, caller_of, charged, transaction
 from volume.api.volumes import ONE
 from volume.errors import StateError
+from volume.facade import Volumes
 from volume.service import attachments, disk_swap, reconcile, volumes
 from volume.service.transaction import Transaction
 
@@ -21,6 +22,19 @@ class NewSize(Closed):
     """The body of `os-extend`."""
 
     new_size: Size
+
+
+class ExtensionResult(Closed):
+    """The body of `os-extend_volume_completion`."""
+
+    error: bool = False
+
+
+class Reimage(Closed):
+    """The body of `os-reimage`."""
+
+    image_id: Id
+    reimage_reserved: bool = False
 
 
 class Bootable(Closed):
@@ -75,6 +89,26 @@ def extend(tx: Transaction, call: Call[Any]) -> None:
     volumes.extend(
         tx, call.path["volume_id"], body_of(call).new_size, may_be_used=call.at_least(42)
     )
+
+
+@transaction
+def complete_extension(tx: Transaction, call: Call[Any]) -> None:
+    """Answer 400, as no extension waits for the compute service: back ends extend in place."""
+    volume_id = volumes.get(tx, call.path["volume_id"])["id"]
+    raise StateError("volume", f"Volume {volume_id} is not being extended by the compute service.")
+
+
+async def reimage(state: Volumes, call: Call[Any]) -> None:
+    """Replace the content of a volume with an image."""
+    params: Reimage = body_of(call)
+    caller, volume_id = caller_of(call), call.path["volume_id"]
+    await state.read(caller, volumes.get, volume_id)
+    call.require("image:get_image")
+    image = await state.images.get(caller.project_id, params.image_id)
+    if snapshot_id := image.root_snapshot_id():
+        raise InvalidError(f"Image {image.id} has no data; it refers to snapshot {snapshot_id}.")
+    states = ("reserved",) if params.reimage_reserved else ()
+    await state.write(caller, disk_swap.reimage, volume_id, image, *states)
 
 
 @transaction
@@ -142,6 +176,15 @@ def force_delete(tx: Transaction, call: Call[Any]) -> None:
 
 ROUTES = (
     action(ONE, "os-extend", extend, "extend_volume", NewSize),
+    action(
+        ONE,
+        "os-extend_volume_completion",
+        complete_extension,
+        "complete_extension",
+        ExtensionResult,
+        since=71,
+    ),
+    action(ONE, "os-reimage", reimage, "reimage_volume", Reimage, since=68),
     action(ONE, "os-set_bootable", set_bootable, "update_volume", Bootable, 200),
     action(ONE, "os-update_readonly_flag", set_read_only, "update_volume", ReadOnly),
     action(ONE, "revert", revert, "revert_volume", Revert, since=40),

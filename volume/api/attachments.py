@@ -35,7 +35,12 @@ from volume.service.transaction import Transaction
 
 _TABLE = model.attachments
 LISTER = Lister(
-    "attachments", _TABLE, ("volume_id", "status", "instance_id"), ("project_id",), "attached_at"
+    "attachments",
+    _TABLE,
+    ("volume_id", "status", "instance_id", "attach_status"),
+    also=("project_id",),
+    newest="attached_at",
+    admin_filters=("attached_host", "attach_mode", "mountpoint"),
 )
 CONNECT_DEADLINE_S = attachments.CLOUD_MS_MAX / 1000 - 1
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from base64 import b64decode, b64encode
+from functools import partial
 from typing import Annotated, Any, Literal
 
 from pydantic import Field
@@ -34,7 +35,8 @@ LISTER = Lister(
     "backups",
     _TABLE,
     ("name", "status", "volume_id", "size", "data_timestamp"),
-    ("with_rehearsal",),
+    also=("with_rehearsal",),
+    admin_filters=("description", "user_id", "snapshot_id", "availability_zone", "metadata"),
 )
 SERVICE = "cinder.backup.drivers.atoll"
 CONTAINER = "volume-backups"
@@ -94,7 +96,7 @@ def _brief(call: Call[Any], row: BackupRow) -> Json:
     return {"id": row["id"], "name": row["name"], "links": links(call, f"backups/{row['id']}")}
 
 
-def _show(call: Call[Any], row: BackupRow) -> Json:
+def _show(tx: Transaction, call: Call[Any], row: BackupRow) -> Json:
     same = ("status", "description", "created_at", "updated_at", "volume_id", "object_count")
     view = {
         **_brief(call, row),
@@ -103,7 +105,7 @@ def _show(call: Call[Any], row: BackupRow) -> Json:
         "container": CONTAINER,
         "availability_zone": row["zone"] or None,
         "fail_reason": row["problem"] or None,
-        "has_dependent_backups": False,
+        "has_dependent_backups": backups.has_increment(tx, row),
         "data_timestamp": row["data_at"],
         "snapshot_id": row["snapshot_id"] or None,
         **call.since(18, **{"os-backup-project-attr:project_id": row["project_id"]}),
@@ -122,11 +124,11 @@ def _show(call: Call[Any], row: BackupRow) -> Json:
 @transaction
 def list_backups(tx: Transaction, call: Call[None]) -> ResponseBody:
     """List backups."""
-    show = _show if is_detailed(call) else _brief
-    return LISTER.answer(tx, call, lambda row: show(call, row))
+    show = partial(_show, tx, call) if is_detailed(call) else partial(_brief, call)
+    return LISTER.answer(tx, call, show)
 
 
-@charged(model.volumes, "volume_id")
+@charged()
 def create_backup(tx: Transaction, call: Call[Any]) -> ResponseBody:
     """Back up a volume or a snapshot."""
     params: NewBackup = body_of(call)
@@ -148,7 +150,7 @@ def create_backup(tx: Transaction, call: Call[Any]) -> ResponseBody:
 @transaction
 def get_backup(tx: Transaction, call: Call[None]) -> ResponseBody:
     """Show a backup, and with `with_rehearsal=true` its last rehearsal."""
-    return {"backup": _show(call, backups.get(tx, call.path["backup_id"]))}
+    return {"backup": _show(tx, call, backups.get(tx, call.path["backup_id"]))}
 
 
 @transaction
@@ -200,7 +202,8 @@ def restore(tx: Transaction, call: Call[Any]) -> ResponseBody:
 @transaction
 def export_record(tx: Transaction, call: Call[None]) -> ResponseBody:
     """Export a backup's record, from which it can be imported after a loss of the database."""
-    row = volumes.require("backup", backups.get(tx, call.path["backup_id"]), "export", "available")
+    row = backups.get(tx, call.path["backup_id"])
+    volumes.require("backup", row, "export", *volumes.COMPLETE)
     url = b64encode(_Record.model_validate(row).model_dump_json().encode()).decode()
     return {"backup-record": {"backup_service": SERVICE, "backup_url": url}}
 

@@ -96,13 +96,25 @@ def operation(
     *,
     id_: str = "",
 ) -> Route[Volumes, Any]:
-    """Return the route "METHOD path". A path without a leading slash is below the project's."""
+    """Return the route "METHOD path". A path without a leading slash is below the project's.
+
+    The project can be omitted. Microversion 3.67 announces that, but all versions allow it.
+    """
     method, path = name.split()
-    path = path if path.startswith("/") else f"{OF_PROJECT}/{path}"
+    alias = "" if path.startswith("/") else f"{VERSION}/{path}"
+    path = f"{OF_PROJECT}/{path}" if alias else path
     first = Microversion(3, since) if since else FIRST
     permission = f"volume:{permission}"
     return Route(
-        method, path, handler, permission, body=body, status=status, since=first, operation_id=id_
+        method,
+        path,
+        handler,
+        permission,
+        alias=alias,
+        body=body,
+        status=status,
+        since=first,
+        operation_id=id_,
     )
 
 
@@ -147,4 +159,5 @@ def pick(row: Mapping[str, object], *names: str) -> Json:
 
 def links(call: Call[Any], path: str) -> Links:
     """Return the "self" and "bookmark" links of a resource."""
-    return resource_links(call.url(""), VERSION, f"{call.path['project_id']}/{path}")
+    prefix = f"{call.path['project_id']}/" if "project_id" in call.path else ""
+    return resource_links(call.url(""), VERSION, prefix + path)

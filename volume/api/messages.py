@@ -5,6 +5,8 @@ from __future__ import annotations
 from datetime import timedelta
 from typing import Any
 
+from sqlalchemy import ColumnElement, false, true
+
 from atoll.json_types import Json
 from atoll.times import parse_datetime
 from atoll.web import Call, ResponseBody
@@ -16,14 +18,23 @@ from volume.service.messages import DAYS_KEPT
 from volume.service.transaction import Transaction
 
 _TABLE = model.messages
-LISTER = Lister("messages", _TABLE, ("resource_type", "resource_uuid", "event_id", "request_id"))
+_COLUMNS, _LEVEL = ("resource_type", "resource_uuid", "event_id", "request_id"), "ERROR"
+
+
+def _by_level(_tx: Transaction, call: Call[Any]) -> ColumnElement[bool]:
+    return true() if call.query.get("message_level") == _LEVEL else false()
+
+
+LISTER = Lister(
+    "messages", _TABLE, (*_COLUMNS, "message_level"), conditions={"message_level": _by_level}
+)
 
 
 def _show(call: Call[Any], row: MessageRow) -> Json:
     return {
-        **pick(row, "id", "created_at", *LISTER.filters),
+        **pick(row, "id", "created_at", *_COLUMNS),
         "user_message": row["text"],
-        "message_level": "ERROR",
+        "message_level": _LEVEL,
         "guaranteed_until": parse_datetime(row["created_at"]).replace(tzinfo=None)
         + timedelta(DAYS_KEPT),
         "links": links(call, f"messages/{row['id']}"),

@@ -5,21 +5,35 @@ from __future__ import annotations
 from typing import Annotated, Any, Literal
 
 from pydantic import Field
+from sqlalchemy import ColumnElement, select
 
 from atoll.json_types import Json
 from atoll.web import Call, ResponseBody, enclosed
 from volume import model
 from volume.api.bodies import Changes, Closed, Nothing, OptionalId
 from volume.api.calls import action, body_of, charged, operation, pick, transaction
-from volume.api.listing import Lister, is_detailed
+from volume.api.listing import Lister, disk_conditions, is_detailed
 from volume.errors import StateError
 from volume.model import SnapshotRow
 from volume.service import reconcile, snapshots
 from volume.service.transaction import Transaction
 
 _TABLE = model.snapshots
+
+
+def _by_zone(_tx: Transaction, call: Call[Any]) -> ColumnElement[bool]:
+    is_there = model.volumes.c.zone == call.query.get("availability_zone")
+    return _TABLE.c.volume_id.in_(select(model.volumes.c.id).where(is_there))
+
+
 LISTER = Lister(
-    "snapshots", _TABLE, ("name", "status", "volume_id", "size", "metadata"), ("consumes_quota",)
+    "snapshots",
+    _TABLE,
+    ("name", "status", "volume_id", "size", "metadata", "availability_zone", "consumes_quota"),
+    admin_filters=(
+        *("host", "cluster_name", "provider_id", "description", "user_id", "group_snapshot_id"),
+    ),
+    conditions={**disk_conditions(_TABLE.c.host), "availability_zone": _by_zone},
 )
 _EXTENDED = "os-extended-snapshot-attributes"
 

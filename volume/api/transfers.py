@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import Any
 
 from atoll.json_types import Json
@@ -16,7 +17,7 @@ from volume.model import TransferRow
 from volume.service import transfers
 from volume.service.transaction import Transaction
 
-LISTER = Lister("transfers", model.transfers, ("name", "volume_id"))
+LISTER = Lister("transfers", model.transfers, ("name", "volume_id"), refuses_since=None)
 
 
 class NewTransfer(Closed):
@@ -50,9 +51,11 @@ def _show(call: Call[Any], row: TransferRow) -> Json:
 
 @transaction
 def list_transfers(tx: Transaction, call: Call[None]) -> ResponseBody:
-    """List transfers."""
+    """List transfers: the oldest first, or at `volume-transfers` from 3.59 the newest."""
+    is_legacy = "/os-volume-transfer" in call.request.scope["path"] or not call.at_least(59)
+    lister = replace(LISTER, is_newest_first=not is_legacy)
     show = _show if is_detailed(call) else _brief
-    return LISTER.answer(tx, call, lambda row: show(call, row))
+    return lister.answer(tx, call, lambda row: show(call, row))
 
 
 @transaction

@@ -9,8 +9,8 @@ from volume.api.groups import groups
 from volume.facade import Volumes
 from volume.service.transaction import Transaction
 
-MICROVERSIONS = Microversions("volume", Microversion(3, 0), Microversion(3, 66))
-_UPDATED = "2021-09-16T00:00:00Z"
+MICROVERSIONS = Microversions("volume", Microversion(3, 0), Microversion(3, 71))
+_UPDATED = "2023-08-31T00:00:00Z"
 _MEDIA_TYPE = "application/vnd.openstack.volume+json;version=3"
 _EXTENSIONS = {
     "OS-SCH-HNT": "SchedulerHints",
@@ -49,6 +49,11 @@ _LISTERS = (
     *(subject.LISTER for subject in (volumes, snapshots, backups, attachments, messages, groups)),
     groups.SNAPSHOTS,
 )
+_FILTERS = {
+    **{lister.plural[:-1]: lister.filters for lister in _LISTERS},
+    "pool": ("name", "volume_type"),
+    "volume_type": ("name", "is_public", "extra_specs"),
+}
 
 
 async def list_versions(_volumes: Volumes, call: Call[None]) -> ResponseBody:
@@ -74,7 +79,7 @@ def list_extensions(_tx: Transaction, _call: Call[None]) -> ResponseBody:
 def list_filters(_tx: Transaction, call: Call[None]) -> ResponseBody:
     """List the filters that each listing supports."""
     requested = call.query.get("resource")
-    view = [{"resource": one.plural[:-1], "filters": one.filters} for one in _LISTERS]
+    view = [{"resource": name, "filters": filters} for name, filters in _FILTERS.items()]
     return {"resource_filters": [one for one in view if requested in (None, one["resource"])]}
 
 

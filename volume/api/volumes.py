@@ -9,11 +9,10 @@ from typing import Annotated, Any
 from uuid import NAMESPACE_DNS, uuid5
 
 from pydantic import BeforeValidator, ConfigDict, Field
-from sqlalchemy import select
+from sqlalchemy import ColumnElement, false, select
 
 from atoll.failures import ForbiddenError, InvalidError
 from atoll.json_types import Json
-from atoll.listing import Listing
 from atoll.web import Call, ResponseBody, enclosed
 from volume import model
 from volume.api.bodies import Changes, Closed, Id, Open, OptionalId, OptionalText, Size
@@ -24,12 +23,11 @@ from volume.api.calls import (
     needs,
     operation,
     pick,
-    sees_all,
     transaction,
     with_quotas,
 )
 from volume.api.groups import consistency
-from volume.api.listing import Lister, is_detailed
+from volume.api.listing import Lister, disk_conditions, is_detailed
 from volume.errors import NotFoundError
 from volume.facade import Volumes
 from volume.model import AttachmentRow, VolumeRow, VolumeTypeRow
@@ -38,14 +36,39 @@ from volume.service.scheduler import pool_name
 from volume.service.transaction import Transaction
 
 _TABLE = model.volumes
+
+
+def _by_attach_status(_tx: Transaction, call: Call[Any]) -> ColumnElement[bool]:
+    table = model.attachments
+    is_attached = _TABLE.c.id.in_(select(table.c.volume_id).where(table.c.status == "attached"))
+    conditions = {"attached": is_attached, "detached": ~is_attached}
+    return conditions.get(call.query.get("attach_status", ""), false())
+
+
+def _by_multiattach(tx: Transaction, call: Call[Any]) -> ColumnElement[bool]:
+    requested, rows = call.query.flag("multiattach"), tx.where(model.types)
+    return _TABLE.c.type_id.in_(
+        [row["id"] for row in rows if types.is_multiattach(row) == requested]
+    )
+
+
 LISTER = Lister(
     "volumes",
     _TABLE,
     (
         *("name", "description", "status", "availability_zone", "bootable", "size", "user_id"),
-        *("group_id", "migration_status", "metadata", "glance_metadata"),
+        *("group_id", "migration_status", "metadata", "glance_metadata", "consumes_quota"),
+        *("created_at", "updated_at"),
     ),
-    also=("consumes_quota",),
+    admin_filters=(
+        *("host", "cluster_name", "provider_id", "volume_type_id", "snapshot_id", "source_volid"),
+        *("attach_status", "multiattach"),
+    ),
+    conditions={
+        **disk_conditions(_TABLE.c.host),
+        "attach_status": _by_attach_status,
+        "multiattach": _by_multiattach,
+    },
 )
 _SHOW_ONLY = ("os-vol-", "volume_image_metadata")
 """Prefixes of the attributes that Cinder omits in responses to create and update."""
@@ -186,10 +209,8 @@ def reject_empty_id(_tx: Transaction, _call: Call[None]) -> ResponseBody:
 @transaction
 def summarize_volumes(tx: Transaction, call: Call[None]) -> ResponseBody:
     """Show the number of volumes, their total size, and their metadata values."""
-    Listing(also=("all_tenants",)).read(call.query.multi_items())
-    query = select(_TABLE.c.size_gib, _TABLE.c.metadata).where(~_TABLE.c.is_hidden)
-    if not sees_all(tx, call):
-        query = query.where(_TABLE.c.project_id == tx.caller.project_id)
+    visible = LISTER.matching(tx, call).where(~_TABLE.c.is_hidden)
+    query = visible.with_only_columns(_TABLE.c.size_gib, _TABLE.c.metadata)
     rows, values = tx.rows(query), defaultdict(list)
     for key, value in sorted({pair for row in rows for pair in row["metadata"].items()}):
         values[key].append(value)

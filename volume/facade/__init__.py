@@ -245,6 +245,10 @@ class Volumes(VolumeRunner):
         """Return a volume that a project can see; raises NotFoundError."""
         return await self.read(Caller(project_id=project_id), _volume, volume_id)
 
+    async def check_type(self, project_id: str, volume_type: str) -> None:
+        """Raise a Failure unless a project can create volumes of a type, by name or id."""
+        types.usable(await self.read(Caller(project_id=project_id), types.named, volume_type))
+
     async def list_usage(self) -> list[Usage]:
         """Return the usage of all volumes, for metering."""
         return await self.read(SYSTEM, metered.list_usage)

@@ -19,7 +19,7 @@ from volume.service import backends, metered, snapshots, tasks, usage, volumes
 from volume.service.scheduler import Request
 from volume.service.tasks import Purpose
 from volume.service.transaction import Transaction
-from volume.service.volumes import archive_of, data_bytes, require
+from volume.service.volumes import COMPLETE, RESTORING, archive_of, data_bytes, require
 
 KIND = "Backup"
 
@@ -38,7 +38,7 @@ def create(
     is_incremental: bool = False,
     **columns: Any,
 ) -> BackupRow:
-    """Start a backup of a volume, or of one of its snapshots.
+    """Start a backup of a volume, or of one of its snapshots, in the caller's project.
 
     Raises:
         InvalidError: the volume is in use, or has no earlier backup for an incremental one.
@@ -56,7 +56,8 @@ def create(
         raise StateError("volume", "Backing up an in-use volume must use the force flag.")
     else:
         require("volume", volume, "back up", "available", "in-use")
-    if is_incremental and not tx.where(backups, volume_id=volume_id, status="available"):
+    earlier = {"volume_id": volume_id, "project_id": tx.caller.project_id}
+    if is_incremental and not tx.where(backups, backups.c.status.in_(COMPLETE), **earlier):
         raise StateError("backup", "No backups available to do an incremental backup.")
     usage.check(tx, backups=1, backup_gigabytes=source["size_gib"])
     id_, host = tx.new_id(), backends.live_member(tx, source["host"])
@@ -91,6 +92,28 @@ def create(
     return backup
 
 
+def has_increment(tx: Transaction, backup: BackupRow) -> bool:
+    """Return whether the project's next backup of the same volume is incremental."""
+    same = select(backups).filter_by(volume_id=backup["volume_id"], project_id=backup["project_id"])
+    later = same.where(backups.c.created_at > backup["created_at"], backups.c.status != "error")
+    following = tx.row(later.order_by(backups.c.created_at).limit(1), BackupRow)
+    return following is not None and following["is_incremental"]
+
+
+def update_statuses(tx: Transaction) -> None:
+    """Mark the backups as available whose restores have all ended, in whatever way."""
+    if restoring := tx.where(backups, status=RESTORING):
+        queued = (row["task"] for row in tasks.queued(tx))
+        read = {
+            task.archive.id
+            for task in queued
+            if isinstance(task, Restore) and not task.is_rehearsal
+        }
+        for backup in restoring:
+            if backup["archive_id"] not in read:
+                tx.change(backups, backup["id"], status="available")
+
+
 def adopt(tx: Transaction, record: Json) -> BackupRow:
     """Import an exported backup record. The backup becomes available once a rehearsal passes.
 
@@ -112,7 +135,7 @@ def delete(tx: Transaction, backup_id: str, *, is_forced: bool = False) -> None:
     """Delete a backup after any running restores; raises StateError while it is being created."""
     backup = get(tx, backup_id)
     if not is_forced:
-        require("backup", backup, "be deleted", "available", "error")
+        require("backup", backup, "be deleted", *COMPLETE, "error")
     tasks.cancel_all(tx, backup_id)
     metered.report_backup(tx, backup_id, is_gone=True)
     tx.remove(backups, backup_id)
@@ -128,7 +151,7 @@ def rehearse(tx: Transaction, backup_id: str) -> None:
         StateError: the backup is not available.
         NoHostError: no back end has the capacity for the temporary disk.
     """
-    backup = require("backup", get(tx, backup_id), "rehearse", "available")
+    backup = require("backup", get(tx, backup_id), "rehearse", *COMPLETE)
     if backup["rehearsal"] != "running":
         _rehearse(tx, backup)
 

@@ -34,7 +34,7 @@ def revert(tx: Transaction, volume_id: str, snapshot_id: str) -> None:
     """Start to revert a volume to its latest snapshot.
 
     Raises:
-        InvalidError: the volume is in use, or the snapshot is not its latest.
+        InvalidError: the volume is in use or was extended, or the snapshot is not its latest.
     """
     volume = _idle(tx, volume_id, "revert", "available", "error")
     snapshots = tx.where(model.snapshots, volume_id=volume_id)
@@ -44,6 +44,11 @@ def revert(tx: Transaction, volume_id: str, snapshot_id: str) -> None:
             f"Specified snapshot {snapshot_id} is None or not the latest one of volume {volume_id}."
         )
     require("snapshot", latest, "revert", "available")
+    if latest["size_gib"] != volume["size_gib"]:
+        raise InvalidError(
+            f"Volume {volume_id} was extended after snapshot {snapshot_id}, so it cannot be "
+            "reverted. Create a volume from the snapshot instead."
+        )
     backends.check_clone(tx, volume["host"], latest["size_gib"])
     _begin(tx, volume, Purpose.REVERT, Clone(**_disk(tx, volume), source_id=latest["disk_id"]))
 
@@ -71,7 +76,7 @@ def reimage(tx: Transaction, volume_id: str, image: Image, *states: str) -> None
 
 def restore(tx: Transaction, volume_id: str, backup: BackupRow) -> VolumeRow:
     """Start to restore a backup to a volume; raises as `reimage`."""
-    require("backup", backup, "restore", "available")
+    require("backup", backup, "restore", *volumes.COMPLETE)
     volume = _idle(tx, volume_id, "restore a backup", "available", "error_restoring")
     if volume["size_gib"] < backup["size_gib"]:
         raise StateError(
@@ -89,6 +94,7 @@ def restore(tx: Transaction, volume_id: str, backup: BackupRow) -> VolumeRow:
         is_bootable=backup["is_bootable"],
         image_metadata=backup["image_metadata"],
     )
+    tx.change(model.backups, backup["id"], status=volumes.RESTORING)
     return volume
 
 

@@ -80,6 +80,7 @@ def handle_report(tx: Transaction, report: Report, epoch: int) -> dict[str, Task
     ready = tasks.ready(tx)
     if report.outcomes:
         groups.update_statuses(tx)
+        backups.update_statuses(tx)
         tx.woken |= {row["host"] for row in ready}
     tx.woken.discard(report.name)
     return _own(ready, report.name)
@@ -255,5 +256,6 @@ def end_states(tx: Transaction) -> int:
                 text = f"{row['status']}: The operation was not completed before its deadline."
                 messages.record(tx, kind, row["id"], row["project_id"], text)
     groups.update_statuses(tx)
+    backups.update_statuses(tx)
     messages.delete_expired(tx)
     return ended

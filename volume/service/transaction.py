@@ -3,8 +3,12 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from typing import Any
+
+from sqlalchemy import Table
 
 from atoll.agent.loop import wake_up
+from atoll.failures import ForbiddenError
 from atoll.sql import notify, transaction
 from atoll.sql.typed_table import RowT, TypedTable
 from atoll.times import TimeFormat
@@ -31,6 +35,12 @@ class Transaction(transaction.Transaction):
     def not_found(self, kind: str, id_: str) -> NotFoundError:
         """Return the error in Cinder's wording."""
         return NotFoundError(kind, id_)
+
+    def insert(self, table: Table, /, **values: object) -> Any:
+        """Insert a row; raises ForbiddenError if it needs a project and the token has none."""
+        if values.get("project_id") == "":
+            raise ForbiddenError("This needs a token for a project.")
+        return super().insert(table, **values)
 
     def late(self, table: TypedTable[RowT]) -> list[RowT]:
         """Return the rows whose deadline has passed."""

@@ -40,11 +40,17 @@ class Types(Generic[TypeT]):
     users: Table
 
     def visible(self, tx: Transaction, *, is_public: bool | None = True) -> list[TypeT]:
-        """Return the types that the caller can see; administrators can filter by `is_public`."""
+        """Return the types that the caller's project can use.
+
+        An administrator gets the private types with `is_public=False`, and all with None.
+        """
         rows = sorted(tx.where(self.table), key=lambda row: row["created_at"], reverse=True)
         if tx.caller.is_admin:
-            return [row for row in rows if is_public in (None, row["is_public"])]
-        return [row for row in rows if _sees(tx, row)]
+            if is_public is None:
+                return rows
+            if not is_public:
+                return [row for row in rows if not row["is_public"]]
+        return [row for row in rows if _is_accessible(tx, row)]
 
     def get(self, tx: Transaction, type_id: str) -> TypeT:
         """Return a type by its id."""
@@ -116,6 +122,14 @@ def named(tx: Transaction, name: str | None) -> VolumeTypeRow:
     return tx.get(TABLE, own["type_id"], OF_VOLUMES.kind) if own else _first(tx)
 
 
+def for_image(tx: Transaction, name: str) -> VolumeTypeRow:
+    """Return the type that an image requests or, if the caller has no such type, the default."""
+    try:
+        return named(tx, name)
+    except NotFoundError:
+        return named(tx, None)
+
+
 def of(tx: Transaction, volume: VolumeRow) -> VolumeTypeRow:
     """Return the type of a volume, whether or not the caller still has access to it."""
     return tx.get(TABLE, volume["type_id"] or "", OF_VOLUMES.kind)
@@ -138,5 +152,8 @@ def _first(tx: Transaction) -> VolumeTypeRow:
 
 
 def _sees(tx: Transaction, row: Mapping[str, Any]) -> bool:
-    caller = tx.caller
-    return caller.is_admin or row["is_public"] or caller.project_id in row.get("projects", ())
+    return tx.caller.is_admin or _is_accessible(tx, row)
+
+
+def _is_accessible(tx: Transaction, row: Mapping[str, Any]) -> bool:
+    return bool(row["is_public"]) or tx.caller.project_id in row.get("projects", ())

@@ -39,6 +39,9 @@ from volume.service.transaction import Transaction
 
 KIND = "Volume"
 FAILED = ("error", "error_restoring", "error_extending", "error_deleting")
+RESTORING = "restoring"
+COMPLETE = ("available", RESTORING)
+"""The statuses of a backup that has all its data. Several restores can read it at once."""
 
 OwnedT = TypeVar("OwnedT", bound=OwnedRow)
 
@@ -50,7 +53,7 @@ class NewVolume:
     Attributes:
         id: empty to generate one.
         size_gib: None for the size of the source.
-        type: name or id of the volume type; None for the source's type, or the default.
+        type: name or id of the volume type; None for the source's or image's, or the default.
         zone: empty for any availability zone.
         source_id: the volume to clone.
         frozen_id: a temporary disk to clone instead of that volume's own.
@@ -136,8 +139,7 @@ def create(tx: Transaction, new: NewVolume) -> VolumeRow:
         NoHostError: no back end can take it.
     """
     origin = _origin(tx, new)
-    inherited = None if new.type else tx.find(types.TABLE, origin.type_id)
-    kind = types.usable(inherited or types.named(tx, new.type))
+    kind = types.usable(_type(tx, new, origin))
     size_gib = _size(new, origin)
     usage.check_size(tx, size_gib)
     if not new.is_hidden:
@@ -168,8 +170,18 @@ def create(tx: Transaction, new: NewVolume) -> VolumeRow:
     host = backends.live_member(tx, origin.disk["host"]) if origin.disk else backend.name
     tasks.enqueue(tx, host, _creation_task(tx, new, origin, volume, backend), id_, Purpose.VOLUME)
     tx.change(volumes, id_, status="creating", disk_id=id_, host=host, zone=backend.zone)
+    if new.backup_id:
+        tx.change(backups, new.backup_id, status=RESTORING)
     metered.report(tx, volume)
     return volume | {"status": "creating", "disk_id": id_, "host": host, "zone": backend.zone}
+
+
+def _type(tx: Transaction, new: NewVolume, origin: _Origin) -> VolumeTypeRow:
+    if new.type:
+        return types.named(tx, new.type)
+    if new.image and not new.is_hidden:
+        return types.for_image(tx, new.image.metadata.get("cinder_img_volume_type", ""))
+    return tx.find(types.TABLE, origin.type_id) or types.named(tx, None)
 
 
 def _origin(tx: Transaction, new: NewVolume) -> _Origin:
@@ -184,7 +196,7 @@ def _origin(tx: Transaction, new: NewVolume) -> _Origin:
         source = tx.get(volumes, new.source_id, KIND) if hidden_too else get(tx, new.source_id)
         return _clone_origin(require("volume", source, "be cloned", "available", "in-use"), source)
     if new.backup_id:
-        backup = require("backup", tx.get(backups, new.backup_id, "Backup"), "restore", "available")
+        backup = require("backup", tx.get(backups, new.backup_id, "Backup"), "restore", *COMPLETE)
         return _Origin(
             size_gib=backup["size_gib"],
             is_bootable=backup["is_bootable"],

@@ -197,6 +197,8 @@ async def _disk(
     if kind == "volume":
         disk = await disk_of_volume(compute, project_id, named, boots=one.boot_index == 0)
         return replace(disk, dies_with_server=one.delete_on_termination)
+    if one.volume_type:
+        await _check_volume_type(compute, project_id, one.volume_type)
     least_gib = 0
     if kind == "image":
         least_gib = with_bytes(await find_image(compute, project_id, named, flavor)).size_gib
@@ -208,6 +210,13 @@ async def _disk(
     fields = {f"{kind}_id": named, "volume_type": one.volume_type}
     source = {name: value for name, value in fields.items() if value}
     return NewDisk(source=source, size_gib=size_gib, dies_with_server=one.delete_on_termination)
+
+
+async def _check_volume_type(compute: Compute, project_id: str, volume_type: str) -> None:
+    try:
+        await compute.clients.volumes.check_type(project_id, volume_type)
+    except NotFoundError as error:
+        raise InvalidError(str(error)) from error
 
 
 async def _local(

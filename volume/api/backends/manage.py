@@ -25,7 +25,7 @@ from volume.service import backends, manage, snapshots, types, volumes
 from volume.service.scheduler import Backend
 from volume.service.transaction import Transaction
 
-_LISTING = Listing(also=("host", "cluster", "offset"), sort=("reference", "size"))
+_LISTING = Listing(also=("host", "cluster", "offset"), sort=("reference", "size"), descending=True)
 
 
 class Reference(Closed):

@@ -19,8 +19,20 @@ from volume.model import GroupRow, GroupSnapshotRow, OwnedRow
 from volume.service import groups, reconcile
 from volume.service.transaction import Transaction
 
-LISTER = Lister("groups", model.groups, ("name", "status"), ("list_volume",))
-SNAPSHOTS = Lister("group_snapshots", model.group_snapshots, ("name", "status", "group_id"))
+_FOR_ADMINS = ("description", "user_id", "group_type_id")
+LISTER = Lister(
+    "groups",
+    model.groups,
+    ("name", "status"),
+    also=("list_volume",),
+    admin_filters=(*_FOR_ADMINS, "availability_zone"),
+)
+SNAPSHOTS = Lister(
+    "group_snapshots",
+    model.group_snapshots,
+    ("name", "status", "group_id"),
+    admin_filters=_FOR_ADMINS,
+)
 SAME = ("id", "name", "description", "status", "created_at")
 
 

@@ -86,9 +86,9 @@ def delete_encryption(tx: Transaction, call: Call[None]) -> None:
 _PATH, _PERMISSION = "types/{type_id}/encryption", "update_type"
 _BODY = enclosed("encryption", Encryption)
 ROUTES = (
-    operation(f"GET {_PATH}", get_encryption, "get_type"),
+    operation(f"GET {_PATH}", get_encryption, "get_type_encryption"),
     operation(f"POST {_PATH}", create_encryption, _PERMISSION, _BODY),
-    operation(f"GET {_PATH}/{{key}}", get_item, "get_type"),
+    operation(f"GET {_PATH}/{{key}}", get_item, "get_type_encryption"),
     operation(f"PUT {_PATH}/{{key}}", update_encryption, _PERMISSION, _BODY),
     operation(f"DELETE {_PATH}/{{key}}", delete_encryption, _PERMISSION, status=202),
 )

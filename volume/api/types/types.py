@@ -13,7 +13,7 @@ from atoll.json_types import Json
 from atoll.web import Call, ResponseBody, Route, enclosed
 from volume.api.bodies import Metadata, Name, Open, OptionalText, merged
 from volume.api.calls import body_of, operation, pick, transaction
-from volume.api.listing import Lister
+from volume.api.listing import Lister, dictionary
 from volume.errors import NotFoundError
 from volume.facade import Volumes
 from volume.model import TypeRow
@@ -22,6 +22,9 @@ from volume.service.transaction import Transaction
 from volume.service.types import Types, TypeT
 
 _ACCESS = "os-volume-type-access:is_public"
+_ZONES = "RESKEY:availability_zones"
+_FOR_MEMBERS = (_ZONES, "multiattach", "replication_enabled")
+"""The specs that everybody sees. The others describe back ends, and may hold a vendor's account."""
 
 
 class NewType(Open):
@@ -47,6 +50,20 @@ class Spec(RootModel[Metadata]):
     """A request body with one extra spec or group spec."""
 
 
+def _specs(tx: Transaction, row: TypeRow) -> dict[str, str | None]:
+    """Return the specs of a type that the caller may see."""
+    specs = row["extra_specs"]
+    return {key: specs[key] for key in specs if tx.caller.is_admin or key in _FOR_MEMBERS}
+
+
+def _has(specs: dict[str, str | None], required: dict[str, str]) -> bool:
+    """Return whether specs match a filter. A zone matches every list of zones that contains it."""
+    return all(
+        key in specs and (value in (specs[key] or "") if key == _ZONES else value == specs[key])
+        for key, value in required.items()
+    )
+
+
 @dataclass(frozen=True, slots=True)
 class _Operations(Generic[TypeT]):
     """The handlers for volume types or group types. `name` and `specs` are keys of their bodies."""
@@ -59,9 +76,17 @@ class _Operations(Generic[TypeT]):
         """List types."""
         requested = call.query.get("is_public", "").lower()
         is_public = None if requested == "none" else not requested or call.query.flag("is_public")
-        table, seen = self.kinds.table, self.kinds.visible(tx, is_public=is_public)
-        lister = Lister(f"{self.name}s", table, ("name", "extra_specs"), ("is_public",))
-        only = table.c.id.in_([one["id"] for one in seen])
+        table, required = self.kinds.table, dictionary(call, "extra_specs")
+        lister = Lister(
+            f"{self.name}s",
+            table,
+            ("name",),
+            also=("is_public", "extra_specs"),
+            admin_filters=("description",),
+            refuses_since=52,
+        )
+        rows = self.kinds.visible(tx, is_public=is_public)
+        only = table.c.id.in_([row["id"] for row in rows if _has(_specs(tx, row), required)])
         return lister.answer(tx, call, lambda row: self._show(tx, row), only)
 
     def create(self, tx: Transaction, call: Call[Any]) -> ResponseBody:
@@ -82,7 +107,7 @@ class _Operations(Generic[TypeT]):
         """Change a type."""
         if not (changes := body_of(call).model_dump(exclude_none=True)):
             raise InvalidError("Specify a name, description, is_public or a combination thereof.")
-        return {self.name: self._brief(self.kinds.change(tx, call.path["type_id"], **changes))}
+        return {self.name: self._brief(tx, self.kinds.change(tx, call.path["type_id"], **changes))}
 
     def delete(self, tx: Transaction, call: Call[None]) -> None:
         """Delete a type."""
@@ -90,7 +115,7 @@ class _Operations(Generic[TypeT]):
 
     def list_specs(self, tx: Transaction, call: Call[None]) -> ResponseBody:
         """List the specs of a type."""
-        return {self.specs: self._row(tx, call)["extra_specs"]}
+        return {self.specs: _specs(tx, self._row(tx, call))}
 
     def add_specs(self, tx: Transaction, call: Call[Any]) -> ResponseBody:
         """Add specs to a type."""
@@ -98,7 +123,9 @@ class _Operations(Generic[TypeT]):
 
     def get_spec(self, tx: Transaction, call: Call[None]) -> ResponseBody:
         """Show a spec of a type."""
-        return {call.path["key"]: self._take(self._row(tx, call), call.path["key"])}
+        row = self._row(tx, call)
+        row["extra_specs"] = _specs(tx, row)
+        return {call.path["key"]: self._take(row, call.path["key"])}
 
     def set_spec(self, tx: Transaction, call: Call[Spec]) -> ResponseBody:
         """Set a spec of a type."""
@@ -131,15 +158,15 @@ class _Operations(Generic[TypeT]):
     def _row(self, tx: Transaction, call: Call[Any]) -> TypeRow:
         return self.kinds.get(tx, call.path["type_id"])
 
-    def _brief(self, row: TypeRow) -> Json:
+    def _brief(self, tx: Transaction, row: TypeRow) -> Json:
         view = pick(row, "id", "name", "description", "is_public")
-        return view | {self.specs: row["extra_specs"]}
+        return view | {self.specs: _specs(tx, row)}
 
     def _show(self, tx: Transaction, row: TypeRow) -> Json:
         if self.kinds.table is types.OF_GROUPS.table:
-            return self._brief(row)
+            return self._brief(tx, row)
         limited = {"qos_specs_id": row.get("qos_id") or None} if tx.caller.is_admin else {}
-        return self._brief(row) | {_ACCESS: row["is_public"]} | limited
+        return self._brief(tx, row) | {_ACCESS: row["is_public"]} | limited
 
     def _add(self, tx: Transaction, call: Call[Any], specs: dict[str, str]) -> dict[str, str]:
         row = self._row(tx, call)

@@ -1,0 +1,34 @@
+"""The API and RBAC tests of cinder-tempest-plugin, on a real cloud.
+
+TEMPEST=test_backups pytest -m long tests/volume/test_cinder_plugin.py    runs some
+"""
+
+from pathlib import Path
+
+import pytest
+
+from tests.cloud.running_cloud import RunningCloud
+from tests.compute.real_cloud import FLAGS, end
+from tests.tempest import plugins
+from tests.tempest.rig import QUICK_LOGINS, configuration, run
+
+pytestmark = [pytest.mark.long, pytest.mark.sandbox]
+
+PACKAGES = ("cinder_tempest_plugin.api", "cinder_tempest_plugin.rbac")
+FEATURES = ("consistency_group", "volume_revert", "manage_snapshot")
+
+
+def test_api(tmp_path: Path, tiny_image: Path) -> None:
+    programs, cloud = plugins.programs_of("cinder"), RunningCloud(tmp_path / "data")
+    cloud.start(*FLAGS, *QUICK_LOGINS)
+    try:
+        settings = configuration(cloud, tmp_path)
+        settings["auth"]["tempest_roles"] = ""  # or the readers would be members too
+        settings["enforce_scope"] = {"cinder": True}
+        settings["volume"] |= {"build_timeout": 90, "manage_snapshot_ref": "source-name,%s"}
+        settings["volume-feature-enabled"] = dict.fromkeys(FEATURES, True)
+        outcomes = run(tmp_path, settings, *PACKAGES, workers=2, programs=programs)
+    finally:
+        end(cloud)
+    plugins.check(outcomes, Path(__file__).with_name("cinder_plugin.toml"))
+    assert cloud.surprises() == []
