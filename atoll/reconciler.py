@@ -4,6 +4,7 @@
     context.duties.trigger("expire_trusts")  # something has just changed
 
 A duty has no input and may run at any time: the state that it finds determines what it does.
+Every control process runs every duty, except that only their leader runs the exclusive ones.
 """
 
 from __future__ import annotations
@@ -21,7 +22,15 @@ from atoll.world import World
 Report: TypeAlias = Mapping[str, object]
 """What a run found and did, as counts for `atoll status`."""
 
+STANDBY_S = 5.0
+"""The least time between two checks whether this process has become the leader."""
+
 log = get_logger()
+
+
+async def _always() -> bool:
+    await trio.lowlevel.checkpoint()
+    return True
 
 
 @dataclass(slots=True, eq=False)
@@ -30,6 +39,7 @@ class _Duty:
 
     run_once: Callable[[], Awaitable[Report]]
     interval_s: float
+    is_exclusive: bool
     wanted: trio.Event = field(default_factory=trio.Event)
     report: Report = field(default_factory=dict)
     ended_s: float | None = None
@@ -39,18 +49,24 @@ class _Duty:
 class Duties:
     """Runs each duty at once, and then whenever it is triggered or its interval has passed."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: World, is_leader: Callable[[], Awaitable[bool]] = _always) -> None:
         """Start without duties. Those that `add` registers run once `run` is called."""
         self._world = world
+        self._is_leader = is_leader
         self._nursery: trio.Nursery | None = None
         self._duties: dict[str, _Duty] = {}
 
     def add(
-        self, name: str, run_once: Callable[[], Awaitable[Report]], *, interval_s: float
+        self,
+        name: str,
+        run_once: Callable[[], Awaitable[Report]],
+        *,
+        interval_s: float,
+        is_exclusive: bool = False,
     ) -> None:
         """Register a duty under a unique name."""
         invariant(name not in self._duties, "a duty has a name of its own", name=name)
-        duty = self._duties[name] = _Duty(run_once, interval_s)
+        duty = self._duties[name] = _Duty(run_once, interval_s, is_exclusive)
         if self._nursery is not None:
             self._nursery.start_soon(self._run, name, duty)
 
@@ -81,13 +97,18 @@ class Duties:
     async def _run(self, name: str, duty: _Duty) -> None:
         while True:
             duty.wanted = trio.Event()
+            pause_s = max(duty.interval_s, STANDBY_S) if duty.is_exclusive else duty.interval_s
             try:
-                duty.report = await duty.run_once()
+                if duty.is_exclusive and not await self._is_leader():
+                    duty.report = {"runs_elsewhere": True}
+                else:
+                    pause_s = duty.interval_s
+                    duty.report = await duty.run_once()
                 duty.failures = 0
             except Exception as error:
                 duty.failures += 1
                 if duty.failures.bit_count() == 1:  # ever more rarely, as an outage may last
                     log.error("a duty failed", error, duty=name, failures=duty.failures)
             duty.ended_s = self._world.clock.monotonic_s()
-            with trio.move_on_after(duty.interval_s):
+            with trio.move_on_after(pause_s):
                 await duty.wanted.wait()

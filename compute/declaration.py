@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from functools import partial
@@ -100,7 +99,7 @@ def service(
         secret = bytes.fromhex(cluster.token_secret)
         compute = Compute(context, cluster.cluster_id, secret, find_clients(context))
         async with trio.open_nursery() as nursery:
-            runner = Runner(compute, SAGAS, f"{os.uname().nodename}:{context.data}"[:255], nursery)
+            runner = Runner(compute, SAGAS, context.holder, nursery)
             compute.on_saga = runner.start
             context.duties.add("compute.sagas", runner.resume, interval_s=RESUME_INTERVAL_S)
             grown = partial(_handle_extension, compute)

@@ -162,10 +162,13 @@ async def open_metering(context: ServiceContext) -> AsyncIterator[Metering]:
         return await metering.sample_guests()
 
     if "instance" in metering.sources:
-        context.duties.add("metering.sample", sample_guests, interval_s=0)
-    context.duties.add("metering.look", poll, interval_s=settings.interval_s)
+        context.duties.add("metering.sample", sample_guests, interval_s=0, is_exclusive=True)
+    context.duties.add("metering.look", poll, interval_s=settings.interval_s, is_exclusive=True)
     context.duties.add(
-        "metering.alarms", metering.evaluate_alarms, interval_s=settings.alarm_interval_s
+        "metering.alarms",
+        metering.evaluate_alarms,
+        interval_s=settings.alarm_interval_s,
+        is_exclusive=True,
     )
     async with trio.open_nursery() as nursery:
         await nursery.start(

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from typing import Any, Final
@@ -149,7 +148,7 @@ async def _open(context: ServiceContext) -> AsyncIterator[Orchestration]:
     """Start the service and its engine."""
     state = stacks_of(context)
     async with trio.open_nursery() as nursery:
-        runner = Runner(state, f"{os.uname().nodename}:{context.data}")
+        runner = Runner(state, context.holder)
         nursery.start_soon(runner.run)
         yield state
         nursery.cancel_scope.cancel()
@@ -188,6 +187,6 @@ SERVICE: Final = Service(
     },
     duties=(
         Duty("forget_deleted", forget_deleted, FORGET_INTERVAL_S),
-        Duty("heal", healing.heal, healing.INTERVAL_S),
+        Duty("heal", healing.heal, healing.INTERVAL_S, is_exclusive=True),
     ),
 )

@@ -204,6 +204,6 @@ SERVICE: Service[Volumes] = Service(
         Duty("keep_bases", Volumes.keep_bases, interval_s=BASES_INTERVAL_S),
         Duty(census.NAME, _take_census, interval_s=census.INTERVAL_S),
         Duty("rehearse", Volumes.rehearse, interval_s=REHEARSAL_INTERVAL_S),
-        Duty("follow_schedules", Volumes.follow_schedules, interval_s=SCHEDULES_INTERVAL_S),
+        Duty("follow_schedules", Volumes.follow_schedules, SCHEDULES_INTERVAL_S, is_exclusive=True),
     ),
 )

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -12,6 +11,7 @@ import trio
 from atoll.audit import Audit
 from atoll.bus import Bus, BusSettings, open_bus
 from atoll.catalog import CatalogEntry
+from atoll.control.agents import host_name
 from atoll.control.epoch import is_first, read_epoch
 from atoll.object_store import ObjectStore, StoreDeclaration
 from atoll.outbox import deliver_outbox
@@ -19,6 +19,7 @@ from atoll.reconciler import Duties
 from atoll.registry import load, load_registry
 from atoll.roles import RoleContext
 from atoll.saga import Sagas
+from atoll.saga.locks import SharedLocks
 from atoll.saga.model import SCHEMA
 from atoll.sql import DatabaseSettings, open_database
 from atoll.world import wall_s
@@ -40,6 +41,8 @@ class Chassis:
         store: the object store, for objects of services and of projects.
         store_entries: the store's entries in the catalogue.
         store_public_url: the store's URL for clients outside the cloud; empty if not configured.
+        holder: this process's name in leases.
+        locks: exclude the other control processes.
     """
 
     epoch: int
@@ -51,6 +54,8 @@ class Chassis:
     store: ObjectStore
     store_entries: Sequence[CatalogEntry]
     store_public_url: str
+    holder: str
+    locks: SharedLocks
 
 
 @asynccontextmanager
@@ -62,7 +67,8 @@ async def open_chassis(context: RoleContext) -> AsyncIterator[Chassis]:
         DatabaseError: the database cannot be reached.
     """
     config, data, world = context.config, context.data, context.world
-    holder = f"{os.uname().nodename}:{data}"
+    # SQLite has one process at a time, whose successor on any node need not wait for its leases.
+    holder = f"{host_name(config)}:{data}"[:255] if config[DatabaseSettings].url else "control"
     declared: StoreDeclaration = load(load_registry(context.registry).STORE)
     async with (
         open_bus(config[BusSettings], world) as bus,
@@ -71,11 +77,14 @@ async def open_chassis(context: RoleContext) -> AsyncIterator[Chassis]:
         trio.open_nursery() as nursery,
     ):
         epoch = await database.write(read_epoch, int(wall_s(world.clock)))
-        audit, duties = Audit(bus, database, world.clock), Duties(world)
+        locks = SharedLocks(database, holder)
+        audit, duties = Audit(bus, database, world.clock), Duties(world, locks.is_leader)
         sagas = Sagas(database, world, holder)
         duties.add("sagas", sagas.run_once, interval_s=SAGA_INTERVAL_S)
         deliver_outbox(duties, "audit", database, bus)
         nursery.start_soon(audit.run)
+        if database.is_shared:
+            nursery.start_soon(locks.run)
         yield Chassis(
             epoch,
             await database.read(is_first),
@@ -86,5 +95,7 @@ async def open_chassis(context: RoleContext) -> AsyncIterator[Chassis]:
             store,
             declared.catalog,
             declared.public_url(config),
+            holder,
+            locks,
         )
         nursery.cancel_scope.cancel()

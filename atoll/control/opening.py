@@ -86,6 +86,8 @@ async def open_services(
                 purge=partial(_purge, services, opened, chassis.store, name),
                 tables=tables,
                 count_resources=partial(_count_resources, counted),
+                holder=chassis.holder,
+                locks=chassis.locks.family,
             )
             if tables is not None:
                 counted.append((tables, service.counts))
@@ -146,7 +148,12 @@ async def _background(
         for name, service in services.items():
             for duty in service.duties:
                 run_duty = partial(duty.run_once, opened[name])
-                chassis.duties.add(f"{name}.{duty.name}", run_duty, interval_s=duty.interval_s)
+                chassis.duties.add(
+                    f"{name}.{duty.name}",
+                    run_duty,
+                    interval_s=duty.interval_s,
+                    is_exclusive=duty.is_exclusive,
+                )
             for address, answer in service.agents.items():
                 await nursery.start(chassis.bus.serve, address, partial(answer, opened[name]))
         nursery.start_soon(chassis.duties.run)

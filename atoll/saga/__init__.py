@@ -21,13 +21,14 @@ builds on `LeaseQueue`, `Leases` and `run_step`; see `compute.service.sagas.base
 """
 
 from atoll.saga.declaration import Facts, Progress, Saga, Step
-from atoll.saga.leases import Leases
+from atoll.saga.leases import Leases, LeaseTimers
 from atoll.saga.queue import LeaseQueue
 from atoll.saga.running import OngoingError, Sagas, run_step
 
 __all__ = [
     "Facts",
     "LeaseQueue",
+    "LeaseTimers",
     "Leases",
     "OngoingError",
     "Progress",

@@ -5,8 +5,11 @@ Expiry is judged by the database's clock, the only one that all processes share.
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 
+import trio
 from sqlalchemy import ColumnElement, Connection, Table, delete, update
 
 from atoll.sql.clock import now_ms
@@ -49,3 +52,34 @@ class Leases:
         """Delete a row; return False if we no longer hold it."""
         is_ours = self.table.c.holder == self.holder
         return connection.execute(delete(self.table).where(row, is_ours)).rowcount > 0
+
+
+class LeaseTimers:
+    """Cancels code whose lease has expired, because another process may have taken it over.
+
+    A process that was frozen, or cut off from the database, thus stops at its next checkpoint.
+    Each time passed in is that before the transaction which took or renewed the lease.
+    """
+
+    def __init__(self, duration_s: float) -> None:
+        self._duration_s = duration_s
+        self._scopes: dict[str, trio.CancelScope] = {}
+
+    @property
+    def keys(self) -> list[str]:
+        """The keys of the blocks that are running."""
+        return list(self._scopes)
+
+    @contextmanager
+    def limit(self, key: str, started_s: float) -> Iterator[trio.CancelScope]:
+        """Cancel the block when the lease of a key expires."""
+        with trio.move_on_at(started_s + self._duration_s) as self._scopes[key]:
+            try:
+                yield self._scopes[key]
+            finally:
+                del self._scopes[key]
+
+    def extend(self, keys: Iterable[str], started_s: float) -> None:
+        """Record that the leases of some keys were renewed."""
+        for scope in filter(None, map(self._scopes.get, keys)):
+            scope.deadline = max(scope.deadline, started_s + self._duration_s)

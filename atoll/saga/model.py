@@ -1,4 +1,4 @@
-"""The tables that all services share: the log of all sagas, and the epochs."""
+"""The tables that all services share: the log of all sagas, the epochs, and locks."""
 
 from __future__ import annotations
 
@@ -25,5 +25,13 @@ epochs = Table(
     Column("reason", String(255), nullable=False),
 )
 """See `atoll.control.epoch`."""
+locks = Table(
+    "locks",
+    METADATA,
+    Column("name", String(255), primary_key=True),
+    Column("holder", String(255), nullable=False),
+    Column("held_until_ms", BigInteger, nullable=False),
+)
+"""See `atoll.saga.locks`."""
 
 SCHEMA = Schema("sagas", METADATA, "atoll.saga.migrations")

@@ -12,7 +12,7 @@ from typing import Any, Generic, TypeAlias, TypeVar
 from pydantic import BaseModel
 from sqlalchemy import JSON, Column, Connection, MetaData, String, Table, delete, insert, select
 
-from atoll.locks import Locks
+from atoll.locks import Locks, NamedLocks
 from atoll.sql import Database
 
 M = TypeVar("M", bound=BaseModel)
@@ -32,13 +32,15 @@ def document_table(name: str, metadata: MetaData) -> Table:
 
 
 class Documents(Generic[M]):
-    """The records of all projects. One process runs a service, so the locks are in memory."""
+    """The records of all projects. A service passes `locks` from its context."""
 
-    def __init__(self, database: Database, table: Table, model: type[M]) -> None:
+    def __init__(
+        self, database: Database, table: Table, model: type[M], locks: NamedLocks | None = None
+    ) -> None:
         self.database = database
         self.table = table
         self._model = model
-        self._locks = Locks()
+        self._locks = locks or Locks()
 
     async def projects(self) -> list[str]:
         """Return the ids of the projects that have records."""

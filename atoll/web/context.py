@@ -13,6 +13,7 @@ from atoll.bus import Bus
 from atoll.catalog import Place
 from atoll.config import Config
 from atoll.errors import RefusedError
+from atoll.locks import Locks, NamedLocks
 from atoll.object_store import ObjectStore
 from atoll.reconciler import Duties
 from atoll.saga import Sagas
@@ -26,6 +27,10 @@ T = TypeVar("T")
 async def _count_nothing() -> Mapping[str, Mapping[str, int]]:
     await trio.lowlevel.checkpoint()
     return {}
+
+
+def _local_locks(_family: str) -> NamedLocks:
+    return Locks()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -52,6 +57,8 @@ class ServiceContext:
             reverse order, then in the store. It may be repeated.
         count_resources: returns project id → meter → amount, for the `counts` of all services.
         tables: this service's database, if it declares a schema.
+        holder: this process's name in leases, which stays the same after a restart.
+        locks: returns a family of locks that exclude all control processes, given its name.
     """
 
     config: Config
@@ -71,6 +78,8 @@ class ServiceContext:
     purge: Callable[[str], Awaitable[None]]
     tables: Database | None = None
     count_resources: Callable[[], Awaitable[Mapping[str, Mapping[str, int]]]] = _count_nothing
+    holder: str = ""
+    locks: Callable[[str], NamedLocks] = _local_locks
 
     @property
     def database(self) -> Database:

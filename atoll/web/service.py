@@ -42,11 +42,13 @@ class Duty(Generic[S]):
         name: unique among its duties.
         run_once: corrects differences between the wanted and the actual state.
         interval_s: the time between two runs.
+        is_exclusive: whether only one of several control processes runs it.
     """
 
     name: str
     run_once: Callable[[S], Awaitable[Report]]
     interval_s: float
+    is_exclusive: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -64,7 +64,7 @@ async def _open(context: ServiceContext) -> AsyncIterator[AutoScaling]:
     service = AutoScaling(
         ec2=context.service(Ec2),
         elb=context.service(Elb),
-        documents=Documents(context.database, TABLE, Records),
+        documents=Documents(context.database, TABLE, Records, context.locks("autoscaling")),
         operations=context.operations,
         duties=context.duties,
     )

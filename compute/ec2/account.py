@@ -15,7 +15,7 @@ from sqlalchemy import Connection
 
 from atoll import policy
 from atoll.aws.internal import is_internal_call
-from atoll.locks import Locks
+from atoll.locks import Locks, NamedLocks
 from atoll.object_store import ObjectStore
 from atoll.reconciler import Duties
 from atoll.sql import Database
@@ -67,8 +67,8 @@ class Ec2:
     identity: Identity
     duties: Duties
     world: World
-    network_locks: Locks = field(default_factory=Locks)
-    launch_locks: Locks = field(default_factory=Locks)
+    network_locks: NamedLocks = field(default_factory=Locks)
+    launch_locks: NamedLocks = field(default_factory=Locks)
     settings: Ec2Settings
 
 

@@ -95,6 +95,8 @@ async def open_ec2(context: ServiceContext) -> AsyncIterator[Ec2]:
         identity=context.service(Identity),
         duties=context.duties,
         world=context.world,
+        network_locks=context.locks("ec2.network"),
+        launch_locks=context.locks("ec2.launch"),
         settings=context.config[Ec2Settings],
     )
     ec2.compute.metadata_extension = InstanceDocuments(ec2)

@@ -48,7 +48,8 @@ async def accesses(elb: Elb, call: Call[Any], action: str) -> Sequence[Access]:
 @asynccontextmanager
 async def _open(context: ServiceContext) -> AsyncIterator[Elb]:
     """Open the service; raises RefusedError if EC2 is not running."""
-    yield Elb(ec2=context.service(Ec2), documents=Documents(context.database, TABLE, Records))
+    documents = Documents(context.database, TABLE, Records, context.locks("elb"))
+    yield Elb(ec2=context.service(Ec2), documents=documents)
 
 
 async def purge(elb: Elb, project_id: str) -> None:

@@ -36,6 +36,8 @@ async def watch(compute: Compute) -> Report:
         await compute.write(SYSTEM, power.end_overdue)
     for server_id in await compute.read(SYSTEM, evacuate.recoverable):
         await compute.write(SYSTEM, evacuate.recover, server_id)
+    if compute.database.is_shared:  # the broker may deliver all reports to other processes
+        compute.contact.record(await compute.read(SYSTEM, hosts.last_report_ms))
     stranded = []
     if compute.settings.evacuates and compute.contact.is_steady(compute.now_ms()):
         stranded = await compute.read(SYSTEM, evacuate.stranded)

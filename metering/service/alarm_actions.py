@@ -32,6 +32,7 @@ WAITING_MAX: Final = 1000
 AT_ONCE_MAX: Final = 4
 """Calls of one project."""
 PROJECTS_AT_ONCE_MAX: Final = 200
+_CLAIM_MS = round(2 * TIMEOUT_S * 1000)
 
 log = get_logger()
 
@@ -90,7 +91,7 @@ class Dispatcher:
 
         try:
             async with trio.open_nursery() as nursery:
-                for row in await database.read(_due, project_id, self._now_ms()):
+                for row in await database.write(_claim, project_id, self._now_ms()):
                     nursery.start_soon(attempt, row)
             self.wake()
         except* Exception as errors:  # the next evaluation wakes the dispatcher again
@@ -149,10 +150,14 @@ def _due_projects(connection: Connection, now_ms: int) -> list[str]:
     return list(connection.scalars(query.order_by(func.min(calls.c.number))))
 
 
-def _due(connection: Connection, project_id: str, now_ms: int) -> list[AlarmCallRow]:
+def _claim(connection: Connection, project_id: str, now_ms: int) -> list[AlarmCallRow]:
+    """Return a project's oldest due calls, and keep other control processes from sending them."""
     query = select(calls).where(calls.c.project_id == project_id, calls.c.due_ms <= now_ms)
     rows = connection.execute(query.order_by(calls.c.number).limit(AT_ONCE_MAX)).mappings()
-    return [cast("AlarmCallRow", dict(row)) for row in rows]
+    claimed = [cast("AlarmCallRow", dict(row)) for row in rows]
+    is_claimed = calls.c.number.in_([row["number"] for row in claimed])
+    connection.execute(update(calls).where(is_claimed).values(due_ms=now_ms + _CLAIM_MS))
+    return claimed
 
 
 def _record_attempt(connection: Connection, now_ms: int, row: AlarmCallRow, reason: str) -> None:

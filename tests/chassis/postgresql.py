@@ -79,6 +79,7 @@ def postgresql() -> Iterator[PostgreSQL]:
     folder = Path(tempfile.mkdtemp(prefix="atoll-postgresql-"))
     user = pwd.getpwnam("nobody").pw_uid if os.getuid() == 0 else os.getuid()
     os.chown(folder, user, -1)
+    folder.chmod(0o755)  # a cloud that root starts connects as another user
     data = folder / "data"
     try:
         subprocess.run(

@@ -90,15 +90,15 @@ class RabbitMQ:
 
 
 @contextmanager
-def rabbitmq(folder: Path) -> Iterator[RabbitMQ]:
-    """Run a server until the end of the block."""
+def rabbitmq(folder: Path, host: str = "127.0.0.1") -> Iterator[RabbitMQ]:
+    """Run a server until the end of the block; without TLS it listens at `host`."""
     ports = _free_ports(4)
     trust, certificate = folder / "trust.pem", folder / "server.pem"
     authority = trustme.CA()
     authority.cert_pem.write_to_path(str(trust))
     authority.issue_cert("localhost").private_key_and_cert_chain_pem.write_to_path(str(certificate))
     (folder / "rabbitmq.conf").write_text(
-        f"listeners.tcp.1 = 127.0.0.1:{ports[_PLAIN]}\n"
+        f"listeners.tcp.1 = {host}:{ports[_PLAIN]}\n"
         f"listeners.ssl.1 = 127.0.0.1:{ports[_TLS]}\n"
         f"ssl_options.certfile = {certificate}\n"
         f"ssl_options.keyfile = {certificate}\n"

@@ -50,7 +50,10 @@ class User:
         """Return the answer to what must succeed."""
         connection = HTTPConnection(self._address, timeout=PATIENCE_S)
         headers = {"x-auth-token": self._token, "content-type": "application/json"}
-        headers["x-openstack-nova-api-version"] = version
+        if version.startswith("3."):
+            headers["openstack-api-version"] = f"volume {version}"
+        else:
+            headers["x-openstack-nova-api-version"] = version
         try:
             connection.request(method, path, None if body is None else json.dumps(body), headers)
             answer = connection.getresponse()

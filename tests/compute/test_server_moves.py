@@ -392,3 +392,16 @@ async def test_a_deleted_server_can_be_restored_for_a_time(tmp_path: Path) -> No
         await duties.reclaim(cloud.compute)
         await cloud.alice.becomes(server.id, "DELETED")
         assert cloud.shelf.volumes == {}
+
+
+async def test_reports_to_other_control_processes_count_as_contact(server: Server) -> None:
+    compute = server.cloud.compute
+    compute.database.is_shared = True
+    await server.silence("a")
+    compute.contact = hosts.ReportMonitor(compute.now_ms() - 40_000)
+    for age_ms in (30_000, 21_000):  # then the broker delivered all reports to another process
+        compute.contact.record(compute.now_ms() - age_ms)
+    for agent in server.cloud.running.values():
+        agent.cancel()
+    await compute.write(SYSTEM, hosts.change, "b", heard_ms=compute.now_ms() - 5000)
+    assert (await duties.watch(compute))["stranded"] == 1

@@ -39,8 +39,16 @@ class TwoHosts:
         self.start_one()
         joining = ("--token", told.split()[-1], "--address", f"{TWO}:6201")
         _atoll(self.two, "node", "join", f"{ONE}:6201", *joining, "--devices", str(devices_of_two))
-        _atoll(self.two, "node", "host", SERVICES, "--bus", BUS, "--name", "two")
+        self.become_host()
         self.switch_on()
+
+    def become_host(self) -> None:
+        """Point the second machine to the first one's services."""
+        _atoll(self.two, "node", "host", SERVICES, "--bus", BUS, "--name", "two")
+
+    def remove_switches(self) -> None:
+        """Delete the networks between the machines."""
+        _run("ip link delete switch", "ip link delete office")
 
     def start_one(self) -> None:
         """Start the cloud's processes on the first machine."""
@@ -109,7 +117,7 @@ def two_hosts(
     finally:
         hosts.switch_off()
         end(hosts.one)
-        _run("ip link delete switch", "ip link delete office")
+        hosts.remove_switches()
 
 
 def _atoll(cloud: RunningCloud, *words: str) -> str:

@@ -61,3 +61,11 @@ async def test_a_call_without_rights_does_not_block_its_queue(tmp_path):
         )
         metering.dispatcher.wake()
         await wait_for_queue(metering, [])
+
+
+def test_a_call_is_claimed_by_one_control_process():
+    with Ledger(Machine()).transaction() as tx:
+        alarm = {"project_id": "lab", "delegation": []}
+        alarm_actions.enqueue(tx.connection, alarm, [FIRST], {"alarm_id": "a"})
+        claims = [alarm_actions._claim(tx.connection, "lab", now_ms) for now_ms in (0, 1, 60_000)]
+        assert [len(rows) for rows in claims] == [1, 0, 1]

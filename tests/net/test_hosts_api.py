@@ -179,3 +179,16 @@ async def test_a_floating_ips_move_is_answered_once_its_router_follows(
             assert str(host.things[router["id"]].floating[0].inside) == address(new)
         monkeypatch.setattr("net.facade.SYNC_TIMEOUT_S", 0.1)
         await alice.put(path, floatingip={"port_id": None})  # a silent host holds nobody up
+
+
+async def test_a_host_whose_heartbeats_reach_another_process_keeps_its_routers(
+    cloud: Neutron, nursery: trio.Nursery
+) -> None:
+    async def probed(_message: object) -> dict[str, bool]:
+        return {"is_attached": False, "answers": False}
+
+    _, second = await join(cloud, {}, {})
+    await nursery.start(cloud.bus.serve, "net.h1", probed)
+    cloud.net.database.is_shared, cloud.net.last_heard_s["h1"] = True, -math.inf
+    await second.say(beat={"unreachable": ["192.0.2.1"]})
+    assert await cloud.admin.get("agents?alive=false") == []

@@ -146,7 +146,7 @@ class Editor:
 
 @asynccontextmanager
 async def editing_as(ec2: Ec2, caller: Caller, *, may_start: bool = True) -> AsyncIterator[Editor]:
-    """Lock a project's records. One process runs the service, so the lock is in memory.
+    """Lock a project's records.
 
     Args:
         may_start: whether a project without records gets some. It may just have been deleted.

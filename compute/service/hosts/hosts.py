@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from sqlalchemy import ColumnElement, select
+from sqlalchemy import ColumnElement, func, select
 
 from atoll.agent import liveness
 from atoll.json_types import Json
@@ -33,10 +33,10 @@ class ReportMonitor:
         self._since_ms = self._last_ms = now_ms
 
     def record(self, now_ms: int) -> None:
-        """Record that a report arrived from any host."""
+        """Record that a report arrived from any host, at any control process."""
         if now_ms - self._last_ms > _OUTAGE_MS:
             self._since_ms = now_ms
-        self._last_ms = now_ms
+        self._last_ms = max(self._last_ms, now_ms)
 
     def is_steady(self, now_ms: int) -> bool:
         """Return whether reports have kept arriving for at least one host timeout."""
@@ -47,6 +47,11 @@ class ReportMonitor:
 def is_up(tx: Transaction) -> ColumnElement[bool]:
     """Return the SQL condition for hosts that reported recently and are not forced down."""
     return (HOSTS.c.heard_ms >= tx.now_ms - liveness.COMPUTE.down_ms) & ~HOSTS.c.is_forced_down
+
+
+def last_report_ms(tx: Transaction) -> int:
+    """Return when any control process last received a host's report."""
+    return int(tx.connection.scalar(select(func.max(HOSTS.c.heard_ms))) or 0)
 
 
 def list_hosts(tx: Transaction, *conditions: ColumnElement[bool]) -> list[HostStatus]:

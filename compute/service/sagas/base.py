@@ -8,9 +8,11 @@ step is an event in the server's action log, with its error message.
 
 from __future__ import annotations
 
+import math
 from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
+from typing import NamedTuple
 
 import trio
 from sqlalchemy import select
@@ -18,7 +20,7 @@ from sqlalchemy import select
 from atoll.failures import ConflictError, Failure
 from atoll.log import get_logger
 from atoll.reconciler import Report
-from atoll.saga import Facts, LeaseQueue, Leases, Progress, Saga, run_step
+from atoll.saga import Facts, LeaseQueue, Leases, LeaseTimers, Progress, Saga, run_step
 from atoll.saga.declaration import Course
 from atoll.sql import DatabaseError
 from atoll.sql.transaction import SYSTEM
@@ -128,6 +130,14 @@ class _Outcome:
     error: Failure | None = None
 
 
+class _Leased(NamedTuple):
+    """A saga, its server, and the earliest time at which its lease may have started."""
+
+    row: SagaRow
+    server: ServerRow
+    started_s: float
+
+
 class Runner:
     """Runs the sagas that no other control process has leased."""
 
@@ -138,6 +148,7 @@ class Runner:
         self._compute = compute
         self._sagas = {saga.name: saga for saga in sagas}
         self._leases = Leases(SAGAS, holder, LEASE_MS)
+        self._timers = LeaseTimers(LEASE_MS / 1000 if compute.database.is_shared else math.inf)
         self._nursery = nursery
         self._turns = trio.Semaphore(TURNS)
         self._queue = LeaseQueue(
@@ -160,18 +171,33 @@ class Runner:
     async def _poll(self) -> set[str]:
         ids = set(await self._compute.read(SYSTEM, Transaction.column, select(SAGAS.c.server_id)))
         if ids:
-            await self._compute.write(SYSTEM, lambda tx: self._leases.renew(tx.connection))
+            started_s = trio.current_time()
+            self._timers.extend(await self._compute.write(SYSTEM, self._renew), started_s)
         return ids
 
-    async def _take_first(self, server_id: str) -> tuple[SagaRow, ServerRow] | None:
-        async with self._turn():
-            return await self._compute.write(SYSTEM, self._take, server_id)
+    def _renew(self, tx: Transaction) -> list[str]:
+        """Renew this process's leases, and return the ids of their servers."""
+        self._leases.renew(tx.connection)
+        return tx.column(select(SAGAS.c.server_id).filter_by(holder=self._leases.holder))
 
-    async def _advance(self, taken: tuple[SagaRow, ServerRow]) -> tuple[SagaRow, ServerRow] | None:
-        row, server = taken
+    async def _take_first(self, server_id: str) -> _Leased | None:
         async with self._turn():
-            outcome = await self._step(row, server)
-            return await self._compute.write(SYSTEM, self._save, row, outcome)
+            return await self._lease(self._take, server_id)
+
+    async def _advance(self, leased: _Leased) -> _Leased | None:
+        row, server, started_s = leased
+        with self._timers.limit(server["id"], started_s):
+            async with self._turn():
+                return await self._lease(self._save, row, await self._step(row, server))
+        log.warning("the lease of a server's saga has expired", server_id=server["id"])
+        return None
+
+    async def _lease(
+        self, function: Callable[..., tuple[SagaRow, ServerRow] | None], *arguments: object
+    ) -> _Leased | None:
+        started_s = trio.current_time()
+        taken = await self._compute.write(SYSTEM, function, *arguments)
+        return None if taken is None else _Leased(*taken, started_s)
 
     @asynccontextmanager
     async def _turn(self) -> AsyncIterator[None]:
@@ -191,10 +217,7 @@ class Runner:
     def _take(self, tx: Transaction, server_id: str) -> tuple[SagaRow, ServerRow] | None:
         """Lease a server's oldest saga, and return it with the server; None if that fails."""
         row = tx.row(select(SAGAS).filter_by(server_id=server_id).order_by(SAGAS.c.action), SagaRow)
-        if row is None:
-            return None
-        is_ours = row["holder"] == self._leases.holder
-        if not (is_ours or self._leases.acquire(tx.connection, SAGAS.c.action == row["action"])):
+        if row is None or not self._leases.acquire(tx.connection, SAGAS.c.action == row["action"]):
             return None
         return row, servers.find(tx, server_id)
 

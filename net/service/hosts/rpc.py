@@ -7,16 +7,21 @@ is not enough: a killed agent's routers keep forwarding, so failover would dupli
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 
 import trio
 
 from atoll.agent import liveness
-from atoll.bus import Body, Message
+from atoll.bus import Body, CallTimeoutError, Message
+from atoll.failures import Failure
 from atoll.log import get_logger
 from atoll.sql.transaction import SYSTEM
 from net.facade import Net
 from net.service.hosts import agents, delivery, scheduling
 from net.service.metadata import forward_request
+
+_PROBE = {"probe": {"network": "", "port": "", "address": ""}}
+"""A probe of no port, which agents of all versions accept."""
 
 log = get_logger()
 
@@ -52,5 +57,18 @@ async def _suspect(net: Net, addresses: Sequence[str], witness: str) -> None:
     for name, host in (await net.read(SYSTEM, scheduling.all_hosts)).items():
         is_suspect = host["address"] in addresses and not host["is_failed"]
         if is_suspect and now_s - net.last_heard_s.setdefault(name, now_s) >= liveness.FAILOVER_S:
+            if net.database.is_shared and await _responds(net, name):
+                continue  # other control processes have received its heartbeats
             log.warning("a host has failed; others take its routers", host=name, witness=witness)
             await net.write(SYSTEM, agents.fail, name)
+
+
+async def _responds(net: Net, host: str) -> bool:
+    """Return whether a host's agent responds to a probe, even if with an error."""
+    with suppress(Failure):
+        try:
+            await net.bus.call(f"net.{host}", _PROBE, deadline_s=liveness.HEARTBEAT_S)
+        except CallTimeoutError:
+            return False
+    net.last_heard_s[host] = trio.current_time()
+    return True
