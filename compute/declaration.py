@@ -31,6 +31,7 @@ from compute.service import duties, nvram
 from compute.service.flavors import prepare
 from compute.service.purge import purge
 from compute.service.quotas import QUOTAS
+from compute.service.restoration import after_restore
 from compute.service.sagas import attach
 from compute.service.sagas.base import RESUME_INTERVAL_S, Runner
 from compute.service.sagas.registry import SAGAS
@@ -117,6 +118,7 @@ def service(
         error_body=partial(fault_body, names=_FAULT_NAMES),
         query_style=QUERY_STYLE,
         schema=SCHEMA,
+        after_restore=after_restore,
         microversions=versions.MICROVERSIONS,
         canonical_path=versions.canonical_path,
         catalog=(CatalogEntry("compute", "nova", VERSION),),

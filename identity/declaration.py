@@ -43,6 +43,7 @@ from identity.roster.offline import RosterUsers
 from identity.service.deletion import DELETE_PROJECT, DeletionContext
 from identity.service.first_start import prepare
 from identity.service.ldap_refresh import INTERVAL_S, refresh
+from identity.service.restoration import after_restore
 from identity.settings import IdentitySettings
 from storage.s3.settings import S3Settings
 from storage.services.opening import Accounts
@@ -120,6 +121,7 @@ SERVICE: Service[Identity] = Service(
     error_body=error_body,
     query_style=QUERY_STYLE,
     schema=SCHEMA,
+    after_restore=after_restore,
     catalog=(CatalogEntry("identity", "keystone", "/v3"),),
     duties=(
         Duty("outsiders", refresh, INTERVAL_S),

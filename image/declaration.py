@@ -26,6 +26,7 @@ from image.service import cache_filler, quotas
 from image.service.images import purge
 from image.service.imports import DUTY as IMPORTS_DUTY
 from image.service.metadefs import load_shipped
+from image.service.restoration import after_restore
 
 KIND: Final = "image"
 INTERVAL_S: Final = 30.0
@@ -92,6 +93,7 @@ SERVICE: Service[Images] = Service(
     permissions=PERMISSIONS,
     error_body=error_body,
     schema=SCHEMA,
+    after_restore=after_restore,
     catalog=(CatalogEntry(KIND, "glance"),),
     purge=purge_project,
     quotas=quotas.DEFAULTS,

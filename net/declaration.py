@@ -47,6 +47,7 @@ from net.service.hosts import scheduling
 from net.service.hosts.rpc import answer
 from net.service.purge import purge_project
 from net.service.quotas import DEFAULTS, TABLES
+from net.service.restoration import after_restore
 from net.service.transaction import Transaction
 from net.service.usage import COUNTS
 from net.settings import NetSettings, parse_lan
@@ -155,6 +156,7 @@ SERVICE = Service(
     error_body=error_body,
     query_style=QUERY_STYLE,
     schema=SCHEMA,
+    after_restore=after_restore,
     canonical_path=extensions.checked_path,
     catalog=(CatalogEntry("network", "neutron"),),
     purge=purge,

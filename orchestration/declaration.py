@@ -48,6 +48,7 @@ from orchestration.facade import Clients, Orchestration
 from orchestration.model import SCHEMA
 from orchestration.model import stacks as table
 from orchestration.service import stacks as kept
+from orchestration.service.restoration import after_restore
 from orchestration.service.software import purge as purge_software
 
 SERVICE_NAME: Final = "orchestration"
@@ -177,6 +178,7 @@ SERVICE: Final = Service(
     error_body=error_body,
     query_style=QUERY_STYLE,
     schema=SCHEMA,
+    after_restore=after_restore,
     catalog=(CatalogEntry("orchestration", "heat", "/v1/$(project_id)s"),),
     purge=purge,
     quotas={stacks.STACKS_QUOTA: 100},

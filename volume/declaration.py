@@ -43,6 +43,7 @@ from volume.service import backups as backup_service
 from volume.service import snapshots as snapshot_service
 from volume.service import volumes as volume_service
 from volume.service.metered import COUNTS
+from volume.service.restoration import after_restore
 from volume.service.transaction import Transaction
 from volume.service.types import prepare
 from volume.service.usage import QUOTAS
@@ -193,6 +194,7 @@ SERVICE: Service[Volumes] = Service(
     error_body=fault_body,
     query_style=QUERY_STYLE,
     schema=SCHEMA,
+    after_restore=after_restore,
     microversions=versions.MICROVERSIONS,
     catalog=(CatalogEntry(quotas.KIND, "cinder", "/v3/$(project_id)s", aliases=("volumev3",)),),
     purge=purge,

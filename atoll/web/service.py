@@ -16,6 +16,7 @@ from atoll.bus import Body, Message
 from atoll.catalog import CatalogEntry
 from atoll.policy import Caller
 from atoll.reconciler import Report
+from atoll.restoration import Difference, Restoration
 from atoll.sql import Schema
 from atoll.web.call import Call
 from atoll.web.context import ServiceContext
@@ -82,6 +83,8 @@ class Service(Generic[S]):
         authenticate: only for the service that authenticates callers for all services: returns the
             caller, given the request and the type of the requested service.
         login_path: the path for logging in, only for that service.
+        after_restore: corrects older tables that an operator restores, and returns what differs
+            from the hosts and the store; see `atoll.restoration`.
     """
 
     kind: str
@@ -104,3 +107,4 @@ class Service(Generic[S]):
     authenticate: Authenticate[S] | None = None
     login_path: str = ""
     counts: Mapping[str, Executable] = field(default_factory=dict)
+    after_restore: Callable[[Restoration], Awaitable[Sequence[Difference]]] | None = None

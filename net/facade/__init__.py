@@ -20,7 +20,7 @@ from net.service import floating_ips
 from net.service.cloud_access import CloudAccess
 from net.service.extensions import metering
 from net.service.hosts.delivery import commit_changes, is_pending
-from net.service.transaction import Transaction
+from net.service.transaction import SEALED_CONTEXT, Transaction
 from net.service.usage import list_balancers
 from net.settings import Lan
 
@@ -73,7 +73,7 @@ class Net(TransactionRunner[Transaction]):
         self.guest_urls: Mapping[str, str] = {}
         self.lan: Lan | None = None
         self._world = context.world
-        self._sealer = Sealer(secret, "atoll load balancer certificates 1", context.world.random)
+        self._sealer = Sealer(secret, SEALED_CONTEXT, context.world.random)
 
     def new_transaction(self, connection: Connection, caller: Caller) -> Transaction:
         """Return a transaction on a connection."""

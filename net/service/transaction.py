@@ -19,6 +19,8 @@ from atoll.sql import transaction
 from net import model
 from net.errors import OverQuota, PolicyNotAuthorized
 
+SEALED_CONTEXT = "atoll load balancer certificates 1"
+
 
 @dataclass(kw_only=True, eq=False)
 class Transaction(transaction.Transaction):

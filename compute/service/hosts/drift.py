@@ -93,6 +93,13 @@ def _of_hosts(tx: Transaction) -> Iterator[Drift]:
                 )
 
 
+def recount(tx: Transaction) -> None:
+    """Set each host's used capacity to the sum of its allocations."""
+    for drift in _of_hosts(tx):
+        if drift.kind != UNKNOWN_GUEST:
+            drift.repair()
+
+
 def repair(tx: Transaction, *, ends_unknown: bool) -> list[Drift]:
     """Repair drift, and return what was repaired.
 
