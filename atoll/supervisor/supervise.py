@@ -27,6 +27,7 @@ from atoll.supervisor.policy import OVER, InstanceState, Phase
 from atoll.supervisor.sockets import ListeningAddress
 from atoll.supervisor.terminal import Terminal
 from atoll.ticking import rest
+from atoll.version import full_version
 from atoll.world import World
 
 NAME = "supervisor"
@@ -94,6 +95,7 @@ class Supervisor:
         self._log_files = log_files()
         self._reloading = trio.Lock()
         self._started_s = world.clock.monotonic_s()
+        self._version = full_version()  # now, because an upgrade replaces the files
         self._children = {one.name: self._child(one) for one in bootstrap.instances}
 
     def _child(self, one: RoleInstance) -> Child:
@@ -326,6 +328,7 @@ class Supervisor:
             "is_stopping": self._stopping,
             "uptime_s": round(now_s - self._started_s, 3),
             "listen": self._config[ServerSettings].listen,
+            "version": self._version,
             "data": str(self._folder.root),
             "roles": [child.report() for child in self._children.values()],
         }

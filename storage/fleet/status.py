@@ -19,6 +19,8 @@ UP = "up"
 SILENT = "silent"
 FAILED = "failed"
 FILLING = "filling"
+UNREPORTED_VERSION = "df910c93 or older"
+"""Releases up to that commit do not report their version."""
 
 
 def fleet_status(
@@ -102,6 +104,7 @@ def _node(address: str, report: Report | None, clock_ahead_s: float | None) -> d
     return {
         "address": address,
         "state": UP if report["is_up"] and not report["is_stopping"] else "starting or stopping",
+        "version": report.get("version", UNREPORTED_VERSION),
         "listen": report["listen"],
         "uptime_s": report["uptime_s"],
         "clock_ahead_s": None if clock_ahead_s is None else round(clock_ahead_s, 3),
@@ -187,7 +190,7 @@ def fleet_lines(fleet: Mapping[str, Any]) -> list[str]:
         f"{short}, {owed}",
         *(sentence for _, sentence in repair_findings(fleet)),
         *_table(
-            ("NODE", "STATE", "LISTEN", "CLOCK", "RINGS", "NAME", "TROUBLES"),
+            ("NODE", "STATE", "LISTEN", "CLOCK", "RINGS", "NAME", "VERSION", "TROUBLES"),
             [
                 (
                     one["address"],
@@ -196,6 +199,7 @@ def fleet_lines(fleet: Mapping[str, Any]) -> list[str]:
                     _clock(one.get("clock_ahead_s")),
                     one.get("epoch", "-"),
                     one["name"],
+                    one.get("version", "-"),
                     "; ".join(one.get("troubles", ())),
                 )
                 for one in fleet["nodes"]

@@ -13,6 +13,7 @@ from storage.fleet.health import Reason, verdict
 from storage.fleet.status import FILLING, UP, rings_line
 
 REASONS_MAX: Final = 8
+NAMES_MAX: Final = 5
 
 
 def summary_lines(
@@ -58,6 +59,20 @@ def _store(answer: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     yield "Capacity", f"{space}; {len(devices)} of {len(fleet['devices'])} devices up"
     up = sum(node["state"] == UP for node in fleet["nodes"])
     yield "Nodes", f"{up} of {len(fleet['nodes'])} up; {processes}"
+    yield from _versions(fleet["nodes"])
+
+
+def _versions(nodes: Sequence[Mapping[str, Any]]) -> Iterator[tuple[str, str]]:
+    """Yield a row for each version that nodes report, with the first of their names."""
+    names: dict[str, list[str]] = {}
+    for node in nodes:
+        if "version" in node:
+            names.setdefault(node["version"], []).append(node["name"])
+    for version, all_names in sorted(names.items()):
+        where = ", ".join(all_names[:NAMES_MAX])
+        if len(all_names) > NAMES_MAX:
+            where += f" and {len(all_names) - NAMES_MAX} more"
+        yield "Version", printable(f"{version} on {where}" if len(nodes) > 1 else version)
 
 
 def _guests(roles: Sequence[Mapping[str, Any]]) -> Iterator[tuple[str, str]]:

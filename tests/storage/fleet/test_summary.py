@@ -68,3 +68,16 @@ def test_the_line_of_the_rings_stays_when_a_change_has_ended():
     status = answer(1)
     status["fleet"]["rings"]["epoch"] = 4
     assert summary_lines(status, [], [])[1] == "rings of epoch 4"
+
+
+def test_each_version_has_one_row():
+    status = answer(9)
+    status["fleet"]["nodes"] = [
+        *({"state": "up", "name": f"n{number}", "version": "0.1.0+ab"} for number in range(7)),
+        {"state": "up", "name": "old", "version": "df910c93 or older"},
+        {"state": "silent", "name": "dead"},
+    ]
+    assert [line for line in summary_lines(status, [], []) if line.startswith("Version")] == [
+        "Version    0.1.0+ab on n0, n1, n2, n3, n4 and 2 more",
+        "Version    df910c93 or older on old",
+    ]
