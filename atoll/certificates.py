@@ -10,7 +10,7 @@ from __future__ import annotations
 import os
 import ssl
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from typing import Final, NoReturn
 
@@ -106,14 +106,18 @@ def load_authority(context: ssl.SSLContext, authority: Path) -> None:
         context.load_verify_locations(certificates)
 
 
-@contextmanager
-def _plain(path: Path) -> Iterator[str]:
+def _plain(path: Path) -> AbstractContextManager[Path]:
     """Yield a path from which OpenSSL can read a PEM file, whatever text encoding the file has."""
-    data = path.read_bytes()
+    return memory_file(decode_text(path.read_bytes()).encode(errors="surrogateescape"))
+
+
+@contextmanager
+def memory_file(data: bytes) -> Iterator[Path]:
+    """Yield a path from which OpenSSL can read these bytes; they never reach a disk."""
     with os.fdopen(linux.memfd_create("pem"), "wb") as file:
-        file.write(decode_text(data).encode(errors="surrogateescape"))
+        file.write(data)
         file.flush()
-        yield f"/proc/self/fd/{file.fileno()}"
+        yield Path(f"/proc/self/fd/{file.fileno()}")
 
 
 def _refuse_password() -> NoReturn:

@@ -30,12 +30,14 @@ class Cluster:
         encryption_secrets: 32 bytes in hex each; the last one encrypts new data, and all of them
             decrypt. To rotate, append a new one. A secret must stay as long as data is encrypted
             with it.
+        uses_tls: whether nodes speak TLS to each other, unless their settings say otherwise.
     """
 
     cluster_id: str
     hash_salt: str
     token_secret: str
     encryption_secrets: tuple[str, ...]
+    uses_tls: bool = False
 
 
 def create_cluster(world: World) -> Cluster:
@@ -86,7 +88,9 @@ def parse_cluster(fields: Mapping[str, Any]) -> Cluster:
     secrets = tuple(map(str, fields.get("encryption_secrets", [token_secret])))
     if not secrets or any(len(bytes.fromhex(secret)) != SECRET_SIZE_BYTES for secret in secrets):
         raise ValueError("encryption_secrets must be of 32 bytes each")
-    return Cluster(cluster_id, hash_salt, token_secret, secrets)
+    if not isinstance(uses_tls := fields.get("uses_tls", False), bool):
+        raise TypeError("uses_tls must be true or false")
+    return Cluster(cluster_id, hash_salt, token_secret, secrets, uses_tls)
 
 
 def secret_of(data: Path, world: World) -> bytes:

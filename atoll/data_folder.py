@@ -105,6 +105,11 @@ class DataFolder:
         return self.tls / "server.pem"
 
     @property
+    def node_certificate(self) -> Path:
+        """The certificate that the cluster issued to this node, its key, and the authority's."""
+        return self.root / "node.pem"
+
+    @property
     def nodes(self) -> Path:
         """The list of nodes below this folder, if it belongs to several nodes."""
         return self.root / "nodes.json"

@@ -2,7 +2,8 @@
 
 Names in certificates are not checked, because a node is reached by whatever address the rings have.
 The handshake inside the TLS connection checks the cluster and the node id instead. So the authority
-must sign certificates only for nodes of the cluster.
+must sign certificates only for nodes of the cluster. It is the operator's, or the one of
+`atoll.node_certificate`.
 """
 
 from __future__ import annotations
@@ -13,17 +14,33 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from atoll.certificates import Certificates, load_authority, load_chain
+from atoll.certificates import Certificates, load_authority, load_chain, memory_file
+from atoll.cluster import Cluster, read_cluster
+from atoll.config import Config
 from atoll.config.setting import setting
-from atoll.world import Clock
+from atoll.data_folder import DataFolder
+from atoll.log import get_logger
+from atoll.ticking import rest
+from atoll.world import Clock, DiskError, World
+from atoll.world.tls import TlsContext
+
+RENEWAL_INTERVAL_S = 10.0
+"""Short, because a corrected clock can end a certificate's validity at any moment."""
+
+log = get_logger()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NodesSettings:
     """How nodes speak to each other; the same on all of them."""
 
+    tls: bool | None = setting(
+        None,
+        "Whether nodes speak TLS with certificates that the cluster issues and renews; unset is "
+        "what `atoll cluster init` chose.",
+    )
     tls_certificate: Path | None = setting(
-        None, "PEM file with the node's certificate chain; nodes then speak TLS to each other."
+        None, "PEM file with a certificate chain of your own; nodes then speak TLS with that."
     )
     tls_key: Path | None = setting(None, "PEM file with the certificate's private key.")
     tls_authority: Path | None = setting(
@@ -38,6 +55,12 @@ class NodesSettings:
         """
         if self._files and len(self._files) < 3:
             raise ValueError("tls_certificate, tls_key and tls_authority must be set together")
+        if self._files and self.tls is False:
+            raise ValueError("tls = false contradicts tls_certificate; remove one of them")
+
+    def needs_certificate(self, cluster: Cluster) -> bool:
+        """Return whether the cluster must issue a certificate to the node."""
+        return not self._files and (cluster.uses_tls if self.tls is None else self.tls)
 
     @property
     def _files(self) -> list[Path]:
@@ -68,6 +91,53 @@ class NodesSettings:
         if not self._files:
             return None
         return Certificates(partial(make, *self._files), self._files, clock)
+
+
+def with_node_certificate(config: Config, data: Path, world: World) -> Config:
+    """Return settings that name the node's certificate, if the cluster issues it; renew that.
+
+    Raises:
+        RefusedError: the cluster's file is damaged.
+        DiskError: the certificate cannot be written.
+    """
+    cluster = read_cluster(world.disk, data)
+    if cluster is None or not config[NodesSettings].needs_certificate(cluster):
+        return config
+    from atoll.node_certificate import renew  # cryptography is slow to import
+
+    path = DataFolder(data).node_certificate
+    renew(cluster, path, world)
+    names = ("nodes.tls_certificate", "nodes.tls_key", "nodes.tls_authority")
+    return config.replace("the cluster", dict.fromkeys(names, path))
+
+
+async def keep_renewed(config: Config, cluster: Cluster, data: Path, world: World) -> None:
+    """Renew the node's certificate until cancelled; return at once if the cluster issues none.
+
+    Args:
+        config: what `with_node_certificate` returned.
+    """
+    path = DataFolder(data).node_certificate
+    if config[NodesSettings].tls_certificate != path:
+        return
+    from atoll.node_certificate import renew
+
+    while True:
+        try:
+            await world.threads.run(renew, cluster, path, world)
+        except (DiskError, OSError) as error:
+            log.error("the node's certificate cannot be renewed", reason=str(error))
+        await rest(RENEWAL_INTERVAL_S)
+
+
+def newcomer_tls(settings: NodesSettings, cluster: Cluster, world: World) -> TlsContext | None:
+    """Return the context with which a node asks to join; it has no data folder yet."""
+    if not settings.needs_certificate(cluster):
+        return settings.client(world.clock)
+    from atoll.node_certificate import issue
+
+    with memory_file(issue(cluster, world)) as path:
+        return client_tls(path, path, path)
 
 
 def server_tls(certificate: Path, key: Path, authority: Path) -> ssl.SSLContext:

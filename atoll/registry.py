@@ -61,6 +61,9 @@ SIGN_IN_LINK = "dashboard.bootstrap:sign_in_link"
 LAYOUT_CONFLICTS = "storage.processes.planning:layout_conflicts"
 """Compares flags such as `--replicas` with a folder: ``def conflicts(config, data, world)``."""
 
+NODE_DEFAULTS = "storage.placement.node_file:default_settings"
+"""Returns the settings that a cluster's node has unless they are set: ``def f(disk, data)``."""
+
 BEFORE_DOWN: Sequence[str] = ("compute.teardown:shut_down_first",)
 """Context managers, given ``data`` and ``world``, within which `atoll down` stops the cloud."""
 

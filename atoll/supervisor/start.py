@@ -20,6 +20,7 @@ from atoll.control.settings import ControlSettings
 from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError
 from atoll.log import use_files
+from atoll.node_tls import with_node_certificate
 from atoll.privileges.handover import hand_over
 from atoll.registry import load, load_registry
 from atoll.roles import Bootstrap, Prepare, ReadAgain
@@ -102,6 +103,7 @@ async def supervise(
             from atoll.up.certificate import with_own_certificate  # cryptography is slow to import
 
             config = with_own_certificate(config, folder, world)
+        config = with_node_certificate(config, folder.root, world)
         is_new = not (folder.root / CLUSTER_FILE).exists()
         handover = stack.enter_context(hand_over(config, folder, is_new=is_new))
         large_pages = config[ProcessSettings].large_pages

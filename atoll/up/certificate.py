@@ -15,10 +15,11 @@ from pathlib import Path
 from typing import Final
 
 from cryptography import x509
-from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
-from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
+from cryptography.x509.oid import ExtendedKeyUsageOID
 
+from atoll.authority import CURVE, Authority
 from atoll.certificates import load_chain
 from atoll.config import Config, ServerSettings
 from atoll.control.addresses import hosts_for_clients
@@ -32,7 +33,6 @@ LIFETIME: Final = timedelta(days=820)
 RENEW_BEFORE: Final = timedelta(days=365)
 AUTHORITY_LIFETIME: Final = timedelta(days=7300)
 _CLOCK_SKEW: Final = timedelta(days=1)
-_PEM: Final = serialization.Encoding.PEM
 
 
 def check_certificate(config: Config) -> list[str]:
@@ -115,37 +115,24 @@ def with_own_certificate(config: Config, folder: DataFolder, world: World) -> Co
     """
     now = datetime.fromtimestamp(wall_s(world.clock), UTC)
     world.disk.make_folder(folder.tls)
-    authority, authority_key = _open_authority(folder, world, now)
+    authority = _open_authority(folder, world, now)
     hosts = list(dict.fromkeys((*hosts_for_clients(config), "localhost", "127.0.0.1", "::1")))
     path = folder.tls_server
-    if not _is_current(path, authority, hosts, now):
-        key = ec.generate_private_key(ec.SECP256R1())
-        certificate = (
-            _builder(_name("Atoll"), key, now, LIFETIME, is_authority=False)
-            .issuer_name(authority.subject)
-            .add_extension(x509.SubjectAlternativeName(map(_general_name, hosts)), critical=False)
-            .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False)
-            .add_extension(
-                x509.AuthorityKeyIdentifier.from_issuer_public_key(authority_key.public_key()),
-                critical=False,
-            )
-            .sign(authority_key, hashes.SHA256())
-        )
-        world.disk.replace(path, _bundle(certificate, key))
+    if not _is_current(path, authority.certificate, hosts, now):
+        validity = (now - _CLOCK_SKEW, now + LIFETIME)
+        usages = [ExtendedKeyUsageOID.SERVER_AUTH]
+        world.disk.replace(path, authority.issue("Atoll", validity, usages, hosts))
     return config.replace("--tls", {"server.tls_certificate": path, "server.tls_key": path})
 
 
-def _open_authority(
-    folder: DataFolder, world: World, now: datetime
-) -> tuple[x509.Certificate, ec.EllipticCurvePrivateKey]:
-    """Return the authority's certificate and key, and publish the certificate for clients."""
+def _open_authority(folder: DataFolder, world: World, now: datetime) -> Authority:
+    """Return the folder's authority, and publish its certificate for clients."""
     path = folder.tls_authority_key
     if not path.exists():
-        new_key = ec.generate_private_key(ec.SECP256R1())
-        name = _name(f"Atoll authority {world.random.randbytes(4).hex()}")
-        builder = _builder(name, new_key, now, AUTHORITY_LIFETIME, is_authority=True)
-        created = builder.issuer_name(name).sign(new_key, hashes.SHA256())
-        world.disk.replace(path, _bundle(created, new_key))
+        name = f"Atoll authority {world.random.randbytes(4).hex()}"
+        validity = (now - _CLOCK_SKEW, now + AUTHORITY_LIFETIME)
+        created = Authority.create(name, ec.generate_private_key(CURVE), validity)
+        world.disk.replace(path, created.private_pem)
     damaged = f"{path} is damaged; delete it to get a new authority, which clients must trust anew"
     try:
         certificate = x509.load_pem_x509_certificate(path.read_bytes())
@@ -154,10 +141,11 @@ def _open_authority(
         raise OperatorError(damaged) from error
     if not isinstance(key, ec.EllipticCurvePrivateKey):
         raise OperatorError(damaged)
-    public = certificate.public_bytes(_PEM)
+    authority = Authority(certificate, key)
+    public = authority.public_pem
     if not folder.tls_authority.exists() or folder.tls_authority.read_bytes() != public:
         world.disk.replace(folder.tls_authority, public)
-    return certificate, key
+    return authority
 
 
 def _is_current(path: Path, authority: x509.Certificate, hosts: list[str], now: datetime) -> bool:
@@ -170,55 +158,3 @@ def _is_current(path: Path, authority: x509.Certificate, hosts: list[str], now: 
         and certificate.not_valid_before_utc <= now < certificate.not_valid_after_utc - RENEW_BEFORE
         and all(_covers(_names_of(certificate), host) for host in hosts)
     )
-
-
-def _builder(
-    subject: x509.Name,
-    key: ec.EllipticCurvePrivateKey,
-    now: datetime,
-    lifetime: timedelta,
-    *,
-    is_authority: bool,
-) -> x509.CertificateBuilder:
-    usage = x509.KeyUsage(
-        digital_signature=not is_authority,
-        key_cert_sign=is_authority,
-        crl_sign=is_authority,
-        content_commitment=False,
-        key_encipherment=False,
-        data_encipherment=False,
-        key_agreement=False,
-        encipher_only=False,
-        decipher_only=False,
-    )
-    constraints = x509.BasicConstraints(is_authority, 0 if is_authority else None)
-    return (
-        x509.CertificateBuilder()
-        .subject_name(subject)
-        .public_key(key.public_key())
-        .serial_number(x509.random_serial_number())
-        .not_valid_before(now - _CLOCK_SKEW)
-        .not_valid_after(now + lifetime)
-        .add_extension(constraints, critical=True)
-        .add_extension(usage, critical=True)
-        .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
-    )
-
-
-def _name(common_name: str) -> x509.Name:
-    return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name)])
-
-
-def _general_name(host: str) -> x509.GeneralName:
-    try:
-        return x509.IPAddress(ip_address(host))
-    except ValueError:
-        return x509.DNSName(host)
-
-
-def _bundle(certificate: x509.Certificate, key: ec.EllipticCurvePrivateKey) -> bytes:
-    """Return a certificate and its key as one file, so that no crash can separate them."""
-    private = key.private_bytes(
-        _PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
-    )
-    return certificate.public_bytes(_PEM) + private

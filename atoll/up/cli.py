@@ -76,7 +76,7 @@ def up(
     """
     from atoll.config import load_config
     from atoll.data_folder import DataFolder
-    from atoll.registry import load_registry
+    from atoll.registry import NODE_DEFAULTS, load, load_registry
     from atoll.supervisor.nodes import resolve_nodes
     from atoll.up.flags import parse_assignment, with_absolute_paths
     from atoll.up.request import StartRequest
@@ -91,15 +91,19 @@ def up(
         flags=by_flag,
     )
     flags = {name: value for settings in by_flag.values() for name, value in settings.items()}
+    world, explicit = real_world(), config.explicit()
+    stored = load(NODE_DEFAULTS)(world.disk, folder.root)
+    defaults = {name: value for name, value in stored.items() if name not in explicit}
     request = StartRequest(
         folder=folder,
-        config=resolve_nodes(config, folder),
+        config=resolve_nodes(config.replace("the node", defaults), folder),
+        defaults=frozenset(defaults),
         flags=with_absolute_paths(flags, config),
         config_file=config_file,
         saves=save,
         registry=registry,
     )
-    sys.exit(start(request, real_world(), detached=detached))
+    sys.exit(start(request, world, detached=detached))
 
 
 def _settings_by_flag(options: dict[str, Any]) -> dict[str, dict[str, object]]:

@@ -7,6 +7,7 @@ restart that loses none of the running cloud's flags.
 from __future__ import annotations
 
 import json
+from collections.abc import Collection
 from dataclasses import asdict, dataclass, field
 from typing import Final
 
@@ -45,10 +46,14 @@ class LastStart:
     config_file: str = ""
     is_service: bool = False
 
-    def dropped_by(self, config: Config) -> Settings:
-        """Return the addresses and TLS settings of this start that a configuration lacks."""
+    def dropped_by(self, config: Config, defaults: Collection[str] = ()) -> Settings:
+        """Return the addresses and TLS settings of this start that a configuration lacks.
+
+        Args:
+            defaults: the settings that it has only because they are the node's defaults.
+        """
         replaced = _TLS if config[ServerSettings].uses_tls else ()
-        explicit = config.explicit()
+        explicit = config.explicit().keys() - defaults
         return {
             name: value
             for name, value in self.access.items()

@@ -27,6 +27,7 @@ class StartRequest:
     Attributes:
         config: the file's settings, changed by the flags.
         flags: the settings that flags gave.
+        defaults: the names of the settings in `config` that are only the node's defaults.
         config_file: the value of `--config`, if it was given.
         saves: whether the flags are to be written into the configuration file.
         registry: the module that names roles and bootstraps.
@@ -35,6 +36,7 @@ class StartRequest:
     folder: DataFolder
     config: Config
     flags: Settings
+    defaults: frozenset[str] = frozenset()
     config_file: Path | None = None
     saves: bool = False
     registry: str
@@ -61,7 +63,7 @@ def check_start(request: StartRequest, world: World) -> list[str]:
         notes += check_certificate(config)
     if request.saves:
         edited_file(request.file, request.flags)
-    if dropped := read_last_start(request.folder).dropped_by(config):
+    if dropped := read_last_start(request.folder).dropped_by(config, request.defaults):
         plain = " It serves plain HTTP." if any(".tls" in name for name in dropped) else ""
         command = _restart(request, {**dropped, **request.flags}, request.config_file, saves=True)
         notes.append(f"This start lacks the last start's {as_flags(dropped)}.{plain} To keep that:")
@@ -109,7 +111,8 @@ def check_running(request: StartRequest, running: Config | None, world: World) -
     """
     if running is None:
         return ["The cloud runs an earlier version. Flags apply only after a restart."]
-    in_file = [name for name in request.config.explicit() if name not in request.flags]
+    elsewhere = {*request.flags, *request.defaults}
+    in_file = [name for name in request.config.explicit() if name not in elsewhere]
     explicit = [*request.flags, *(in_file if request.config_file else ())]
     differing = differences(explicit, request.config, running)
     values = request.config.explicit()

@@ -131,9 +131,10 @@ async def _serve(
 
 
 def _record(request: StartRequest) -> LastStart:
+    access = with_absolute_paths(access_settings(request.config), request.config)
     return LastStart(
         flags=request.flags,
-        access=with_absolute_paths(access_settings(request.config), request.config),
+        access={name: value for name, value in access.items() if name not in request.defaults},
         config_file=str(request.config_file.absolute()) if request.config_file else "",
         is_service=os.environ.get("SYSTEMD_EXEC_PID") == str(os.getpid()),
     )

@@ -1,10 +1,14 @@
 """Determines the address at which other machines reach this one."""
 
+import fcntl
+import os
 import socket
+from contextlib import suppress
 from ipaddress import IPv4Address, IPv6Address, ip_address
 
 _EVERY = ("0.0.0.0", "[::]")  # noqa: S104 - what to look out for
-_ELSEWHERE = ("192.0.2.1", 9)
+_SIOCGIFADDR = 0x8915
+_ELSEWHERE = "192.0.2.1"
 """An address that no machine has (RFC 5737)."""
 
 
@@ -26,20 +30,34 @@ def reachable(address: str) -> str:
     host, _, port = address.rpartition(":")
     if host not in _EVERY:
         return address
+    return f"{source_towards(_ELSEWHERE) or '127.0.0.1'}:{port}"
+
+
+def source_towards(destination: str) -> str:
+    """Return this machine's IP address on its route to another; empty if there is no route."""
+    family = socket.AF_INET6 if ":" in destination else socket.AF_INET
+    try:
+        with socket.socket(family, socket.SOCK_DGRAM) as probe:
+            probe.connect((destination, 9))  # sends nothing, but selects the local address
+            return str(probe.getsockname()[0])
+    except OSError:
+        return ""
+
+
+def main_addresses() -> list[str]:
+    """Return the IPv4 address on the default route; without one, that of each interface."""
+    if source := source_towards(_ELSEWHERE):
+        return [source]
+    addresses = []
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
-        try:
-            probe.connect(_ELSEWHERE)  # sends nothing, but selects the local address
-        except OSError:
-            return f"127.0.0.1:{port}"
-        return f"{probe.getsockname()[0]}:{port}"
+        for _, name in socket.if_nameindex():
+            with suppress(OSError):  # it has no address
+                request = fcntl.ioctl(probe, _SIOCGIFADDR, os.fsencode(name).ljust(40, b"\0"))
+                addresses.append(IPv4Address(request[20:24]))
+    return [str(address) for address in addresses if not address.is_loopback]
 
 
 def is_own(address: IPv4Address | IPv6Address) -> bool:
     """Return whether an address belongs to this machine. No packet is sent."""
-    family = socket.AF_INET if address.version == 4 else socket.AF_INET6
-    try:
-        with socket.socket(family, socket.SOCK_DGRAM) as probe:
-            probe.connect((str(address), 9))
-            return ip_address(probe.getsockname()[0]) == address
-    except OSError:
-        return False
+    source = source_towards(str(address))
+    return bool(source) and ip_address(source) == address

@@ -11,7 +11,7 @@ from atoll.cluster import read_cluster
 from atoll.config import Config
 from atoll.data_folder import DataFolder
 from atoll.errors import RefusedError
-from atoll.node_tls import NodesSettings
+from atoll.node_tls import NodesSettings, with_node_certificate
 from atoll.world import World
 from storage.data_folder import StorageFolder
 from storage.fleet.status import fleet_status
@@ -47,7 +47,7 @@ async def look_at_fleet(world: World, data: Path, config: Config) -> dict[str, A
         {},
         RpcSettings(),
         epochs,
-        config[NodesSettings].client(world.clock),
+        with_node_certificate(config, data, world)[NodesSettings].client(world.clock),
     )
     peers.follow(rings)
     async with trio.open_nursery() as nursery:

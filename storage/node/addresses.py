@@ -13,6 +13,7 @@ from atoll.config.settings import address_error
 from atoll.errors import OperatorError
 from atoll.world import Disk
 from storage.data_folder import StorageFolder
+from storage.node.endpoints import host_of
 from storage.placement.node_file import NodeIdentity, read_node, rpc_address, write_node
 from storage.placement.rings import Rings, read_rings
 from storage.placement.rings_file import RingsFile
@@ -51,6 +52,8 @@ def set_address(disk: Disk, data: Path, address: str) -> None:
             "once its metric atoll_volume_open_segments is 0"
         )
     moved = replace(identity, address=address, former_address=former, moved_devices=devices)
+    if host_of(identity.listen) == host_of(identity.address):
+        moved = replace(moved, listen=f"{host_of(address)}:{identity.listen.rpartition(':')[2]}")
     write_node(disk, data, moved)
 
 

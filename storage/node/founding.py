@@ -5,9 +5,11 @@ from __future__ import annotations
 import base64
 import json
 from dataclasses import asdict, dataclass, replace
+from typing import Any
 
 from atoll.cluster import Cluster, create_cluster, parse_cluster, write_cluster
 from atoll.config import Config, DeviceSettings
+from atoll.config.settings import address_error
 from atoll.errors import OperatorError, RefusedError
 from atoll.world import World
 from storage.data_folder import StorageFolder
@@ -69,6 +71,8 @@ def found_cluster(
     node: NewNode,
     policies: tuple[str, ...],
     name: str = "",
+    *,
+    uses_tls: bool = True,
 ) -> Cluster:
     """Create the first node of a cluster.
 
@@ -92,10 +96,9 @@ def found_cluster(
                 f"policy {policy.name} ({policy.shape}) needs {policy.width} devices from the start"
             )
         widths[policy.ring_name] = min(policy.width, present)
-    cluster = create_cluster(world)
-    make_folder(
-        world, folder, config, cluster, NodeIdentity(_node_id(world), 0, node.address, name)
-    )
+    cluster = replace(create_cluster(world), uses_tls=uses_tls)
+    identity = NodeIdentity(_node_id(world), 0, node.address, name, listen=node.listen)
+    make_folder(world, folder, config, cluster, identity)
     format_devices(world, folder, config, cluster, list(numbers))
     zone = node.zone or 1
     places = [RingPlace(one, zone, node.front, node.address, node.class_of(one)) for one in numbers]
@@ -153,9 +156,14 @@ def _node_id(world: World) -> str:
     return world.random.randbytes(16).hex()
 
 
-def join_token(cluster: Cluster) -> str:
-    """Return what a node needs in order to join: the cluster's id and secrets, as one word."""
-    return base64.urlsafe_b64encode(json.dumps(asdict(cluster)).encode()).decode()
+def join_token(cluster: Cluster, seed: str = "") -> str:
+    """Return what a node needs in order to join, as one word.
+
+    Args:
+        seed: the address of the node to ask.
+    """
+    text = json.dumps({**asdict(cluster), "seed": seed}, separators=(",", ":"))
+    return base64.urlsafe_b64encode(text.encode()).decode()
 
 
 def read_token(token: str) -> Cluster:
@@ -165,6 +173,29 @@ def read_token(token: str) -> Cluster:
         OperatorError: it is not a join token.
     """
     try:
-        return parse_cluster(json.loads(base64.urlsafe_b64decode(token.strip())))
+        cluster = parse_cluster(_token_fields(token))
+        for secret in (cluster.cluster_id, cluster.hash_salt, cluster.token_secret):
+            bytes.fromhex(secret)
     except (ValueError, KeyError, TypeError) as error:
-        raise OperatorError("the token is none: atoll cluster token shows it") from error
+        message = "the token is not valid; copy all of what atoll cluster token shows"
+        raise OperatorError(message) from error
+    return cluster
+
+
+def read_seed(token: str) -> str:
+    """Return the address of the node that printed a valid token.
+
+    Raises:
+        OperatorError: the token has none.
+    """
+    seed = _token_fields(token).get("seed")
+    if not isinstance(seed, str) or address_error(seed):
+        raise OperatorError(
+            "the token has no address: it is from an earlier release, or from a cloud that atoll "
+            "cluster init did not create; run: atoll node join HOST:PORT --token TOKEN"
+        )
+    return seed
+
+
+def _token_fields(token: str) -> Any:
+    return json.loads(base64.urlsafe_b64decode(token.strip()))

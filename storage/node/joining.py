@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Mapping
 from dataclasses import asdict, replace
+from functools import partial
 from typing import Any, NamedTuple
 
 import msgpack
@@ -16,13 +18,16 @@ from atoll.world import World
 from atoll.world.tls import TlsContext
 from ring import RingInputError
 from storage.device.space import DeviceSpace
+from storage.node.change import HEALING, NodeFacts, find_late
 from storage.node.decisions import Decisions
 from storage.node.founding import NewNode
+from storage.node.report import Report, facts_of_all, spaces_of
+from storage.node.roster import change_roster, check_name
 from storage.placement.device_classes import meta_with
 from storage.placement.epochs import Epochs
 from storage.placement.node_file import NODES_MAX, NodeIdentity, rpc_address
 from storage.placement.rings import ACCOUNTS, Rings
-from storage.placement.rings_file import RingsFile
+from storage.placement.rings_file import RingsFile, Stage
 from storage.placement.weights import set_weights, size_weights
 from storage.proxy.engine import Engine
 from storage.rpc.errors import CallRefusedError, PeerRefusedError, RpcError
@@ -36,6 +41,11 @@ JOIN = "join"
 
 If the weights of its devices are to follow their size, the data of the call is the msgpack of their
 `DeviceSpace`. Older nodes ignore that, and use the weight in the arguments.
+"""
+REGISTER = "register"
+"""The method that enters a new node in the roster, given its address and the name that it desires.
+
+It returns the name that the node got. A compute host needs a unique one before its first start.
 """
 JOIN_DEADLINE_S = 60.0
 PATIENCE_S = 900.0
@@ -70,13 +80,13 @@ async def take_in(
     cluster_id: str,
     node: NewNode,
     space: DeviceSpace | None,
-    spaces: Mapping[int, DeviceSpace],
+    reports: Mapping[str, Report | None],
 ) -> tuple[int, list[int], RingsFile]:
     """Add a node's devices to the rings; a node that is in them already gets the same answer again.
 
     Args:
         space: that of its devices, if their weights are to follow their size.
-        spaces: those of the devices in the rings.
+        reports: those of all nodes.
 
     Raises:
         RingInputError: the rings cannot take them now.
@@ -93,9 +103,9 @@ async def take_in(
     first = await world.threads.run(next_number, rings)
     devices = list(range(first, first + node.devices))
     place = replace(node, zone=node.zone or number + 1)
-    spaces = {**spaces, **dict.fromkeys(devices, space)} if space else {}
+    spaces = spaces_of(reports.values()) | dict.fromkeys(devices, space) if space else {}
     weights = (
-        size_weights(rings.by_name[ACCOUNTS].devices, spaces, devices) if space and devices else {}
+        size_weights(rings.target[ACCOUNTS].devices, spaces, devices) if space and devices else {}
     )
 
     def edit(builder: Any) -> None:
@@ -104,12 +114,46 @@ async def take_in(
         set_weights(builder, weights)
 
     now_hours = world.clock.wall_ns() / NS_PER_HOUR
-    plan = await world.threads.run(plan_change, rings, cluster_id, edit, now_hours)
+    extends = may_extend(rings, facts_of_all(reports))
+    plan = await world.threads.run(
+        partial(plan_change, rings, cluster_id, edit, now_hours, supersedes=extends)
+    )
     file = replace(plan.file, nodes={**rings.file.nodes, node.address: number})
     with epochs.request():
         if not await Decisions(engine).decide(file):
             raise RingInputError(f"the rings are {_WAIT}: another change came first")
     return number, devices, file
+
+
+def may_extend(rings: Rings, nodes: Mapping[str, NodeFacts | None]) -> bool:
+    """Return whether a node may join within the running change, instead of waiting for its end.
+
+    That change may be waiting for another new node, which its operator has not started yet.
+    """
+    if rings.file.stage is not Stage.FILLING:
+        return False
+    current = [one for one in rings.by_name[ACCOUNTS].devices if one]
+    intended = {one.id for one in rings.target[ACCOUNTS].devices if one and one.weight}
+    owners = [nodes.get(rpc_address(one)) for one in current]
+    return (
+        all(one.id in intended for one in current)  # nothing is being drained or repaired
+        and all(facts and HEALING in (facts.features or ()) for facts in owners)
+        and not find_late(rings, rings.placement(), nodes)
+    )
+
+
+async def register(engine: Engine, own: NodeIdentity, address: str, name: str) -> str:
+    """Enter a new node in the roster, after this one; return its name.
+
+    Raises:
+        OperatorError: the name is invalid.
+        StoreError: the store does not answer.
+    """
+    own_name, name = own.name or os.uname().nodename, check_name(name)
+    roster = await change_roster(
+        engine, lambda before: before.register(own.address, own_name).register(address, name)
+    )
+    return roster.names[address]
 
 
 def _add(builder: Any, device: int, node: NewNode, device_class: str) -> None:
@@ -171,8 +215,12 @@ async def ask_to_join(
     tell: Callable[[str], None],
     tls: TlsContext | None = None,
     space: DeviceSpace | None = None,
+    name: str = "",
 ) -> tuple[NodeIdentity, Welcome]:
     """Ask a node to accept this one into its cluster, and wait while its rings are changing.
+
+    Args:
+        name: if given, the node is entered in the roster, with a number if the name is taken.
 
     Raises:
         OperatorError: it refuses, or cannot be reached.
@@ -182,33 +230,47 @@ async def ask_to_join(
     hello = Hello(cluster.cluster_id, node_id, fingerprint, {})
     identity = Identity(lambda: hello, handshake_key(bytes.fromhex(cluster.token_secret)))
     peer = Peer(world, identity, seed, RpcSettings(), tls=tls)
-    found: list[Welcome] = []
-    data = msgpack.packb(space) if space else b""
-    failure, reported, request = "", "", asdict(node)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(peer.run)
-        with trio.move_on_after(PATIENCE_S):
-            while not found and not failure:
-                try:
-                    reply = await peer.call(JOIN, (request,), JOIN_DEADLINE_S, data)
-                    number, devices, users = reply.value
-                    rings = RingsFile.load(bytes(reply.data))
-                    found.append(Welcome(number, devices, rings, users))
-                except PeerRefusedError as error:
-                    failure = str(error)
-                except CallRefusedError as error:
-                    if _NO_CLASSES in str(error) and request.pop("classes", None) is not None:
-                        tell(f"{seed} runs an older version; use atoll device class later")
-                    elif _WAIT not in str(error):
-                        failure = str(error)
-                    elif reported != str(error):
-                        reported = str(error)
-                        tell(reported)
-                    await trio.sleep(RETRY_S)
-                except RpcError as error:
-                    failure = f"{seed} does not answer: {error}"
-        nursery.cancel_scope.cancel()
-    if not found:
-        raise OperatorError(failure or reported or f"{seed} does not answer")
-    welcome = found[0]
-    return NodeIdentity(node_id, welcome.number, node.address), welcome
+        try:
+            welcome = await _request(peer, node, msgpack.packb(space) if space else b"", tell)
+            if name:
+                name = (await peer.call(REGISTER, (node.address, name), JOIN_DEADLINE_S)).value
+            return NodeIdentity(node_id, welcome.number, node.address, name), welcome
+        except RpcError as error:  # raised outside of the nursery, which would make it a group
+            failure = error
+        finally:
+            nursery.cancel_scope.cancel()
+    raise OperatorError(_explain(seed, failure)) from failure
+
+
+async def _request(peer: Peer, node: NewNode, data: bytes, tell: Callable[[str], None]) -> Welcome:
+    """Repeat the request while the rings are changing; raises RpcError."""
+    reported, request = "", asdict(node)
+    deadline = trio.current_time() + PATIENCE_S
+    while True:
+        try:
+            reply = await peer.call(JOIN, (request,), JOIN_DEADLINE_S, data)
+        except CallRefusedError as error:
+            if _NO_CLASSES in str(error) and request.pop("classes", None) is not None:
+                tell(f"{peer.address} runs an older version; use atoll device class later")
+            elif _WAIT not in str(error) or trio.current_time() > deadline:
+                raise
+            elif reported != str(error):
+                reported = str(error)
+                tell(f"waiting: {reported}")
+            await trio.sleep(RETRY_S)
+        else:
+            number, devices, users = reply.value
+            return Welcome(number, devices, RingsFile.load(bytes(reply.data)), users)
+
+
+def _explain(seed: str, error: RpcError) -> str:
+    if isinstance(error, PeerRefusedError | CallRefusedError):
+        return str(error)
+    if "TLS:" in str(error):
+        return (
+            f"{error}; the token may be another cluster's, or the settings of [nodes] differ from "
+            f"those of {seed}"
+        )
+    return f"{seed} does not answer: {error}; atoll up must be running there"

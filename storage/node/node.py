@@ -14,9 +14,9 @@ import trio
 import native
 from atoll.cluster import Cluster, read_cluster
 from atoll.config import Config, DeviceSettings, SupervisorSettings
-from atoll.errors import RefusedError
+from atoll.errors import OperatorError, RefusedError
 from atoll.log import get_logger
-from atoll.node_tls import NodesSettings
+from atoll.node_tls import NodesSettings, with_node_certificate
 from atoll.supervisor import answer
 from atoll.ticking import rest
 from atoll.world import World, read_file
@@ -30,10 +30,10 @@ from storage.model.path import PathHasher
 from storage.model.timestamp import ZERO, HybridClock, process_id
 from storage.node.clock_watch import ClockWatch
 from storage.node.following import RingFollower
-from storage.node.joining import JOIN, parse_node, parse_space, take_in
+from storage.node.joining import JOIN, REGISTER, parse_node, parse_space, register, take_in
 from storage.node.local_devices import LocalDevice, LocalDevices
 from storage.node.peers import LOOK_INTERVAL_S, REPORT, RINGS, SIZES, STANDING, VOLUME_PORT, Peers
-from storage.node.report import Ask, ask_nodes, spaces_of
+from storage.node.report import Ask, ask_nodes
 from storage.placement.epochs import Epochs
 from storage.placement.node_file import NodeIdentity, read_node
 from storage.placement.rings import read_rings
@@ -195,7 +195,7 @@ async def open_node(
     )
     try:
         await local.open_all(rings, config[SupervisorSettings].hang_s_max)
-        tls = config[NodesSettings].client(world.clock)
+        tls = with_node_certificate(config, data, world)[NodesSettings].client(world.clock)
         rpc = rpc or RpcSettings()
         peers = Peers(
             world, cluster, identity, replicas, rpc, epochs, tls, past, look_back=local.look_back
@@ -290,35 +290,48 @@ def node_handlers(node: Node, world: World, ask: Ask) -> dict[str, Handler]:
         with devices[number].index.snapshot() as snapshot:
             return Reply([payload_bytes(snapshot, policy, one) for one in ranges])
 
-    async def join(_: Session, arguments: tuple[Any, ...], data: bytes | memoryview) -> Reply:
-        newcomer, rings = parse_node(arguments[0]), node.follower.rings
-        cluster_id, space = node.cluster.cluster_id, parse_space(bytes(data))
-        try:
-            reports = await ask_nodes(node.identity, rings, node.peers, ask) if space else {}
-            number, devices, file = await take_in(
-                world,
-                node.store,
-                node.epochs,
-                rings,
-                cluster_id,
-                newcomer,
-                space,
-                spaces_of(reports.values()),
-            )
-        except (RingInputError, StoreError, ConnectionError, trio.TooSlowError) as error:
-            raise CallRefusedError(str(error)) from error
-        users = read_file(world.disk, node.folder.users, USERS_SIZE_BYTES_MAX)
-        return Reply((number, devices, users), file.dump())
-
     return {
         **ReplicaService(exports, node.epochs).handlers(),
         STANDING: Handler(stand, is_at_once=True),
         RINGS: Handler(rings, is_at_once=True),
         REPORT: Handler(report),
         SIZES: Handler(sizes),
-        JOIN: Handler(join),
+        JOIN: Handler(partial(_join, world, node, ask)),
+        REGISTER: Handler(partial(_register, node)),
         VOLUME_PORT: Handler(partial(_volume_port, world, node.folder)),
     }
+
+
+async def _join(
+    world: World,
+    node: Node,
+    ask: Ask,
+    _: Session,
+    arguments: tuple[Any, ...],
+    data: bytes | memoryview,
+) -> Reply:
+    newcomer, rings = parse_node(arguments[0]), node.follower.rings
+    cluster_id, space = node.cluster.cluster_id, parse_space(bytes(data))
+    try:
+        reports = await ask_nodes(node.identity, rings, node.peers, ask)
+        number, devices, file = await take_in(
+            world, node.store, node.epochs, rings, cluster_id, newcomer, space, reports
+        )
+    except (RingInputError, StoreError, ConnectionError, trio.TooSlowError) as error:
+        raise CallRefusedError(str(error)) from error
+    users = read_file(world.disk, node.folder.users, USERS_SIZE_BYTES_MAX)
+    return Reply((number, devices, users), file.dump())
+
+
+async def _register(
+    node: Node, _: Session, arguments: tuple[Any, ...], __: bytes | memoryview
+) -> Reply:
+    try:
+        address, name = map(str, arguments)
+        with node.epochs.request():
+            return Reply(await register(node.store, node.identity, address, name))
+    except (ValueError, OperatorError, StoreError) as error:
+        raise CallRefusedError(f"the node has no name yet; repeat the command: {error}") from error
 
 
 async def _volume_port(world: World, folder: StorageFolder, *_: object) -> Reply:

@@ -227,7 +227,8 @@ def _want_copies(builder: Builder, name: str, policies: Policies) -> None:
 
 def next_number(rings: Rings) -> int:
     """Return a number for a new device: one that no ring has ever used."""
-    return max(Builder.load(ring.data).next_device_id for ring in rings.by_name.values())
+    every = (*rings.by_name.values(), *rings.other.values())
+    return max(Builder.load(ring.data).next_device_id for ring in every)
 
 
 def keep_numbers(cancelled: RingsFile) -> RingsFile:

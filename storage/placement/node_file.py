@@ -28,6 +28,7 @@ class NodeIdentity:
         name: the name with which it registers in the roster; empty for the host name.
         former_address: its address before the last change, which the rings may still have.
         moved_devices: the devices that it had then. Another node may get the former address.
+        listen: its `server.listen`, unless that is set; empty for the usual default.
     """
 
     node_id: str
@@ -36,6 +37,7 @@ class NodeIdentity:
     name: str = ""
     former_address: str = ""
     moved_devices: tuple[int, ...] = ()
+    listen: str = ""
 
     def owns(self, device: Device) -> bool:
         """Tell whether a device of the rings belongs to this node."""
@@ -81,3 +83,9 @@ def read_node(disk: Disk, data: Path) -> NodeIdentity:
     if not sound:
         raise RefusedError(f"{path}: damaged: no node id, or no number")
     return node
+
+
+def default_settings(disk: Disk, data: Path) -> dict[str, object]:
+    """Return the defaults that a node got when it was created; raises as `read_node` does."""
+    listen = read_node(disk, data).listen
+    return {"server.listen": listen} if listen else {}

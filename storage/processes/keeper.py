@@ -10,6 +10,7 @@ import trio
 
 from atoll.data_folder import DataFolder
 from atoll.log import get_logger
+from atoll.node_tls import keep_renewed
 from atoll.roles import RoleContext
 from atoll.ticking import rest
 from storage.auditor.duty import AuditDuty
@@ -123,6 +124,9 @@ async def _work(context: RoleContext, changed: trio.Event) -> None:
             for name, work in keeper.works():
                 nursery.start_soon(keeper.duties[name].run, work)
             nursery.start_soon(keeper.move_rings)
+            nursery.start_soon(
+                keep_renewed, context.config, node.cluster, context.data, context.world
+            )
             nursery.start_soon(keeper.duties["mover"].run, keeper.reweighting.run)
             nursery.start_soon(keeper.offsite.run)
             nursery.start_soon(keeper.remember)

@@ -4,12 +4,14 @@ import os
 import socket
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor, as_completed
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 import trustme
 
 from atoll.cluster import create_cluster
+from atoll.version import full_version
 from atoll.world import real_world
 from storage.node.founding import join_token
 from tests.cloud.running_cloud import RunningCloud, wait_for
@@ -40,6 +42,13 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[RunningClou
     yield nodes
     for node in nodes:
         node.end()
+
+
+def is_whole(node: RunningCloud) -> bool:
+    """Return whether three devices have all their copies."""
+    fleet = node.fleet()
+    is_at_rest = fleet["rings"]["stage"] == "rest" and len(fleet["devices"]) == 3
+    return is_at_rest and fleet["under_replicated"] == 0
 
 
 def speak_tls(nodes: list[RunningCloud], folder: Path) -> None:
@@ -81,26 +90,58 @@ def test_three_machines_become_one_cluster(nodes: list[RunningCloud], tmp_path: 
         for joining in as_completed([threads.submit(join, node) for node in others]):
             joining.result().start(*FLAGS)
 
-    def is_whole() -> bool:
-        fleet = nodes[-1].fleet()
-        at_rest = fleet["rings"]["stage"] == "rest" and len(fleet["devices"]) == len(nodes)
-        return at_rest and fleet["under_replicated"] == 0
-
-    wait_for(is_whole, PATIENCE_S)
+    wait_for(lambda: is_whole(nodes[-1]), PATIENCE_S)
     first.kill_supervisor()  # two of three copies are left, and they are enough
     with SwiftClient(others[0], login) as client:
         wait_for(lambda: client.get("/early/bird").body == b"worm", PATIENCE_S)
         assert client.put("/early/late", b"x").status == 201
 
 
-def test_strangers_are_refused_on_both_sides(nodes: list[RunningCloud]) -> None:
+@pytest.mark.long
+def test_nodes_join_with_a_token_before_either_starts(nodes: list[RunningCloud]) -> None:
+    first, *others = nodes
+    token = first.atoll("cluster", "init", "--address", free_address()).stdout.split()[-1]
+    first.start(*FLAGS)
+    login = log_in(first)
+    with SwiftClient(first, login) as client:
+        assert client.put("/early").status == 201
+        assert client.put("/early/bird", b"worm").status == 201
+    for node in others:
+        joined = node.atoll("node", "join", token, "--address", free_address())
+        assert joined.returncode == 0, joined.stderr
+    for node in others:
+        node.start(*FLAGS)
+    wait_for(lambda: is_whole(nodes[-1]), PATIENCE_S)
+    members, name = first.fleet()["nodes"], os.uname().nodename
+    assert {one["name"] for one in members} == {name, f"{name}-2", f"{name}-3"}
+    assert {one["version"] for one in members} == {full_version()}
+
+    certificate = others[0].folder.node_certificate
+    certificate.unlink()
+    wait_for(certificate.exists)
+    worker = Path(f"/proc/{others[0].pid('worker-0')}/status").read_text()
+    assert f"Uid:\t{certificate.stat().st_uid}\t" in worker
+    assert certificate.stat().st_mode & 0o777 == 0o600
+    first.end()
+    assert others[1].stop() == 0
+    others[1].start(*FLAGS)  # it connects to the renewed certificate
+    with SwiftClient(others[1], login) as client:
+        wait_for(lambda: client.get("/early/bird").body == b"worm", PATIENCE_S)
+        assert client.put("/early/late", b"x").status == 201
+    assert "the certificate was renewed" in others[0].errors
+
+
+@pytest.mark.sample(uses_tls=[True])
+@pytest.mark.parametrize("uses_tls", [True, False])
+def test_strangers_are_refused_on_both_sides(nodes: list[RunningCloud], uses_tls: bool) -> None:
     first, stranger, _ = nodes
-    seed = free_address()
-    assert first.atoll("cluster", "init", "--address", seed).returncode == 0
+    seed, flags = free_address(), () if uses_tls else ("--no-tls",)
+    refusal = "the token may be another cluster's" if uses_tls else "cluster id is"
+    assert first.atoll("cluster", "init", "--address", seed, *flags).returncode == 0
     assert "there is a node already" in first.atoll("cluster", "init", "--address", seed).stderr
     first.start(*FLAGS)
-    other = join_token(create_cluster(real_world()))
-    for token, reason in ((other, "cluster id is"), ("nonsense", "the token is none")):
+    other = join_token(replace(create_cluster(real_world()), uses_tls=uses_tls))
+    for token, reason in ((other, refusal), ("nonsense", "the token is not valid")):
         refused = stranger.atoll(
             "node", "join", seed, "--token", token, "--address", free_address()
         )
@@ -108,4 +149,4 @@ def test_strangers_are_refused_on_both_sides(nodes: list[RunningCloud]) -> None:
         assert reason in refused.stderr
         assert refused.stderr.count("\n") == 1
     assert not os.path.lexists(stranger.folder.root)
-    assert "cluster id is" in first.errors
+    assert ("TLS: " if uses_tls else "cluster id is") in first.errors

@@ -1,0 +1,85 @@
+"""The certificates that a cluster issues for TLS between its nodes.
+
+The authority's key is derived from the cluster's secret, which every node has, and which already
+proves that a node is a member. So each node issues its own certificate: renewal needs no other
+node, and the authority is neither stored nor lost.
+"""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Final
+
+from blake3 import blake3
+from cryptography import x509
+from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.x509.oid import ExtendedKeyUsageOID
+
+from atoll.authority import CURVE, Authority
+from atoll.cluster import Cluster
+from atoll.log import get_logger
+from atoll.world import DiskFullError, FileTooLargeError, World, read_file, wall_s
+
+LIFETIME: Final = timedelta(days=90)
+RENEW_BEFORE: Final = timedelta(days=30)
+CLOCK_SKEW: Final = timedelta(days=30)
+"""A node whose clock is wrong must still connect, so that `atoll status` can report that."""
+FILE_SIZE_BYTES_MAX: Final = 64 * 1024
+_ALWAYS: Final = (datetime(2000, 1, 1, tzinfo=UTC), datetime(9999, 12, 31, tzinfo=UTC))
+_CONTEXT: Final = "atoll 2026 authority of nodes"
+_USAGES: Final = (ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH)
+
+log = get_logger()
+
+
+def authority_of(cluster: Cluster) -> Authority:
+    """Return a cluster's authority. Its name and key must be the same in every release."""
+    secret = blake3(bytes.fromhex(cluster.token_secret), derive_key_context=_CONTEXT)
+    scalar = 1 + int.from_bytes(secret.digest(31))  # 31 bytes stay below the order of the curve
+    key = ec.derive_private_key(scalar, CURVE)
+    return Authority.create(f"Atoll cluster {cluster.cluster_id}", key, _ALWAYS)
+
+
+def issue(cluster: Cluster, world: World) -> bytes:
+    """Return a new certificate for a node, its key, and the authority's certificate."""
+    authority, now = authority_of(cluster), _now(world)
+    validity = (now - CLOCK_SKEW, now + LIFETIME)
+    return authority.issue("Atoll node", validity, _USAGES) + authority.public_pem
+
+
+def renew(cluster: Cluster, path: Path, world: World) -> None:
+    """Replace the certificate in a file if it is missing, damaged, or about to expire.
+
+    Raises:
+        DiskError: the file cannot be written, and does not hold a valid certificate.
+    """
+    remaining = _remaining(cluster, path, world)
+    if RENEW_BEFORE < remaining <= LIFETIME:  # more is left if the clock was ahead
+        return
+    try:
+        world.disk.replace(path, issue(cluster, world))
+    except DiskFullError as error:  # a start must not need free space
+        if remaining <= timedelta():
+            raise
+        log.warning("the node's certificate cannot be renewed yet", reason=str(error))
+
+
+def _remaining(cluster: Cluster, path: Path, world: World) -> timedelta:
+    """Return how long the certificate in a file is still valid; zero if it cannot be used."""
+    try:
+        data = read_file(world.disk, path, FILE_SIZE_BYTES_MAX)
+        certificate, signer = x509.load_pem_x509_certificates(data)
+        key = serialization.load_pem_private_key(data, None)
+        is_sound = (
+            certificate.public_key() == key.public_key()
+            and signer.public_key() == authority_of(cluster).key.public_key()
+        )
+    except (FileNotFoundError, FileTooLargeError, ValueError, TypeError):
+        return timedelta()
+    return certificate.not_valid_after_utc - _now(world) if is_sound else timedelta()
+
+
+def _now(world: World) -> datetime:
+    return datetime.fromtimestamp(wall_s(world.clock), UTC)

@@ -1,0 +1,180 @@
+"""``atoll cluster init``, ``atoll cluster token`` and ``atoll node join``."""
+
+from __future__ import annotations
+
+import os
+import shlex
+from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, TypeVar
+
+import click
+
+from atoll.commands import data_option
+from atoll.config.settings import DEVICE_CLASSES, DeviceSettings
+from atoll.errors import OperatorError
+
+if TYPE_CHECKING:  # imported when a command runs, so that `atoll --help` is fast
+    from atoll.config import Config
+    from storage.node.founding import NewNode
+
+F = TypeVar("F", bound=Callable[..., None])
+
+_NODE_OPTIONS = (
+    click.option(
+        "--address",
+        default="",
+        metavar="HOST[:PORT]",
+        help="Where other nodes reach this one; by default this machine's address, and port 6201.",
+    ),
+    click.option("--name", default="", help="Name of the node; by default the host name."),
+    click.option(
+        "--listen",
+        default="",
+        metavar="HOST:PORT",
+        help="Address of S3 and Swift; by default the host of --address, and port 8080.",
+    ),
+    click.option(
+        "--devices",
+        type=click.IntRange(0, 1024),
+        default=1,
+        show_default=True,
+        help="Devices of this node.",
+    ),
+    click.option(
+        "--device-class",
+        "classes",
+        type=click.Choice(DEVICE_CLASSES),
+        multiple=True,
+        help="Class of the devices; once for all, or once for each. Detected by default.",
+    ),
+    click.option(
+        "--zone",
+        type=click.IntRange(min=0),
+        default=0,
+        help="Failure zone; by default one of its own.",
+    ),
+)
+
+
+def _node_options(command: F) -> F:
+    for option in reversed(_NODE_OPTIONS):
+        command = option(command)
+    return command
+
+
+@click.command()
+@data_option
+@_node_options
+@click.option("--policy", "policies", multiple=True, default=("3",), help="See atoll up.")
+@click.option("--no-tls", is_flag=True, help="Do not encrypt the traffic between nodes.")
+def init(data: Path, name: str, policies: tuple[str, ...], no_tls: bool, **options: Any) -> None:
+    """Create the first node of a cluster in DIR, and show how others join."""
+    from atoll.world import real_world
+    from storage.data_folder import StorageFolder
+    from storage.node.founding import found_cluster, join_token
+    from storage.node.roster import check_name
+    from storage.node.running import read_config
+
+    name = name and check_name(name)
+    os.umask(0o077)
+    world, folder = real_world(), StorageFolder(data.absolute())
+    config = read_config(folder.root)
+    options["devices"] = max(1, options["devices"])
+    node = _new_node(config, [folder.device(one) for one in range(options["devices"])], options)
+    cluster = found_cluster(world, folder, config, node, policies, name, uses_tls=not no_tls)
+    click.echo(f"start it  {_start_command(data)}")
+    click.echo(f"others    atoll node join {join_token(cluster, node.address)}")
+
+
+@click.command()
+@data_option
+def token(data: Path) -> None:
+    """Show the token with which nodes join through this one. It contains the cluster's secrets."""
+    from atoll.cluster import read_cluster
+    from atoll.world import real_world
+    from storage.node.founding import join_token
+    from storage.placement.node_file import read_node
+
+    disk = real_world().disk
+    cluster = read_cluster(disk, data.absolute())
+    if cluster is None:
+        raise OperatorError(f"{data}: there is no cluster")
+    click.echo(join_token(cluster, read_node(disk, data.absolute()).address))
+
+
+@click.command()
+@click.argument("target", metavar="TOKEN", default="")
+@data_option
+@click.option("--token", default="", envvar="ATOLL_TOKEN", help="The token, instead of TOKEN.")
+@_node_options
+@click.option(
+    "--weight", type=float, help="Fixed weight of each device; by default it follows the size."
+)
+def join(
+    target: str, data: Path, token: str, name: str, weight: float | None, **options: Any
+) -> None:
+    """Create a node in DIR that joins a cluster. TOKEN is the output of `atoll cluster token`.
+
+    With the HOST:PORT of a node in the place of TOKEN, the new node joins only the store.
+    """
+    import trio
+
+    from atoll.node_tls import NodesSettings, newcomer_tls
+    from atoll.world import real_world
+    from storage.data_folder import StorageFolder
+    from storage.device.space import measure_new_folder
+    from storage.node.founding import read_seed, read_token, refuse_used_folder, settle_in
+    from storage.node.joining import ask_to_join
+    from storage.node.roster import check_name
+    from storage.node.running import keep_quiet, read_config
+
+    is_store_only = ":" in target
+    token = token if is_store_only else target or token
+    if not token:
+        raise OperatorError("the token is missing; atoll cluster token shows it on any node")
+    name = name and check_name(name)
+    os.umask(0o077)
+    world, folder = real_world(), StorageFolder(data.absolute())
+    keep_quiet(world)
+    refuse_used_folder(world, folder)
+    cluster, seed = read_token(token), target if is_store_only else read_seed(token)
+    config = read_config(folder.root)
+    node = _new_node(config, [folder.devices] * options["devices"], options, seed)
+    space = measure_new_folder(world, folder.root) if weight is None else None
+    node = node if weight is None else replace(node, weight=weight)
+    tls = newcomer_tls(config[NodesSettings], cluster, world)
+    desired_name = "" if is_store_only else name or os.uname().nodename
+    identity, welcome = trio.run(
+        ask_to_join, world, cluster, seed, node, click.echo, tls, space, desired_name
+    )
+    listen = "" if is_store_only else node.listen
+    identity = replace(identity, name=identity.name or name, listen=listen)
+    rings, users, numbers = welcome.rings, welcome.users, welcome.devices
+    settle_in(world, folder, config, cluster, identity, rings, users, numbers)
+    shown = identity.number if is_store_only else f"{identity.name} ({identity.address})"
+    click.echo(f"node {shown} has joined; its devices are filled once it runs")
+    click.echo(f"start it  {_start_command(data)}" + f" --listen {node.listen}" * is_store_only)
+
+
+def _new_node(
+    config: Config, folders: list[Path], options: dict[str, Any], seed: str = ""
+) -> NewNode:
+    """Return the node that the options describe, with its devices in or below `folders`."""
+    from storage.node.endpoints import front_address, node_address
+    from storage.node.founding import NewNode
+    from storage.placement.device_classes import choose_classes
+
+    address = node_address(options["address"], seed)
+    return NewNode(
+        address=address,
+        listen=front_address(options["listen"], address),
+        devices=len(folders),
+        zone=options["zone"],
+        classes=choose_classes(options["classes"] or config[DeviceSettings].classes, folders),
+    )
+
+
+def _start_command(data: Path) -> str:
+    return f"atoll up --data {shlex.quote(str(data))} --detach"
