@@ -158,6 +158,8 @@ def _rebalance(builder: Builder, before: Table, seed: int, now_hours: float) -> 
     # wait for the first move to end. Here the rings do wait.
     unchanged = np.logical_and.reduce(builder.table == before, axis=0)
     builder.rebalance(seed, now_hours, ignore_min_part_hours=True, only=unchanged)
+    for _ in range(math.ceil(builder.replicas) - len(builder.table)):  # each adds one copy
+        builder.rebalance(seed, now_hours, ignore_min_part_hours=True, only=unchanged)
 
 
 def edit_devices(edits: Mapping[int, Callable[[Device], Device]]) -> Edit:

@@ -100,6 +100,18 @@ def test_majorities_always_meet(name: str, seed: int) -> None:
     assert model.newest.other == {}
 
 
+def test_two_new_devices_give_a_single_copy_two_more() -> None:
+    model = Model(first_rings(1), 0)
+    model.go_by(begin(model.newest, lambda builder: (add(builder, 1), add(builder, 2))))
+    for _ in range(STEPS_MAX):
+        model.hear(model.random.randrange(3))
+        model.step(set(range(3, DEVICES)))
+        model.check()
+        if model.newest.file.stage is Stage.REST:
+            break
+    assert {ring.replicas for ring in model.newest.by_name.values()} == {3}
+
+
 def standing(rings: Rings, held: dict[int, int], devices: int) -> dict[str, NodeFacts | None]:
     """Return the facts of nodes that all are as they should be."""
     epoch = rings.file.epoch
