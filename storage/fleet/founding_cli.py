@@ -55,6 +55,9 @@ _NODE_OPTIONS = (
         default=0,
         help="Failure zone; by default one of its own.",
     ),
+    click.option(
+        "--no-compute", is_flag=True, help="Do not run servers, routers or their agents here."
+    ),
 )
 
 
@@ -71,6 +74,7 @@ def _node_options(command: F) -> F:
 @click.option("--no-tls", is_flag=True, help="Do not encrypt the traffic between nodes.")
 def init(data: Path, name: str, policies: tuple[str, ...], no_tls: bool, **options: Any) -> None:
     """Create the first node of a cluster in DIR, and show how others join."""
+    from atoll.control.location import Member, write_member
     from atoll.world import real_world
     from storage.data_folder import StorageFolder
     from storage.node.founding import found_cluster, join_token
@@ -84,6 +88,8 @@ def init(data: Path, name: str, policies: tuple[str, ...], no_tls: bool, **optio
     options["devices"] = max(1, options["devices"])
     node = _new_node(config, [folder.device(one) for one in range(options["devices"])], options)
     cluster = found_cluster(world, folder, config, node, policies, name, uses_tls=not no_tls)
+    member = Member(name or os.uname().nodename, is_host=not options["no_compute"])
+    write_member(world.disk, folder.root, member)
     click.echo(f"start it  {_start_command(data)}")
     click.echo(f"others    atoll node join {join_token(cluster, node.address)}")
 
@@ -109,6 +115,7 @@ def token(data: Path) -> None:
 @data_option
 @click.option("--token", default="", envvar="ATOLL_TOKEN", help="The token, instead of TOKEN.")
 @_node_options
+@click.option("--no-standby", is_flag=True, help="Never run the services here.")
 @click.option(
     "--weight", type=float, help="Fixed weight of each device; by default it follows the size."
 )
@@ -117,10 +124,12 @@ def join(
 ) -> None:
     """Create a node in DIR that joins a cluster. TOKEN is the output of `atoll cluster token`.
 
-    With the HOST:PORT of a node in the place of TOKEN, the new node joins only the store.
+    The node stores data, is a standby for the services, and runs servers if it has QEMU. With the
+    HOST:PORT of a node in the place of TOKEN, and --token, it joins only the store.
     """
     import trio
 
+    from atoll.control.location import Member, write_member
     from atoll.node_tls import NodesSettings, newcomer_tls
     from atoll.world import real_world
     from storage.data_folder import StorageFolder
@@ -134,6 +143,8 @@ def join(
     token = token if is_store_only else target or token
     if not token:
         raise OperatorError("the token is missing; atoll cluster token shows it on any node")
+    if is_store_only and (options["no_standby"] or options["no_compute"]):
+        raise OperatorError("--no-standby and --no-compute need the form: atoll node join TOKEN")
     name = name and check_name(name)
     os.umask(0o077)
     world, folder = real_world(), StorageFolder(data.absolute())
@@ -145,12 +156,17 @@ def join(
     space = measure_new_folder(world, folder.root) if weight is None else None
     node = node if weight is None else replace(node, weight=weight)
     tls = newcomer_tls(config[NodesSettings], cluster, world)
-    desired_name = "" if is_store_only else name or os.uname().nodename
+    desired_name = "" if is_store_only else check_name(name or os.uname().nodename)
     identity, welcome = trio.run(
         ask_to_join, world, cluster, seed, node, click.echo, tls, space, desired_name
     )
-    listen = "" if is_store_only else node.listen
-    identity = replace(identity, name=identity.name or name, listen=listen)
+    if is_store_only:
+        identity = replace(identity, name=name)
+    else:  # first, because a node without its roles would start services of its own
+        identity = replace(identity, listen=node.listen)
+        world.disk.make_folder(folder.root)
+        member = Member(identity.name, not options["no_standby"], not options["no_compute"])
+        write_member(world.disk, folder.root, member)
     rings, users, numbers = welcome.rings, welcome.users, welcome.devices
     settle_in(world, folder, config, cluster, identity, rings, users, numbers)
     shown = identity.number if is_store_only else f"{identity.name} ({identity.address})"

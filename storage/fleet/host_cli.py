@@ -45,14 +45,35 @@ def host(url: str, data: Path, bus: str, name: str) -> None:
 
 
 def empty_host(data: Path) -> None:
-    """Have the servers of a node moved to other hosts, if it joined as one.
+    """Have the servers of a node moved to other hosts, if it is one.
 
     Raises:
         OperatorError: some cannot be moved.
     """
-    from atoll.control.location import read_host
+    from atoll.control.location import read_host, read_member
     from atoll.registry import DRAIN_HOST, load
     from atoll.world import real_world
 
-    if found := read_host(real_world().disk, data.absolute()):
-        load(DRAIN_HOST)(data.absolute(), found.name)
+    disk, data = real_world().disk, data.absolute()
+    if joined := read_host(disk, data):
+        load(DRAIN_HOST)(data, joined.name)
+    elif (member := read_member(disk, data)) and (name := _running_host(data, member.name)):
+        load(DRAIN_HOST)(data, name)
+
+
+def _running_host(data: Path, default_name: str) -> str:
+    """Return the name of a running node's compute host; empty if it has no compute agent."""
+    from atoll.data_folder import DataFolder
+    from atoll.supervisor.answer import ask, ask_running
+    from atoll.world import real_world
+
+    folder, network = DataFolder(data), real_world().network
+
+    async def query() -> str:
+        roles = (await ask(network, folder.socket, "status"))["roles"]
+        if all(role["role"] != "compute" for role in roles):
+            return ""
+        settings = (await ask(network, folder.socket, "screen"))["settings"]
+        return str(settings.get("bus", {}).get("host") or default_name)
+
+    return ask_running(folder, query)

@@ -11,6 +11,7 @@ import pytest
 import trustme
 
 from atoll.cluster import create_cluster
+from atoll.control.location import Member, read_member
 from atoll.version import full_version
 from atoll.world import real_world
 from storage.node.founding import join_token
@@ -106,14 +107,19 @@ def test_nodes_join_with_a_token_before_either_starts(nodes: list[RunningCloud])
     with SwiftClient(first, login) as client:
         assert client.put("/early").status == 201
         assert client.put("/early/bird", b"worm").status == 201
-    for node in others:
-        joined = node.atoll("node", "join", token, "--address", free_address())
+    for node, flag in zip(others, ("--no-compute", "--no-standby"), strict=True):
+        joined = node.atoll("node", "join", token, "--address", free_address(), flag)
         assert joined.returncode == 0, joined.stderr
     for node in others:
         node.start(*FLAGS)
     wait_for(lambda: is_whole(nodes[-1]), PATIENCE_S)
     members, name = first.fleet()["nodes"], os.uname().nodename
     assert {one["name"] for one in members} == {name, f"{name}-2", f"{name}-3"}
+    assert [read_member(real_world().disk, node.folder.root) for node in nodes] == [
+        Member(name),
+        Member(f"{name}-2", is_host=False),
+        Member(f"{name}-3", is_standby=False),
+    ]
     assert {one["version"] for one in members} == {full_version()}
 
     certificate = others[0].folder.node_certificate
@@ -126,7 +132,7 @@ def test_nodes_join_with_a_token_before_either_starts(nodes: list[RunningCloud])
     assert others[1].stop() == 0
     others[1].start(*FLAGS)  # it connects to the renewed certificate
     with SwiftClient(others[1], login) as client:
-        wait_for(lambda: client.get("/early/bird").body == b"worm", PATIENCE_S)
+        wait_for(lambda: client.get("/early/bird").body == b"worm")
         assert client.put("/early/late", b"x").status == 201
     assert "the certificate was renewed" in others[0].errors
 

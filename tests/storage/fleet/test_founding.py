@@ -9,6 +9,7 @@ import pytest
 from click.testing import CliRunner
 
 from atoll.cluster import create_cluster, read_cluster
+from atoll.control.location import Member, read_member
 from atoll.errors import OperatorError
 from atoll.world import real_world
 from storage.fleet.node_cli import cluster_group, node_group
@@ -81,8 +82,10 @@ def test_init_prints_the_join_line(run, tmp_path):
     assert default_settings(WORLD.disk, data)["server.listen"] == "127.0.0.8:8080"
 
 
-def test_a_flag_turns_tls_off(run):
-    output = run(cluster_group, "init", "--address", "127.0.0.1", "--no-tls")
+def test_flags_take_tls_and_roles_away(run, tmp_path):
+    flags = ("--name", "one", "--no-tls", "--no-compute")
+    output = run(cluster_group, "init", "--address", "127.0.0.1", *flags)
+    assert read_member(WORLD.disk, tmp_path / "data") == Member("one", is_host=False)
     assert not read_token(output.split()[-1]).uses_tls
 
 
@@ -101,6 +104,7 @@ def test_a_released_token_joins_without_tls():
         (node_group, ["join"], "token is missing"),
         (node_group, ["join", "127.0.0.1:6201"], "token is missing"),
         (node_group, ["join", join_token(CLUSTER, "127.0.0.1:1")[:-9]], "token is not valid"),
+        (node_group, ["join", "127.0.0.1:1", "--token", "t", "--no-standby"], "need the form"),
         (node_group, ["join", RELEASED_TOKEN], "join HOST:PORT --token TOKEN"),
         (node_group, ["join", join_token(CLUSTER, "127.0.0.1:6201")], "on another machine"),
     ],
