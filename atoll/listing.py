@@ -1,38 +1,45 @@
 """Filters, order and pages of a listing, as given in the query of a request.
 
-`?name=a&name=b` selects both names. `name__contains=x` (or `startswith`, `endswith`, `icontains`)
-and `size=gte:5` (or `gt`, `lt`, `lte`, `neq`, `in:a,b`) compare. `sort_key=name&sort_dir=desc` or
-`sort=name:desc,id` sets the order. `limit` and `marker` select the page. Unknown filters are
-refused, because ignoring one would return entries that the client did not ask for.
+`?name=a&name=b` selects both names. `name__contains=x` (or `startswith`, `endswith`; with an `i`
+in front they ignore case) and `size=gte:5` (or `gt`, `lt`, `lte`, `neq`, `in:a,b`) compare.
+`sort_key=name&sort_dir=desc` or `sort=name:desc,id` sets the order. `limit` and `marker` select the
+page. Unknown filters are refused, because ignoring one would return entries that the client did not
+request.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
+from operator import eq, ge, gt, le, lt, ne
 from typing import Any, TypeVar
 from urllib.parse import urlencode
 
 from atoll.failures import InvalidError
+from atoll.times import TimeFormat, format_time, parse_time
 
-OPERATORS = ("contains", "icontains", "startswith", "endswith")
+OPERATORS = ("contains", "icontains", "startswith", "istartswith", "endswith", "iendswith")
 COMPARISONS = ("gte", "gt", "lte", "lt", "neq", "in")
 TAG_FILTERS = ("tags", "tags-any", "not-tags", "not-tags-any")
 VALUES_MAX = 1000
 _RESERVED = frozenset(("limit", "marker", "sort_key", "sort_dir", "sort", "page_reverse"))
 _FALSE = frozenset(("0", "false", "no", "off", "n", "f"))
-_PREDICATES: Mapping[str, Callable[[str, str], bool]] = {
-    "eq": str.__eq__,
-    "in": str.__eq__,
-    "neq": str.__ne__,
-    "gt": str.__gt__,
-    "gte": str.__ge__,
-    "lt": str.__lt__,
-    "lte": str.__le__,
+_NUMBER = re.compile(r"-?[0-9]{1,18}")
+_PREDICATES: Mapping[str, Callable[[Any, Any], bool]] = {
+    "eq": eq,
+    "in": eq,
+    "neq": ne,
+    "gt": gt,
+    "gte": ge,
+    "lt": lt,
+    "lte": le,
     "contains": str.__contains__,
     "icontains": lambda value, part: part.lower() in value.lower(),
     "startswith": str.startswith,
+    "istartswith": lambda value, part: value.lower().startswith(part.lower()),
     "endswith": str.endswith,
+    "iendswith": lambda value, part: value.lower().endswith(part.lower()),
 }
 
 EntryT = TypeVar("EntryT", bound=Mapping[str, Any])
@@ -118,6 +125,9 @@ class Listing:
         strict_sort: whether `sort` excludes `sort_key` and `sort_dir`, and there must be either
             one `sort_dir` for all keys or one for each. Otherwise the remaining keys ascend.
         zero_is_empty: whether `limit=0` requests no entries, instead of the default limit.
+        repeats_direction: whether the remaining keys take the first `sort_dir` instead.
+        then_by: columns that break ties, in the direction of the first sort key.
+        times: filter → the format of its stored values, to which ISO 8601 times are converted.
         is_paged: whether the API has a limit, a marker and sort keys for this listing.
     """
 
@@ -130,6 +140,9 @@ class Listing:
     descending: bool = False
     strict_sort: bool = False
     zero_is_empty: bool = False
+    repeats_direction: bool = False
+    then_by: tuple[str, ...] = ()
+    times: Mapping[str, TimeFormat] = field(default_factory=dict, hash=False)
     is_paged: bool = True
 
     def read(self, query: Iterable[tuple[str, str]]) -> Page:
@@ -147,6 +160,8 @@ class Listing:
                 key, operator = self._filter(name)
                 if not operator:
                     operator, value = _comparison(value)
+                if key in self.times:
+                    value = _stored_time(name, value, self.times[key])
                 filters.setdefault((key, operator), []).append(value)
         return Page(
             filters=tuple(
@@ -184,10 +199,11 @@ class Listing:
         for direction in directions:
             if direction not in ("asc", "desc"):
                 raise InvalidError(f"Invalid sort direction {direction[:20]!r}: use asc or desc.")
-        return tuple(
+        order = [
             (self.columns.get(key, key), direction == "desc")
             for key, direction in zip(keys, directions, strict=False)
-        )
+        ]
+        return (*order, *((name, order[0][1]) for name in self.then_by if name not in dict(order)))
 
     def _sort_parameters(self, plain: dict[str, list[str]]) -> tuple[list[str], list[str]]:
         """Return the requested sort keys, and a direction for each."""
@@ -201,7 +217,8 @@ class Listing:
         if not directions:
             return keys, [default] * len(keys)
         if not self.strict_sort:
-            return keys, directions + ["asc"] * (len(keys) - len(directions))
+            rest = directions[0] if self.repeats_direction else "asc"
+            return keys, directions + [rest] * (len(keys) - len(directions))
         if len(directions) not in (1, len(keys)):
             raise InvalidError("Give one sort_dir, or one for each sort_key.")
         directions = [direction or "asc" for direction in directions]  # `sort_dir=` in Glance
@@ -214,7 +231,7 @@ def is_true(text: str) -> bool:
 
 
 def matches(entry: Mapping[str, Any], filters: Iterable[Filter]) -> bool:
-    """Return whether an entry matches all filters. Values are compared as text."""
+    """Return whether an entry matches all filters. All but integers are compared as text."""
     return all(_holds(entry.get(one.name), one) for one in filters)
 
 
@@ -245,18 +262,37 @@ def next_query(query: Iterable[tuple[str, str]], marker: str) -> str:
 
 def _sort(entries: list[EntryT], name: str, *, descends: bool) -> None:
     """Sort by an attribute. Entries without it come last."""
-    entries.sort(key=lambda entry: str(entry.get(name)), reverse=descends)
+    is_numeric = all(isinstance(entry.get(name), int | float | None) for entry in entries)
+    convert: Callable[[Any], Any] = (lambda value: value or 0) if is_numeric else str
+    entries.sort(key=lambda entry: convert(entry.get(name)), reverse=descends)
     entries.sort(key=lambda entry: entry.get(name) is None)
 
 
 def _holds(actual: object, filter_: Filter) -> bool:
     if actual is None:
         return False
-    values = filter_.values
-    if isinstance(actual, bool):
-        values = tuple(str(is_true(value)) for value in values)
-    results = [_PREDICATES[filter_.operator](str(actual), value) for value in values]
+    predicate, results = _PREDICATES[filter_.operator], []
+    for value in filter_.values:
+        if isinstance(actual, bool):
+            results.append(predicate(str(actual), str(is_true(value))))
+        elif (
+            isinstance(actual, int)
+            and filter_.operator not in OPERATORS
+            and _NUMBER.fullmatch(value)
+        ):
+            results.append(predicate(actual, int(value)))
+        else:
+            results.append(predicate(str(actual), value))
     return all(results) if filter_.operator == "neq" else any(results)
+
+
+def _stored_time(name: str, text: str, time_format: TimeFormat) -> str:
+    try:
+        return format_time(parse_time(text.removeprefix("eq:")), time_format)
+    except (ValueError, OverflowError, OSError) as error:
+        raise InvalidError(
+            f"Invalid value {text[:50]!r} for {name}: write it like lt:2026-12-24T05:00:00Z."
+        ) from error
 
 
 def _comparison(value: str) -> tuple[str, str]:

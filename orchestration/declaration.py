@@ -62,6 +62,7 @@ PERMISSIONS: Final = {
     "orchestration:take_signal": "public",
     "orchestration:look": _READER,
     "orchestration:list_stacks": _READER,
+    "orchestration:list_all_stacks": "admin",
     "orchestration:get_stack": _READER,
     "orchestration:create_stack": _MEMBER,
     "orchestration:preview_stack": _MEMBER,

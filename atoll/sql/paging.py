@@ -22,7 +22,7 @@ from sqlalchemy import (
 )
 
 from atoll.failures import InvalidError
-from atoll.listing import Filter, Page, TagFilter
+from atoll.listing import OPERATORS, Filter, Page, TagFilter
 
 _TRUE, _FALSE = ("true", "1", "yes", "on", "t"), ("false", "0", "no", "off", "f", "")
 
@@ -119,7 +119,7 @@ def _after(
 
 
 def _condition(column: ColumnElement[Any], one: Filter) -> ColumnElement[bool]:
-    if one.operator in ("contains", "startswith", "endswith", "icontains"):
+    if one.operator in OPERATORS:
         compare = getattr(column, one.operator)
         return or_(*(compare(value, autoescape=True) for value in one.values))
     values = [_read(column, value) for value in one.values]

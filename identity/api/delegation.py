@@ -5,6 +5,8 @@ from __future__ import annotations
 from base64 import urlsafe_b64encode
 from typing import Any
 
+from sqlalchemy import and_, true
+
 from atoll.json_types import Json
 from atoll.web import Call, ResponseBody, Route, attributes, enclosed
 from identity.api.answers import collection, member, own_links, selection, with_link
@@ -135,12 +137,9 @@ async def list_trusts(identity: Identity, call: Call[None]) -> ResponseBody:
     query = call.query
     trustor_id, trustee_id = query.get("trustor_user_id"), query.get("trustee_user_id")
     call.allow(user=trustor_id or trustee_id or "")
-    condition = None
-    if trustor_id:
-        condition = trust_table.c.trustor_user_id == trustor_id
-    elif trustee_id:
-        condition = trust_table.c.trustee_user_id == trustee_id
-    rows = await identity.read(trusts.find, condition)
+    users = {"trustor_user_id": trustor_id, "trustee_user_id": trustee_id}
+    conditions = (trust_table.c[name] == user_id for name, user_id in users.items() if user_id)
+    rows = await identity.read(trusts.find, and_(true(), *conditions))
     views = [{name: value for name, value in row.items() if name != "roles"} for row in rows]
     return selection(call, "trusts", _TRUSTS, views)
 

@@ -6,9 +6,11 @@ from typing import Any
 
 from atoll.json_types import Json
 from atoll.listing import Listing, Page
+from atoll.times import TimeFormat
 from atoll.web import Call, Owner
 from identity.defaults import DEFAULT_DOMAIN_ID
 from identity.driver.query import where
+from identity.service.users import PASSWORD_EXPIRY
 
 ENTRIES_MAX = 10_000
 """Largest page of a listing, because python-openstackclient never requests a second page."""
@@ -18,12 +20,13 @@ def listing(
     *filters: str, also: tuple[str, ...] = (), sort: tuple[str, ...] = ("name", "id")
 ) -> Listing:
     """Return the supported filters and sort keys of a collection."""
-    return Listing(filters=filters, also=also, sort=sort, limit_max=ENTRIES_MAX)
+    times = {PASSWORD_EXPIRY: TimeFormat.MICROSECONDS_NO_ZONE}
+    return Listing(filters=filters, also=also, sort=sort, limit_max=ENTRIES_MAX, times=times)
 
 
 PROJECTS = ("domain_id", "enabled", "name", "parent_id", "is_domain")
 DOMAINS = ("name", "enabled")
-USERS = ("domain_id", "enabled", "name", "default_project_id")
+USERS = ("domain_id", "enabled", "name", "default_project_id", PASSWORD_EXPIRY)
 GROUPS = ("domain_id", "name")
 ROLES = ("name", "domain_id")
 ENDPOINTS = ("interface", "service_id", "region_id", "enabled")

@@ -7,11 +7,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
+from dataclasses import replace
 
 from atoll.json_types import Json
 from atoll.listing import Page
 from atoll.times import TimeFormat, format_time
 from identity.credentials.passwords import SECRET_SIZE_BYTES_MAX, is_secret
+from identity.driver import query
 from identity.driver.interface import NameTakenError, Password, ReadOnlyError, User
 from identity.driver.query import ALL, Truncated
 from identity.errors import ForbiddenError, InvalidError, NotFoundError, duplicate
@@ -31,6 +33,7 @@ from identity.service.transaction import Transaction
 from identity.settings import IdentitySettings
 
 DAY_S = 86_400
+PASSWORD_EXPIRY = "password_expires_at"  # noqa: S105
 _OWN_FIELDS = frozenset(("id", "name", "domain_id", "enabled", "default_project_id", "options"))
 
 
@@ -45,7 +48,7 @@ def show(user: User) -> UserView:
         "options": user.options,
         "password_expires_at": None
         if expires_s is None
-        else format_time(expires_s, TimeFormat.MICROSECONDS_NO_ZONE),
+        else format_time(int(expires_s), TimeFormat.MICROSECONDS_NO_ZONE),
     }
     if user.default_project_id:
         view["default_project_id"] = user.default_project_id
@@ -79,8 +82,14 @@ def get(tx: Transaction, user_id: str) -> UserView:
 
 def list_all(tx: Transaction, page: Page = ALL) -> list[UserView]:
     """Return users by name."""
-    users = tx.directory.users(page)
-    views = [show(user) for user in users]
+    by_expiry = tuple(f for f in page.filters if f.name == PASSWORD_EXPIRY)
+    if by_expiry:  # which directories cannot filter by
+        rest = tuple(f for f in page.filters if f not in by_expiry)
+        users = tx.directory.users(replace(ALL, filters=rest))
+        views = query.select(map(show, users), replace(page, filters=by_expiry))
+    else:
+        users = tx.directory.users(page)
+        views = [show(user) for user in users]
     return Truncated(views) if isinstance(users, Truncated) else views
 
 

@@ -151,7 +151,7 @@ def _user(view: RosterView, user_id: str) -> Json:
         "name": user.name,
         "password_expires_at": None
         if expires_s is None
-        else format_time(expires_s, TimeFormat.MICROSECONDS_NO_ZONE),
+        else format_time(int(expires_s), TimeFormat.MICROSECONDS_NO_ZONE),
     }
 
 

@@ -28,7 +28,11 @@ _VISIBILITIES: Final = ("", "all", "public", "community", "shared", "private")
 def read_page(query: QueryParams, *keys: str) -> Page:
     """Parse the order, limit and marker. `keys` are the sort keys besides the timestamps."""
     listing = Listing(
-        sort=(*_TIMES, *keys), columns={"namespace": "id"}, descending=True, strict_sort=True
+        sort=(*_TIMES, *keys),
+        columns={"namespace": "id"},
+        descending=True,
+        strict_sort=True,
+        then_by=("created_at",),
     )
     return listing.read(pair for pair in query.multi_items() if pair[0] in _PAGING)
 

@@ -7,9 +7,11 @@ from typing import Any, Final
 from sqlalchemy import ColumnElement, or_, select
 
 from atoll.json_types import Json
-from atoll.web import Call, Listing, ResponseBody, Route
+from atoll.sql.paging import narrowed
+from atoll.web import Call, ResponseBody, Route
 from orchestration.api import views
 from orchestration.api.calls import ONE, find_stack
+from orchestration.api.listing import HeatListing
 from orchestration.errors import EntityNotFound
 from orchestration.facade import Orchestration
 from orchestration.model import EventRow, StackRow, StackSummaryRow
@@ -17,44 +19,35 @@ from orchestration.model import events as table
 from orchestration.service import stacks
 from orchestration.service.transaction import Transaction
 
-_LISTING: Final = Listing(
-    also=(
-        "nested_depth",
-        "sort_keys",
-        "resource_name",
-        "resource_type",
-        "resource_status",
-        "resource_action",
-        "type",
-    ),
-    sort=("created_at", "event_time", "resource_status", "resource_name", "id"),
+_COLUMNS: Final = {
+    "resource_name": "name",
+    "resource_type": "type",
+    "resource_status": "status",
+    "resource_action": "action",
+}
+_LISTING: Final = HeatListing(
+    filters=tuple(_COLUMNS),
+    also=("nested_depth", "sort_keys"),
+    sort=("event_time", *_COLUMNS),
+    aliases={"type": "resource_type", "created_at": "event_time", "id": "event_time"},
+    columns={**_COLUMNS, "event_time": "number"},  # several events happen within a second
+    repeats_direction=True,
+    then_by=("number",),
 )
 _DEPTH_MAX: Final = 5
 
 
 async def list_events(state: Orchestration, call: Call[None]) -> ResponseBody:
-    """List a stack's events, oldest first."""
+    """List a stack's events, by default newest first."""
     stack = await find_stack(state, call)
-    return {"events": await state.read(_listed, call, stack, _conditions(call))}
+    return {"events": await state.read(_listed, call, stack, [])}
 
 
 async def list_events_of_resource(state: Orchestration, call: Call[None]) -> ResponseBody:
     """List the events of a resource."""
     stack = await find_stack(state, call)
-    conditions = [*_conditions(call), table.c.name == call.path["resource_name"]]
+    conditions = [table.c.name == call.path["resource_name"]]
     return {"events": await state.read(_listed, call, stack, conditions)}
-
-
-def _conditions(call: Call[Any]) -> list[ColumnElement[bool]]:
-    query = call.query
-    columns = {
-        "resource_name": table.c.name,
-        "resource_type": table.c.type,
-        "type": table.c.type,
-        "resource_status": table.c.status,
-        "resource_action": table.c.action,
-    }
-    return [one.in_(query.getlist(name)) for name, one in columns.items() if name in query]
 
 
 def _listed(
@@ -68,15 +61,12 @@ def _listed(
         family |= {child["id"]: child for child in nested}
         level = [child["id"] for child in nested]
     query = select(table).where(table.c.stack_id.in_(list(family)), *conditions)
-    descends = any(is_down for _, is_down in call.page.sort)
-    if call.page.marker:
-        last = tx.row(select(table.c.number).where(table.c.id == call.page.marker))
-        if last is None:
-            raise EntityNotFound("Event", call.page.marker)
-        number = last["number"]
-        query = query.where(table.c.number < number if descends else table.c.number > number)
-    order = table.c.number.desc() if descends else table.c.number
-    rows = tx.rows(query.order_by(order).limit(call.page.limit), EventRow)
+    marker = call.page.marker
+    if marker and not tx.find(table, marker):
+        raise EntityNotFound("Event", marker)
+    rows = tx.rows(
+        narrowed(tx.connection, query, table, call.page).limit(call.page.limit), EventRow
+    )
     return [views.event(call, family[row["stack_id"]], row) for row in rows]
 
 

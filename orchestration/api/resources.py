@@ -63,11 +63,19 @@ def _views(
     return lambda row: views.resource(call, stack, row, rows, times[row.id], nested.get(row.id))
 
 
+def _details(row: StackResource) -> Json:
+    return {"description": "", "attributes": masked(own_attributes(row.state.attributes))}
+
+
 def _listed(tx: Transaction, call: Call[Any], stack: StackSummaryRow, depth: int) -> list[Json]:
     """Return the resources of a stack, including nested stacks down to `depth`."""
     rows = _current(tx, stack)
     view = _views(tx, call, stack, rows)
-    entries = [{**view(row), "stack_name": stack["name"]} for row in rows]
+    has_details = call.query.flag("with_detail")
+    entries = [
+        {**view(row), "stack_name": stack["name"], **(_details(row) if has_details else {})}
+        for row in rows
+    ]
     for child in stacks.children(tx, stack["id"]) if depth > 0 else ():
         outer = next((row.name for row in rows if row.id == child["parent_resource_id"]), "")
         inner = _listed(tx, call, child, depth - 1)
@@ -116,9 +124,7 @@ async def get_resource(state: Orchestration, call: Call[None]) -> ResponseBody:
 
     def run(transaction: Transaction) -> Json:
         row, rows = _find_resource(transaction, stack, name)
-        view = _views(transaction, call, stack, rows)(row)
-        attributes = masked(own_attributes(row.state.attributes))
-        return {**view, "description": "", "attributes": attributes}
+        return {**_views(transaction, call, stack, rows)(row), **_details(row)}
 
     return {"resource": await state.read(run)}
 

@@ -13,6 +13,7 @@ from atoll.json_types import Json
 from atoll.web import Call, Listing, ResponseBody, Route
 from orchestration.api.bodies import Body
 from orchestration.api.calls import LARGE, PROJECT
+from orchestration.api.listing import HeatListing
 from orchestration.errors import NotFound
 from orchestration.facade import Orchestration
 from orchestration.service import resources, software, stacks
@@ -196,7 +197,7 @@ PERMISSIONS: Final = {
     _POLL: "public",
 }
 ROUTES: Final = (
-    Route("GET", _CONFIGS, list_configs, _LIST, listing=Listing(sort=("created_at",))),
+    Route("GET", _CONFIGS, list_configs, _LIST, listing=HeatListing(sort=("created_at",))),
     Route("POST", _CONFIGS, create_config, _CHANGE, body=NewConfig, limits=LARGE),
     Route("GET", _CONFIG, get_config, _GET),
     Route("DELETE", _CONFIG, delete_config, _CHANGE, status=204),

@@ -13,14 +13,12 @@ from starlette.responses import RedirectResponse, Response
 from atoll.failures import ConflictError
 from atoll.json_types import Json
 from atoll.quotas import limit_of, remaining
-from atoll.sql.paging import narrowed
-from atoll.web import Call, Listing, ResponseBody, Route
-from orchestration.api import abandon, previews, views
+from atoll.web import Call, ResponseBody, Route
+from orchestration.api import abandon, previews, stack_list, views
 from orchestration.api.bodies import NewStack, StackBody, StackChanges
 from orchestration.api.calls import (
     LARGE,
     ONE,
-    QUERY_STYLE,
     STACKS,
     check_changeable,
     check_unprotected,
@@ -39,58 +37,16 @@ from orchestration.errors import (
     StackValidationFailed,
 )
 from orchestration.facade import Orchestration
-from orchestration.model import SUMMARY, StackRow, StackSummaryRow
+from orchestration.model import StackRow
 from orchestration.model import stacks as table
 from orchestration.service import aws_options, exports, stacks
 from orchestration.service.aws_options import AwsOptions
 from orchestration.service.stacks import ON_FAILURE_HEADER, REVISION_HEADER
 from orchestration.service.transaction import Transaction
 from orchestration.service.trusts import DelegatedAccess, read_rights
-from orchestration.settings import OrchestrationSettings
 from orchestration.template.design import StackDefinition, StackInputs
 
 STACKS_QUOTA: Final = "stacks"
-_LISTING: Final = Listing(
-    filters=("id", "name", "action", "status", "parent_id"),
-    also=(
-        "show_deleted",
-        "show_nested",
-        "show_hidden",
-        "global_tenant",
-        "with_count",
-        *QUERY_STYLE.tag_filters,
-        "sort_keys",
-        "stack_name",
-        "stack_status",
-    ),
-    sort=("created_at", "name", "status", "updated_at", "id"),
-)
-
-
-async def list_stacks(state: Orchestration, call: Call[None]) -> ResponseBody:
-    """List stacks."""
-    project_id, query = call.project_in_path(), call.query
-    statement = select(*SUMMARY).where(table.c.project_id == project_id)
-    if not call.query.flag("show_deleted"):
-        statement = statement.where(table.c.deleted_at == "")
-    if not call.query.flag("show_nested"):
-        statement = statement.where(table.c.parent_id == "")
-    if "stack_name" in query:
-        statement = statement.where(table.c.name.in_(query.getlist("stack_name")))
-
-    def run(transaction: Transaction) -> list[StackSummaryRow]:
-        page = narrowed(transaction.connection, statement, table, call.page).limit(call.page.limit)
-        return transaction.rows(page, StackSummaryRow)
-
-    rows = await state.read(run)
-    if not query.flag("show_hidden"):
-        hidden = set(state.config[OrchestrationSettings].hidden_tags)
-        rows = [row for row in rows if hidden.isdisjoint(row["tags"])]
-    for tag_filter in query.tag_filters():
-        rows = [row for row in rows if tag_filter.matches(row["tags"])]
-    summaries = [views.summary(call, row) for row in rows]
-    count = {"count": len(rows)} if call.query.flag("with_count") else {}
-    return {"stacks": summaries, **count}
 
 
 async def _aws_options(state: Orchestration, call: Call[Any]) -> AwsOptions:
@@ -330,7 +286,7 @@ async def get_output(state: Orchestration, call: Call[None]) -> ResponseBody:
 _GET, _CHANGE = "orchestration:get_stack", "orchestration:update_stack"
 _IDENTITY: Final = f"{STACKS}/{{stack_identity}}"
 ROUTES: Final[Sequence[Route[Orchestration, Any]]] = (
-    Route("GET", STACKS, list_stacks, "orchestration:list_stacks", listing=_LISTING),
+    *stack_list.ROUTES,
     Route(
         "POST",
         STACKS,

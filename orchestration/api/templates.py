@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any, Final
 
 from atoll import __version__
+from atoll.failures import InvalidError
+from atoll.patterns import Pattern
 from atoll.web import Call, Listing, ResponseBody, Route
 from orchestration.api import views
 from orchestration.api.calls import ONE, PROJECT, compute, concealed, find_stack
@@ -22,6 +25,9 @@ from orchestration.template.template import (
     HOT_VERSIONS,
     read_tree,
 )
+
+_SUPPORTED: Final = "SUPPORTED"
+_SUPPORT_STATUSES: Final = (_SUPPORTED, "UNSUPPORTED", "DEPRECATED", "HIDDEN", "UNKNOWN")
 
 
 async def _stack_inputs(state: Orchestration, call: Call[Any]) -> StackInputs:
@@ -60,15 +66,26 @@ async def list_types(_state: Orchestration, call: Call[None]) -> ResponseBody:
     call.project_in_path()
     query = call.query
     kinds = sorted(all_types().values(), key=lambda resource_type: resource_type.type)
-    named = [
-        resource_type
-        for resource_type in kinds
-        if query.get("name", "").lower() in resource_type.type.lower()
-    ]
+    status = query.get("support_status", _SUPPORTED)
+    if status not in _SUPPORT_STATUSES:
+        raise InvalidError(f"Invalid support status: use one of {', '.join(_SUPPORT_STATUSES)}.")
+    if status != _SUPPORTED or "version" in query:  # every type is supported, without a version
+        kinds = []
+    is_named = _name_filter(query.get("name", ""))
+    named = [kind for kind in kinds if is_named(kind.type)]
     if query.get("with_description", "").lower() == "true":
         entries = [{"resource_type": one.type, "description": one.about} for one in named]
         return {"resource_types": entries}
     return {"resource_types": [one.type for one in named]}
+
+
+def _name_filter(text: str) -> Callable[[str], bool]:
+    """Return a test for names that contain a text or, as in Heat, start with it as a pattern."""
+    try:
+        pattern = Pattern(f"^(?:{text})")
+    except InvalidError:
+        pattern = None
+    return lambda name: text.lower() in name.lower() or bool(pattern and pattern.search(name))
 
 
 def _resource_type(call: Call[Any]) -> Any:
@@ -83,7 +100,7 @@ async def get_type(_state: Orchestration, call: Call[None]) -> ResponseBody:
     """Show the schema of a resource type."""
     resource_type = _resource_type(call)
     attributes = {name: {"description": about} for name, about in resource_type.attributes.items()}
-    support = {"status": "SUPPORTED", "version": None, "message": None, "previous_status": None}
+    support = {"status": _SUPPORTED, "version": None, "message": None, "previous_status": None}
     return {
         "resource_type": resource_type.type,
         "description": resource_type.about,

@@ -181,3 +181,19 @@ def test_addresses_are_kept_in_their_shortest_form() -> None:
 def test_a_name_filter_that_only_re2_accepts_matches_literally(text: str) -> None:
     """PostgreSQL and MariaDB evaluate the filter themselves, and fail on such patterns."""
     assert listing._pattern(text) == re.escape(text)
+
+
+async def test_server_lists_follow_novas_rules(cloud: Nova) -> None:
+    image, admin = cloud.shelf.new_image(), cloud.admin
+    await cloud.simulate(boot_s=0)
+    ids = [await admin.create(name=name, imageRef=image.id) for name in "bac"]
+    await admin.do("DELETE", f"servers/{ids[2]}", status=204)
+    await admin.becomes(ids[2], "DELETED")
+    for query, names in {
+        "sort_key=project_id&sort_key=display_name&sort_dir=desc": "ba",
+        "sort_key=config_drive&sort_key=display_name&sort_dir=asc": "ab",
+        "sort_key=display_name&changes-since=2020-01-01": "cba",
+        "sort_key=display_name&changes-since=2020-01-01&deleted=false": "ba",
+        "kernel_id=x": "",
+    }.items():
+        assert "".join(row["name"] for row in await admin.get(f"servers?{query}")) == names, query

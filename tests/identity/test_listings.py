@@ -9,7 +9,7 @@ from atoll.failures import InvalidError
 from atoll.listing import Filter, Page
 from identity.declaration import ROUTES
 from identity.driver.query import select
-from tests.identity.identity_cloud import IdentityCloud
+from tests.identity.identity_cloud import IdentityCloud, open_cloud
 
 WITHOUT_FILTERS = {
     *("list_versions", "list_tags", "list_inferences", "list_implied", "list_trust_roles"),
@@ -106,3 +106,20 @@ def test_lists_at_hand_are_paged_as_tables_are(page: Page, ids: str) -> None:
 def test_a_marker_must_be_there() -> None:
     with pytest.raises(InvalidError, match="none"):
         select(REFS, Page(marker="none"))
+
+
+async def test_inexact_filters_can_ignore_case(any_cloud):
+    assert await names(any_cloud, "/v3/users?name__istartswith=ADM") == ["admin"]
+    assert await names(any_cloud, "/v3/auth/projects?name__iendswith=EMO") == ["demo"]
+
+
+async def test_users_by_password_expiry(tmp_path):
+    async with open_cloud(tmp_path, {"identity.password_expires_days": 10}) as cloud:
+        cloud.clock.ahead_s += 60
+        ann = await cloud.admin.make("/v3/users", "user", name="ann", password="s3cret")
+        await cloud.admin.make("/v3/users", "user", name="no password")
+        users, time = "/v3/users?password_expires_at", f"{ann['password_expires_at'][:19]}Z"
+        assert await names(cloud, f"{users}=eq:{time}") == ["ann"]
+        assert await names(cloud, f"{users}=lt:{time}") == ["admin", "demo"]
+        assert await names(cloud, f"{users}=lte:{time}&name=neq:admin&limit=1") == ["ann"]
+        assert (await cloud.admin.ask("GET", f"{users}=lt:soon")).status == 400

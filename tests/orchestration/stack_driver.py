@@ -62,7 +62,9 @@ class Stack:
         assert await self.events() == before
 
     async def events(self):
-        return (await self.tenant.do("GET", f"{self.path}/events?nested_depth=2"))["events"]
+        return (await self.tenant.do("GET", f"{self.path}/events?nested_depth=2&sort_dir=asc"))[
+            "events"
+        ]
 
     async def ids(self):
         """Return name → physical id, including the resources of nested stacks."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from operator import itemgetter
 from typing import Annotated, Any
 
 from pydantic import BeforeValidator, Field
@@ -11,7 +12,7 @@ from atoll.failures import InvalidError
 from atoll.json_types import Json
 from atoll.web import Call, ResponseBody, caller_of, enclosed
 from compute.api.bodies import Body, Id, OptionalId, Text
-from compute.api.calls import SERVER, payload, route, server_of
+from compute.api.calls import SERVER, NovaListing, page_of, payload, route, server_of
 from compute.api.proxies.forwarder import forward, without_id
 from compute.api.proxies.networks import listed
 from compute.facade import Compute
@@ -92,7 +93,8 @@ async def list_groups(compute: Compute, call: Call[None]) -> ResponseBody:
         compute, call, GROUPS, **({} if is_of_all else {"project_id": call.caller.project_id})
     )
     names = {one["id"]: one["name"] for one in groups}
-    return {"security_groups": [_show(one, names) for one in groups]}
+    page = page_of(call, sorted(groups, key=itemgetter("project_id", "name")))
+    return {"security_groups": [_show(group, names) for group in page]}
 
 
 async def list_groups_of_server(compute: Compute, call: Call[None]) -> ResponseBody:
@@ -146,7 +148,14 @@ _SEE, _CHANGE = "list_security_groups", "update_security_groups"
 _GROUP, _RULE = f"os-{GROUPS}/{{security_group_id}}", f"os-{RULES}/{{security_group_rule_id}}"
 ROUTES = (
     route("GET", f"{SERVER}/os-{GROUPS}", list_groups_of_server, "get_server"),
-    route("GET", f"os-{GROUPS}", list_groups, _SEE, until=35),
+    route(
+        "GET",
+        f"os-{GROUPS}",
+        list_groups,
+        _SEE,
+        until=35,
+        listing=NovaListing(also=("all_tenants", "offset")),
+    ),
     route("POST", f"os-{GROUPS}", pass_group, _CHANGE, body=GroupBody, until=35),
     route("GET", _GROUP, pass_group, _SEE, until=35),
     route("PUT", _GROUP, pass_group, _CHANGE, body=GroupBody, until=35),

@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
-from sqlalchemy import ColumnElement, case, select
+from sqlalchemy import ColumnElement, case, false, select
 
 from atoll.failures import ForbiddenError, InvalidError
 from atoll.listing import TAG_FILTERS, TagFilter
@@ -47,6 +47,7 @@ _FLAGS = {
     "config_drive": SERVERS.c.has_config_drive,
     "auto_disk_config": SERVERS.c.is_auto_disk,
 }
+_NEVER_SET = ("kernel_id", "ramdisk_id")
 _OF_ADMINS = {"host": "host", "node": "host"}
 _SORT = {
     **_TIMES,
@@ -55,6 +56,8 @@ _SORT = {
     **_OF_ADMINS,
     **{name: name for name in ("id", "updated_at", "project_id", "launch_index")},
     "locked": "locked_by",
+    "config_drive": "has_config_drive",
+    "auto_disk_config": "is_auto_disk",
 }
 LISTING = NovaListing(
     also=(
@@ -63,12 +66,15 @@ LISTING = NovaListing(
         *TAG_FILTERS,
         *("status", "image", "flavor", "ip", "ip6", "changes-since", "changes-before", "deleted"),
         *("all_tenants", "project_id", "tenant_id", "launch_index", "power_state", "progress"),
+        *_NEVER_SET,
         "with_first_boot",
     ),
     sort=tuple(_SORT),
     columns=_SORT,
     descending=True,
     zero_is_empty=True,
+    repeats_direction=True,
+    then_by=("created_at",),
 )
 _STATUS = case(
     states.STATUS_OF_TASK,
@@ -135,7 +141,7 @@ def _scope(caller: Caller, call: Call[Any]) -> Iterator[ColumnElement[bool]]:
         yield SERVERS.c.updated_at.between(first, last)
     if caller.is_admin and query.flag("deleted"):
         yield is_deleted
-    elif not has_period and "status" not in query:
+    elif (caller.is_admin and "deleted" in query) or not (has_period or "status" in query):
         yield ~is_deleted
 
 
@@ -151,6 +157,8 @@ def _conditions(call: Call[Any]) -> Iterator[ColumnElement[bool]]:
             yield SERVERS.c[_TIMES[name]] == format_time_ms(parse_ms(text))
         elif name in _FLAGS:
             yield _FLAGS[name] if query.flag(name) else ~_FLAGS[name]
+        elif name in _NEVER_SET and text:
+            yield false()
     yield from map(_has_tags, query.tag_filters())
     if "image" in query:
         yield SERVERS.c.image_id == query["image"].rpartition("/")[2]
