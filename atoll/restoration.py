@@ -17,7 +17,8 @@ from sqlalchemy import Connection, Engine, Table, delete, insert, select, update
 
 from atoll.json_types import Json
 from atoll.sql import Database
-from atoll.world import World
+from atoll.sql.transaction import SYSTEM
+from atoll.world import World, wall_ms
 
 T = TypeVar("T")
 Arguments = TypeVarTuple("Arguments")
@@ -68,6 +69,12 @@ class Merge:
 
     restored: Connection
     newest: Connection
+    world: World
+
+    def transaction(self, kind: Callable[..., T], **fields: object) -> T:
+        """Return the service's kind of `Transaction` on the restored tables, for `SYSTEM`."""
+        random, now_ms = self.world.random, wall_ms(self.world.clock)
+        return kind(connection=self.restored, random=random, now_ms=now_ms, caller=SYSTEM, **fields)
 
     def restored_rows(self, table: Table) -> dict[Key, Json]:
         """Return the restored rows of a table."""
@@ -130,8 +137,8 @@ class Restoration:
         restored: the service's restored tables.
         newest: reads the service's newest tables.
         revives_access: whether the operator asked for revoked users, keys and roles to come back.
-        in_use: shared by all services. Each adds the ids of other services' resources that its own
-            need, so that their owners keep them even if they are newer than the copy.
+        in_use: shared by all services. Each adds the ids of its resources that use other
+            services, and of what they use, which is kept even if it is newer than the copy.
     """
 
     data: Path
@@ -148,7 +155,7 @@ class Restoration:
 
         def run(connection: Connection) -> Sequence[T]:
             with self.newest.begin() as newest:
-                return function(Merge(connection, newest), *arguments)
+                return function(Merge(connection, newest, self.world), *arguments)
 
         return await self.restored.write(run)
 

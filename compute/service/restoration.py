@@ -10,8 +10,6 @@ from collections.abc import Sequence
 
 from atoll.json_types import Json
 from atoll.restoration import Difference, Fate, Merge, Restoration, differences
-from atoll.sql.transaction import SYSTEM
-from atoll.world import wall_ms
 from compute import model
 from compute.service import servers, states
 from compute.service.hosts import drift
@@ -43,10 +41,7 @@ async def after_restore(restoration: Restoration) -> Sequence[Difference]:
 
 
 def _merge(merge: Merge, restoration: Restoration) -> list[Difference]:
-    world = restoration.world
-    tx = Transaction(
-        connection=merge.restored, random=world.random, now_ms=wall_ms(world.clock), caller=SYSTEM
-    )
+    tx = merge.transaction(Transaction)
     restored = {row["id"]: row for row in tx.where(model.servers, deleted_at="")}
     newest = _live_servers(merge)
     unknown = {
@@ -72,6 +67,7 @@ def _merge(merge: Merge, restoration: Restoration) -> list[Difference]:
     drift.recount(tx)
     if not restoration.revives_access:
         merge.keep_deletions(model.key_pairs)
+    restoration.in_use.update(restored)
     restoration.in_use.update(disk["volume_id"] for disk in tx.where(model.disks))
     restoration.in_use.update(port["id"] for port in tx.where(model.interfaces))
     guests = [row for id_, row in newest.items() if id_ not in restored and row["is_defined"]]

@@ -12,8 +12,6 @@ from atoll.cluster import secret_of
 from atoll.json_types import Json
 from atoll.restoration import Difference, Fate, Merge, Restoration, differences
 from atoll.sealer import Sealer
-from atoll.sql.transaction import SYSTEM
-from atoll.world import wall_ms
 from net import model
 from net.service.hosts.delivery import commit_changes
 from net.service.owners import SERVICE_OWNERS
@@ -40,15 +38,9 @@ async def after_restore(restoration: Restoration) -> Sequence[Difference]:
 
 
 def _merge(merge: Merge, restoration: Restoration) -> list[Difference]:
-    world = restoration.world
-    tx = Transaction(
-        connection=merge.restored,
-        random=world.random,
-        now_ms=wall_ms(world.clock),
-        caller=SYSTEM,
-        epoch=0,  # only desired state needs it
-        sealer=Sealer(secret_of(restoration.data, world), SEALED_CONTEXT, world.random),
-    )
+    secret = secret_of(restoration.data, merge.world)
+    sealer = Sealer(secret, SEALED_CONTEXT, merge.world.random)
+    tx = merge.transaction(Transaction, sealer=sealer, epoch=0)  # only documents have an epoch
     needed = [port for port in merge.created(model.ports) if port["id"] in restoration.in_use]
     for port in needed:
         with suppress(IntegrityError), merge.restored.begin_nested():  # it is then reported

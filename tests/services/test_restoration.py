@@ -337,10 +337,13 @@ async def check_views(site, ids):
     assert [port["binding:host_id"] for port in ports] == ["two", "two"]
     assert (await site.get("compute", f"servers/{ids['old server']}"))["status"] == "ERROR"
     volumes = await site.get("volume", "volumes/detail")
+    (root,) = (one for one in volumes if one["id"] not in ids.values())
+    assert [one["server_id"] for one in root["attachments"]] == [ids["new server"]]
     assert {one["id"]: (one["status"], one["size"]) for one in volumes} == {
         ids["volume"]: ("available", 2),
         ids["old volume"]: ("error", 1),
         ids["attached"]: ("in-use", 1),
+        root["id"]: ("in-use", 1),
     }
     assert [one["status"] for one in await site.get("volume", "snapshots")] == ["error"]
     images = (await site.cloud.admin_of("image").get("/v2/images?name=small"))["images"]

@@ -13,8 +13,6 @@ from sqlalchemy import Table, select
 
 from atoll.json_types import Json
 from atoll.restoration import Difference, Fate, Merge, Restoration, differences
-from atoll.sql.transaction import SYSTEM
-from atoll.world import wall_ms
 from storage.volume.client import VolumeClient
 from storage.volume.errors import DamagedError, FailedError, UnreachableError
 from storage.volume.model import CINDER_POOL
@@ -47,7 +45,11 @@ _REASON = "restore database: It was deleted after the time to which the database
 _DELETED = "It was deleted since, and is now in error. Delete it: openstack KIND delete {id}"
 _CREATED = (
     "It was created since, and its data is intact. To use or delete it, adopt it as a volume: "
-    "cinder manage {host} {disk_id}"
+    "openstack volume create --host {host} --remote-source source-name={disk_id} NAME"
+)
+_USED = (
+    "It is attached to a server that was created since. Once that guest is destroyed, detach it: "
+    "openstack volume set --state available --detached {id}"
 )
 _BACKUP = "It was created since. Its data stays in the store; only a later copy brings it back."
 
@@ -72,18 +74,8 @@ async def stored_disks(restoration: Restoration) -> set[str]:
 
 
 def _merge(merge: Merge, restoration: Restoration, stored: set[str]) -> list[Difference]:
-    world, in_use = restoration.world, restoration.in_use
-    tx = Transaction(
-        connection=merge.restored,
-        random=world.random,
-        now_ms=wall_ms(world.clock),
-        caller=SYSTEM,
-        client_deadline_ms=0,
-    )
-    for volume in merge.created(model.volumes):
-        if volume["id"] in in_use:
-            type_id = volume["type_id"] if tx.find(model.types, volume["type_id"]) else None
-            tx.insert(model.volumes, **volume | {"type_id": type_id, "group_id": ""})
+    tx, in_use = merge.transaction(Transaction, client_deadline_ms=0), restoration.in_use
+    _keep_used(merge, tx, in_use)
     for table in _FOLLOW_HOSTS:
         merge.keep_rows(table)
     queued = (row["task"] for row in tasks.queued(tx))
@@ -95,7 +87,23 @@ def _merge(merge: Merge, restoration: Restoration, stored: set[str]) -> list[Dif
         merge.keep_columns(table, *_COLUMNS[table])
         gone = _mark_gone(tx, table, merge.deleted(table), intact)
         report += differences(kind, gone, Fate.TABLES, _DELETED.replace("KIND", kind))
+    guarded = tx.where(model.attachments, is_guarded=True)
+    stranded = (row["volume_id"] for row in guarded if row["server_id"] not in in_use)
+    report += differences("volume", tx.by_id(model.volumes, stranded).values(), Fate.CHANGED, _USED)
     return report + _created(merge, tx)
+
+
+def _keep_used(merge: Merge, tx: Transaction, in_use: Collection[str]) -> None:
+    """Insert the newer volumes that guests use; nobody could close their exports otherwise."""
+    attached = {row["volume_id"] for row in merge.newest_rows(model.attachments).values()}
+    for volume in merge.created(model.volumes):
+        if volume["id"] in in_use or volume["id"] in attached:
+            columns = {
+                "type_id": volume["type_id"] if tx.find(model.types, volume["type_id"]) else None,
+                "group_id": "",
+                "is_hidden": volume["is_hidden"] and volume["id"] in in_use,
+            }
+            tx.insert(model.volumes, **volume | columns)
 
 
 def _mark_gone(
@@ -120,7 +128,6 @@ def _created(merge: Merge, tx: Transaction) -> list[Difference]:
     for table in tables:
         for row in merge.created(table):
             if row["disk_id"] and row["disk_id"] not in owned:
-                kind = "server disk" if row.get("is_hidden") else _KINDS[table][0]
                 fate = Fate.STORE if row["host"].endswith("@store") else Fate.HOSTS
-                report += differences(kind, [row], fate, _CREATED)
+                report += differences(_KINDS[table][0], [row], fate, _CREATED)
     return report
