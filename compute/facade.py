@@ -89,7 +89,11 @@ class Compute(TransactionRunner[Transaction]):
         """Return a transaction on a connection."""
         random = self._context.world.random
         return Transaction(
-            connection=connection, random=random, now_ms=self.now_ms(), caller=caller
+            connection=connection,
+            random=random,
+            now_ms=self.now_ms(),
+            caller=caller,
+            excused_ms=self._context.excused_ms(),
         )
 
     def committed(self, tx: Transaction) -> None:

@@ -30,7 +30,8 @@ from atoll.world import World
 _TRANSIENT, _PERSISTENT = 1, 2
 _EXPIRY_SHARE = 0.75  # share of a call's time after which a receiver no longer starts it
 _REPLIES_LIFE_S = 60
-_HEARTBEAT_S = 10
+_HEARTBEAT_S = 5
+"""Until it misses two heartbeats, the broker gives a dead machine its share of the calls."""
 _EVENTS = Exchange("atoll.events", "topic", durable=True)
 _DEAD = Queue("atoll.dead", max_length=10_000)
 """Messages that no handler could process; an operator has to look at them."""

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 import trio
 
+from atoll.agent.contact import Contact
 from atoll.audit import Audit
 from atoll.bus import Bus, BusSettings, open_bus
 from atoll.catalog import CatalogEntry
@@ -43,6 +44,7 @@ class Chassis:
         store_public_url: the store's URL for clients outside the cloud; empty if not configured.
         holder: this process's name in leases.
         locks: exclude the other control processes.
+        contact: notices outages of an external broker or database.
     """
 
     epoch: int
@@ -56,6 +58,7 @@ class Chassis:
     store_public_url: str
     holder: str
     locks: SharedLocks
+    contact: Contact
 
 
 @asynccontextmanager
@@ -85,6 +88,9 @@ async def open_chassis(context: RoleContext) -> AsyncIterator[Chassis]:
         nursery.start_soon(audit.run)
         if database.is_shared:
             nursery.start_soon(locks.run)
+        contact = Contact(world.clock.monotonic_s)
+        if database.is_shared or config[BusSettings].url:
+            nursery.start_soon(contact.run, bus, database, holder)
         yield Chassis(
             epoch,
             await database.read(is_first),
@@ -97,5 +103,6 @@ async def open_chassis(context: RoleContext) -> AsyncIterator[Chassis]:
             declared.public_url(config),
             holder,
             locks,
+            contact,
         )
         nursery.cancel_scope.cancel()

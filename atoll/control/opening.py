@@ -88,6 +88,7 @@ async def open_services(
                 count_resources=partial(_count_resources, counted),
                 holder=chassis.holder,
                 locks=chassis.locks.family,
+                excused_ms=chassis.contact.excused_ms,
             )
             if tables is not None:
                 counted.append((tables, service.counts))

@@ -59,6 +59,7 @@ class ServiceContext:
         tables: this service's database, if it declares a schema.
         holder: this process's name in leases, which stays the same after a restart.
         locks: returns a family of locks that exclude all control processes, given its name.
+        excused_ms: returns how much of an agent's silence is due to the broker or the database.
     """
 
     config: Config
@@ -80,6 +81,7 @@ class ServiceContext:
     count_resources: Callable[[], Awaitable[Mapping[str, Mapping[str, int]]]] = _count_nothing
     holder: str = ""
     locks: Callable[[str], NamedLocks] = _local_locks
+    excused_ms: Callable[[], int] = int
 
     @property
     def database(self) -> Database:

@@ -21,10 +21,12 @@ class Transaction(transaction.Transaction):
     Attributes:
         hosts: names of the hosts whose desired state changed.
         started_sagas: ids of the servers for which a saga was started.
+        excused_ms: how much of a host's silence does not count; see `atoll.agent.contact`.
     """
 
     hosts: set[str] = field(default_factory=set)
     started_sagas: set[str] = field(default_factory=set)
+    excused_ms: int = 0
 
     def next_revision(self) -> int:
         """Increment the revision of the hosts' desired state, and return it."""

@@ -19,7 +19,6 @@ import trio
 from atoll.agent import liveness
 from atoll.failures import Failure, UnavailableError
 from atoll.reconciler import Report as DutyReport
-from atoll.sql import DatabaseError
 from atoll.sql.transaction import SYSTEM, Caller
 from atoll.usage import Usage
 from atoll.web import ServiceContext
@@ -131,7 +130,8 @@ class Volumes(VolumeRunner):
 
     def __init__(self, cloud: str, context: ServiceContext, nursery: trio.Nursery) -> None:
         """`cloud` is the cloud's id. Uploads of volumes to images run in `nursery`."""
-        super().__init__(context.database, context.world, context.config[VolumeSettings])
+        settings = context.config[VolumeSettings]
+        super().__init__(context.database, context.world, settings, context.excused_ms)
         self.identity = context.service(Identity)
         self.images = Images(context)
         self.bus = context.bus
@@ -158,12 +158,8 @@ class Volumes(VolumeRunner):
 
     async def end_states(self) -> DutyReport:
         """Expire the tasks, attachments, statuses and uploads that are past their deadline."""
-        try:
-            connected = await self._connected()
-        except DatabaseError:  # no report can be stored, so all back ends will seem to be down
-            self._opened_ms = wall_ms(self._world.clock)
-            raise
         has_reports = wall_ms(self._world.clock) - self._opened_ms > liveness.VOLUME.down_ms
+        connected = await self._connected()
 
         def run(tx: Transaction) -> DutyReport:
             counted = reconcile.expire_tasks(tx) if has_reports else {}

@@ -47,7 +47,7 @@ def by_name(tx: Transaction) -> dict[str, Backend]:
     backends = {}
     for row in tx.rows(_ALL):
         del row["number"]
-        is_up = tx.now_ms - row["heard_ms"] <= liveness.VOLUME.down_ms
+        is_up = tx.now_ms - tx.excused_ms - row["heard_ms"] <= liveness.VOLUME.down_ms
         backends[row["name"]] = Backend(
             **row, is_up=is_up, over_subscription_ratio=tx.over_subscription_ratio
         )

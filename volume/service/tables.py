@@ -28,10 +28,17 @@ T = TypeVar("T")
 class VolumeRunner(TransactionRunner[Transaction]):
     """Runs the functions of `volume.service`, each in a transaction."""
 
-    def __init__(self, database: Database, world: World, settings: VolumeSettings) -> None:
+    def __init__(
+        self,
+        database: Database,
+        world: World,
+        settings: VolumeSettings,
+        excused_ms: Callable[[], int] = int,
+    ) -> None:
         super().__init__(database)
         self._settings = settings
         self._world = world
+        self._excused_ms = excused_ms
         self._starting_until_s = trio.current_time() + START_S
 
     async def write(
@@ -65,6 +72,7 @@ class VolumeRunner(TransactionRunner[Transaction]):
             client_deadline_ms=now_ms + self._settings.client_deadline_s * 1000,
             over_subscription_ratio=self._settings.over_subscription_ratio,
             caller=caller,
+            excused_ms=self._excused_ms(),
         )
 
 

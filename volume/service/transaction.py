@@ -24,6 +24,7 @@ class Transaction(transaction.Transaction):
     Attributes:
         client_deadline_ms: the deadline, since 1970, of a state that starts to wait for a client.
         woken: names of the back ends whose tasks changed.
+        excused_ms: how much of a back end's silence does not count; see `atoll.agent.contact`.
     """
 
     TIME_FORMAT = TimeFormat.MICROSECONDS_NO_ZONE
@@ -31,6 +32,7 @@ class Transaction(transaction.Transaction):
     client_deadline_ms: int
     over_subscription_ratio: float = OVER_SUBSCRIPTION_RATIO
     woken: set[str] = field(default_factory=set)
+    excused_ms: int = 0
 
     def not_found(self, kind: str, id_: str) -> NotFoundError:
         """Return the error in Cinder's wording."""

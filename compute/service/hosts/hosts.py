@@ -46,7 +46,8 @@ class ReportMonitor:
 
 def is_up(tx: Transaction) -> ColumnElement[bool]:
     """Return the SQL condition for hosts that reported recently and are not forced down."""
-    return (HOSTS.c.heard_ms >= tx.now_ms - liveness.COMPUTE.down_ms) & ~HOSTS.c.is_forced_down
+    since_ms = tx.now_ms - tx.excused_ms - liveness.COMPUTE.down_ms
+    return (HOSTS.c.heard_ms >= since_ms) & ~HOSTS.c.is_forced_down
 
 
 def last_report_ms(tx: Transaction) -> int:
