@@ -260,6 +260,9 @@ class ObjectStore(Protocol):
         except to owners of the account, who could change the policy anyway.
         """
 
+    async def has_several_nodes(self) -> bool:
+        """Return whether the cluster has more than one node. This does not open the store."""
+
     async def workers(self) -> Path | None:
         """Return the folder of the sockets at which this machine's workers take `atoll.jobs`.
 

@@ -13,6 +13,7 @@ from atoll.audit import Audit
 from atoll.bus import Bus, BusSettings, open_bus
 from atoll.catalog import CatalogEntry
 from atoll.control.agents import host_name
+from atoll.control.commit_log import ActiveLog, CommitLog
 from atoll.control.epoch import is_first, read_epoch
 from atoll.object_store import ObjectStore, StoreDeclaration
 from atoll.outbox import deliver_outbox
@@ -26,6 +27,7 @@ from atoll.sql import DatabaseSettings, open_database
 from atoll.world import wall_s
 
 SAGA_INTERVAL_S = 30.0
+COMMIT_LOG_INTERVAL_S = 1.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +47,7 @@ class Chassis:
         holder: this process's name in leases.
         locks: exclude the other control processes.
         contact: notices outages of an external broker or database.
+        commit_log: makes commits durable in the store, in a cluster of several nodes.
     """
 
     epoch: int
@@ -59,6 +62,7 @@ class Chassis:
     holder: str
     locks: SharedLocks
     contact: Contact
+    commit_log: ActiveLog
 
 
 @asynccontextmanager
@@ -76,7 +80,8 @@ async def open_chassis(context: RoleContext) -> AsyncIterator[Chassis]:
     async with (
         open_bus(config[BusSettings], world) as bus,
         declared.open(world, data, config) as store,
-        open_database(SCHEMA, config[DatabaseSettings], data, world) as database,
+        CommitLog(store, config, data, world).activate() as commit_log,
+        open_database(SCHEMA, config[DatabaseSettings], data, world, commit_log) as database,
         trio.open_nursery() as nursery,
     ):
         epoch = await database.write(read_epoch, int(wall_s(world.clock)))
@@ -84,6 +89,7 @@ async def open_chassis(context: RoleContext) -> AsyncIterator[Chassis]:
         audit, duties = Audit(bus, database, world.clock), Duties(world, locks.is_leader)
         sagas = Sagas(database, world, holder)
         duties.add("sagas", sagas.run_once, interval_s=SAGA_INTERVAL_S)
+        duties.add("commit_log", commit_log.run_once, interval_s=COMMIT_LOG_INTERVAL_S)
         deliver_outbox(duties, "audit", database, bus)
         nursery.start_soon(audit.run)
         if database.is_shared:
@@ -104,5 +110,6 @@ async def open_chassis(context: RoleContext) -> AsyncIterator[Chassis]:
             holder,
             locks,
             contact,
+            commit_log,
         )
         nursery.cancel_scope.cancel()

@@ -15,6 +15,8 @@ from sqlalchemy import Connection, func, insert, select
 from atoll.registry import SERVICES, load
 from atoll.saga.model import SCHEMA, epochs
 from atoll.sql import DatabaseSettings, Schema, open_database
+from atoll.sql.journal import remove_mark
+from atoll.sql.opening import FOLDER
 from atoll.world import World, wall_s
 
 
@@ -49,6 +51,7 @@ async def renew(
         reason: stored with the epoch, as information for operators.
         above: a past epoch; the new one is higher.
     """
+    remove_mark(world.disk, data / FOLDER)  # they no longer follow the commit log
     schemas: list[Schema | None] = [load(path).schema for _, path in SERVICES.values()]
     for schema in schemas:
         if schema is not None and schema.restored:

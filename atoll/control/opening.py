@@ -66,7 +66,13 @@ async def open_services(
             tables = None
             if service.schema is not None:
                 tables = await stack.enter_async_context(
-                    open_database(service.schema, config[DatabaseSettings], context.data, world)
+                    open_database(
+                        service.schema,
+                        config[DatabaseSettings],
+                        context.data,
+                        world,
+                        chassis.commit_log,
+                    )
                 )
             handed = ServiceContext(
                 config=config,
@@ -158,6 +164,7 @@ async def _background(
             for address, answer in service.agents.items():
                 await nursery.start(chassis.bus.serve, address, partial(answer, opened[name]))
         nursery.start_soon(chassis.duties.run)
+        await chassis.commit_log.wait_for_start()
         yield
         nursery.cancel_scope.cancel()
 

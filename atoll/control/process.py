@@ -74,7 +74,11 @@ async def main(context: RoleContext) -> None:
         def status() -> Mapping[str, object]:
             duties = chassis.duties.status()
             report_duties(context.metrics, duties)
-            return {**observer.status(), "duties": duties}
+            return {
+                **observer.status(),
+                "duties": duties,
+                "commit_log": chassis.commit_log.status(),
+            }
 
         context.status = status
         copy_tables(context, chassis, url_of_services(context.config, ports[0]))

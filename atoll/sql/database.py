@@ -3,42 +3,27 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from functools import partial
 from typing import TypeVar, TypeVarTuple, cast
 
 import trio
 from sqlalchemy import Connection, Engine
-from sqlalchemy.exc import DataError, DBAPIError, OperationalError
-from sqlalchemy.exc import TimeoutError as PoolTimeoutError
 
-from atoll.failures import InvalidError
-from atoll.sql.codes import code_of
 from atoll.sql.engines import Engines
+from atoll.sql.errors import BusyError, ClosedError, DatabaseError, RepeatError, translated_errors
+from atoll.sql.journal import Committer
 from atoll.sql.outbox import companion, work_and_notify
 from atoll.sql.rehearsal import is_rehearsing, rehearse
 from atoll.world import World
 
 TRIES_MAX = 20
 _RETRY_DELAY_S_MAX = 0.02
-# PostgreSQL's serialization_failure and deadlock_detected, and MariaDB's deadlock. The transaction
-# that lost may be repeated.
-_LOST_RACES = frozenset(("40001", "40P01", "1213"))
+
+__all__ = ["BusyError", "ClosedError", "Database", "DatabaseError"]
 
 T = TypeVar("T")
 Arguments = TypeVarTuple("Arguments")
-
-
-class DatabaseError(Exception):
-    """The database is at fault: it is unreachable, full or broken. A write may have happened."""
-
-
-class BusyError(DatabaseError):
-    """The transaction could not begin within the deadline. Nothing has changed."""
-
-
-class ClosedError(DatabaseError):
-    """The database was closed before the transaction began. Nothing has changed."""
 
 
 class Database:
@@ -49,13 +34,22 @@ class Database:
         on_notify: called whenever the outbox has new notifications.
     """
 
-    def __init__(self, engines: Engines, world: World, *, connections: int, deadline_s: float):
+    def __init__(
+        self,
+        engines: Engines,
+        world: World,
+        *,
+        connections: int,
+        deadline_s: float,
+        committer: Committer | None = None,
+    ):
         """Take ownership of engines; see `atoll.sql.open_database`."""
         self.is_shared = engines.is_shared
         self.on_notify: Callable[[], None] = lambda: None
         self.clock = world.clock
         self._engines = engines
         self._world = world
+        self._committer = committer
         self._deadline_s = deadline_s
         self._connections = connections
         self._is_closed = False
@@ -70,7 +64,8 @@ class Database:
         Raises:
             DatabaseError: the database cannot answer.
         """
-        return await self._run(self._engines.reader, self._readers, "", work, arguments)
+        engine = self._engines.reader
+        return await self._run(self._readers, partial(_transact, engine, "", work, arguments))
 
     async def write(self, work: Callable[[Connection, *Arguments], T], *arguments: *Arguments) -> T:
         """Commit the changes that `work` makes and return its result; an exception rolls them back.
@@ -93,10 +88,9 @@ class Database:
         held = () if beside is None or beside.place or beside.is_over else (beside,)
         for one in held:
             one.place = self
-        engines, wrapped = self._engines, (self._world, held, work, arguments)
         try:
-            result, has_notified = await self._run(
-                engines.writer, self._writers, engines.wait_for_writers, work_and_notify, wrapped
+            result, has_notified = await self._commit(
+                lambda connection: work_and_notify(connection, self._world, held, work, arguments)
             )
         except BaseException:
             for one in held:
@@ -117,14 +111,29 @@ class Database:
                     held.callback(turn.release)
             await self._world.threads.run(self._engines.dispose)
 
-    async def _run(
-        self,
-        engine: Engine,
-        turns: Iterable[trio.Semaphore],
-        first: str,
-        work: Callable[[Connection, *Arguments], T],
-        arguments: tuple[*Arguments],
-    ) -> T:
+    async def _commit(self, function: Callable[[Connection], T]) -> T:
+        engines, committer = self._engines, self._committer
+
+        def check_log_is_off() -> None:
+            if committer is not None and committer.is_on:
+                raise _LogStartedError
+
+        def unlogged(connection: Connection) -> T:
+            check_log_is_off()  # the check that counts, because the file is locked now
+            return function(connection)
+
+        def transact() -> T:
+            check_log_is_off()  # or it would wait for the connection of a group
+            return _transact(engines.writer, engines.wait_for_writers, unlogged, ())
+
+        with suppress(_LogStartedError):
+            check_log_is_off()
+            return await self._run(self._writers, transact)
+        if self._is_closed:
+            raise ClosedError("the database is closed")
+        return await cast(Committer, committer).write(function)
+
+    async def _run(self, turns: Iterable[trio.Semaphore], transact: Callable[[], T]) -> T:
         with ExitStack() as held:
             try:
                 with trio.fail_after(self._deadline_s):
@@ -137,14 +146,14 @@ class Database:
                 raise ClosedError("the database is closed")
             for _ in range(TRIES_MAX):
                 try:
-                    return await self._world.threads.run(_transact, engine, first, work, arguments)
-                except _LostRaceError:
+                    return await self._world.threads.run(transact)
+                except RepeatError:
                     await trio.sleep(self._world.random.random() * _RETRY_DELAY_S_MAX)
         raise BusyError(f"lost {TRIES_MAX} races against other transactions")
 
 
-class _LostRaceError(Exception):
-    """Another transaction won a conflict. This one was rolled back."""
+class _LogStartedError(Exception):
+    """The commit log started while a transaction waited for its turn."""
 
 
 def _transact(
@@ -153,18 +162,7 @@ def _transact(
     work: Callable[[Connection, *Arguments], T],
     arguments: tuple[*Arguments],
 ) -> T:
-    try:
-        with engine.begin() as connection:
-            if first:
-                connection.exec_driver_sql(first)
-            return work(connection, *arguments)
-    except PoolTimeoutError as error:
-        raise BusyError(str(error)) from error
-    except (DataError, OverflowError) as error:  # a zero byte, or a number over 64 bits
-        raise InvalidError("A value cannot be stored: it has the wrong length or form.") from error
-    except DBAPIError as error:
-        if code_of(error) in _LOST_RACES:
-            raise _LostRaceError from error
-        if error.connection_invalidated or isinstance(error, OperationalError):
-            raise DatabaseError(str(error.orig)) from error
-        raise
+    with translated_errors(), engine.begin() as connection:
+        if first:
+            connection.exec_driver_sql(first)
+        return work(connection, *arguments)

@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from typing import Any
 
-from sqlalchemy import Connection, inspect, text
+from sqlalchemy import Connection, event, inspect, text
 from sqlalchemy.exc import OperationalError
 
 from atoll.errors import RefusedError
 from atoll.invariant import invariant
-from atoll.sql.database import DatabaseError
+from atoll.sql.changes import SqlStatement
 from atoll.sql.engines import Engines
+from atoll.sql.errors import DatabaseError, translated_errors
 from atoll.sql.mariadb import drop_leftovers
 from atoll.sql.outbox import outbox
 from atoll.sql.schema import Schema
@@ -36,17 +37,38 @@ def upgrade(engines: Engines, schema: Schema, revision: str = "") -> None:
         RefusedError: they are newer than this program.
         DatabaseError: the database cannot be reached.
     """
-    newest = revision or schema.revisions[-1]
     with _only_one(engines, schema) as connection:
-        found = current_revision(connection)
-        if found not in (EMPTY, *schema.revisions):
-            raise RefusedError(
-                f"the tables of {schema.name} are of revision {found}, which this version of "
-                f"Atoll does not know; its newest is {newest}"
-            )
-        if found != newest:
-            _lead(connection, schema, newest, back=False)
-        outbox.create(connection, checkfirst=True)
+        _upgrade(connection, schema, revision or schema.revisions[-1])
+
+
+def record_upgrade(engines: Engines, schema: Schema) -> list[SqlStatement]:
+    """Return the statements of `upgrade` on SQLite, without committing them. Blocks."""
+    statements = []
+
+    def record(_connection: object, _cursor: object, sql: str, values: Any, *_: object) -> None:
+        if not sql.lstrip().upper().startswith(("SELECT", "PRAGMA")):
+            statements.append(SqlStatement(sql, values if isinstance(values, list) else [values]))
+
+    with (
+        translated_errors(),
+        engines.writer.connect() as connection,
+        _only_one_sqlite(connection, schema, is_rolled_back=True),
+    ):
+        event.listen(connection, "after_cursor_execute", record)
+        _upgrade(connection, schema, schema.revisions[-1])
+    return statements
+
+
+def _upgrade(connection: Connection, schema: Schema, newest: str) -> None:
+    current = current_revision(connection)
+    if current not in (EMPTY, *schema.revisions):
+        raise RefusedError(
+            f"the tables of {schema.name} are of revision {current}, which this version of "
+            f"Atoll does not know; its newest is {newest}"
+        )
+    if current != newest:
+        _lead(connection, schema, newest, back=False)
+    outbox.create(connection, checkfirst=True)
 
 
 def downgrade(engines: Engines, schema: Schema, revision: str) -> None:
@@ -94,7 +116,9 @@ def _only_one(engines: Engines, schema: Schema) -> Iterator[Connection]:
 
 
 @contextmanager
-def _only_one_sqlite(connection: Connection, _schema: Schema) -> Iterator[None]:
+def _only_one_sqlite(
+    connection: Connection, _schema: Schema, *, is_rolled_back: bool = False
+) -> Iterator[None]:
     """Begin a transaction without time limit and without enforced foreign keys.
 
     SQLite alters a table by creating another one and dropping the old one. That would also delete
@@ -103,11 +127,13 @@ def _only_one_sqlite(connection: Connection, _schema: Schema) -> Iterator[None]:
     driver: Any = connection.connection.driver_connection  # this has no effect within a transaction
     driver.execute("PRAGMA foreign_keys=OFF")
     try:
-        with connection.begin():
+        with connection.begin() as transaction:
             driver.set_progress_handler(None, 0)
             yield
             broken = connection.exec_driver_sql("PRAGMA foreign_key_check").first()
             invariant(broken is None, "a migration keeps references", broken=broken)
+            if is_rolled_back:
+                transaction.rollback()
     finally:
         driver.execute("PRAGMA foreign_keys=ON")
 
@@ -141,7 +167,7 @@ def _only_one_mariadb(connection: Connection, schema: Schema) -> Iterator[None]:
     connection.invalidate()  # drops its session settings
 
 
-_ONLY_ONE = {
+_ONLY_ONE: dict[str, Callable[[Connection, Schema], AbstractContextManager[None]]] = {
     "sqlite": _only_one_sqlite,
     "postgresql": _only_one_postgresql,
     "mariadb": _only_one_mariadb,

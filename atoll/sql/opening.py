@@ -7,10 +7,13 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 from atoll.config.database import MARIADB, DatabaseSettings
+from atoll.sql.commands import CommandCommitter
 from atoll.sql.database import Database
 from atoll.sql.engines import Engines, postgresql_engines, sqlite_engines
+from atoll.sql.group_commit import GroupCommitter
+from atoll.sql.journal import Committer, Journal
 from atoll.sql.mariadb import mariadb_engines
-from atoll.sql.migration import upgrade
+from atoll.sql.migration import record_upgrade, upgrade
 from atoll.sql.schema import Schema
 from atoll.world import World
 
@@ -32,7 +35,7 @@ def open_engines(schema: Schema, settings: DatabaseSettings, data: Path, world: 
         return make(settings.url, schema.name, connections=connections, deadline_s=deadline_s)
     world.disk.make_folder(data / FOLDER)
     return sqlite_engines(
-        data / FOLDER / f"{schema.name}.sqlite",
+        _file_of(schema, data),
         connections=connections,
         deadline_s=deadline_s,
         monotonic_s=world.clock.monotonic_s,
@@ -41,20 +44,40 @@ def open_engines(schema: Schema, settings: DatabaseSettings, data: Path, world: 
 
 @asynccontextmanager
 async def open_database(
-    schema: Schema, settings: DatabaseSettings, data: Path, world: World
+    schema: Schema,
+    settings: DatabaseSettings,
+    data: Path,
+    world: World,
+    journal: Journal | None = None,
 ) -> AsyncIterator[Database]:
     """Open a service's database, with its tables at the revision that the code expects.
+
+    Args:
+        journal: the commit log, in the process that writes it.
 
     Raises:
         RefusedError: the tables are newer than this program.
         DatabaseError: the database cannot be reached.
     """
     engines = await world.threads.run(open_engines, schema, settings, data, world)
+    file, deadline_s = _file_of(schema, data), settings.deadline_s
+    committer: Committer | None = None
+    if journal is not None and not settings.url:
+        committer = GroupCommitter(journal, engines.writer, file, world.threads, deadline_s)
+    elif not settings.url:
+        committer = CommandCommitter(engines.writer, file, world, deadline_s)
     database = Database(
-        engines, world, connections=settings.connections, deadline_s=settings.deadline_s
+        engines, world, connections=settings.connections, deadline_s=deadline_s, committer=committer
     )
     try:
-        await world.threads.run(upgrade, engines, schema)
+        if committer is None or not committer.is_on:
+            await world.threads.run(upgrade, engines, schema)
+        elif statements := await world.threads.run(record_upgrade, engines, schema):
+            await committer.migrate(statements)
         yield database
     finally:
         await database.aclose()
+
+
+def _file_of(schema: Schema, data: Path) -> Path:
+    return data / FOLDER / f"{schema.name}.sqlite"

@@ -21,6 +21,7 @@ from atoll.world import World
 from storage.auth.authenticator import ACCOUNT_PREFIX
 from storage.model.index import IndexFailedError
 from storage.model.path import RESERVED_PREFIX
+from storage.services.node_count import NodeCount
 
 if TYPE_CHECKING:
     from storage.node.running import Running
@@ -49,11 +50,13 @@ class Accounts:
         engine: Callable[[], Awaitable[Engine]],
         running: Callable[[], Awaitable[Running]] | None = None,
         epochs: Epochs | None = None,
+        nodes: NodeCount | None = None,
     ) -> None:
         """Take what returns the engine and its node, and where a worker counts its requests."""
         self._engine = engine
         self._running = running
         self._epochs = epochs
+        self._nodes = nodes
 
     async def engine(self) -> Engine:
         """Return the engine; raises UnavailableError if it cannot be opened."""
@@ -68,6 +71,11 @@ class Accounts:
         if self._running is None:
             raise UnavailableError("The store has no node here.")
         return await self._running()
+
+    async def has_several_nodes(self) -> bool:
+        """Return whether the cluster has more than one node."""
+        await trio.lowlevel.checkpoint()
+        return self._nodes is not None and await self._nodes.get() > 1
 
     async def workers(self) -> Path | None:
         """Return where this machine's workers take jobs."""
@@ -186,5 +194,5 @@ async def open_store(
     engine = SharedEngine(world, data, config, slot)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(engine.run)
-        yield Accounts(engine.get, engine.running)
+        yield Accounts(engine.get, engine.running, nodes=NodeCount(world, data))
         nursery.cancel_scope.cancel()

@@ -39,7 +39,7 @@ class MemoryAccount:
 
         yield OpenObject(self._about(name, data), chunks())
 
-    async def write(self, container: str, name: str, chunks: AsyncIterable[bytes]) -> None:
+    async def write(self, container: str, name: str, chunks: AsyncIterable[bytes], **_) -> None:
         self.objects[container, name] = b"".join([chunk async for chunk in chunks])
 
     async def list(
@@ -48,7 +48,7 @@ class MemoryAccount:
         names = sorted(name for where, name in self.objects if where == container and name > after)
         return [self._about(name, b"") for name in names[:limit]]
 
-    async def delete(self, container: str, name: str) -> None:
+    async def delete(self, container: str, name: str, **_) -> None:
         self.objects.pop((container, name), None)
 
     def count(self, container: str) -> int:

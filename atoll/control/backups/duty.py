@@ -11,8 +11,9 @@ import trio
 from atoll.bus import BusSettings
 from atoll.cluster import secret_of
 from atoll.control.backups.repository import Repository
-from atoll.control.backups.snapshot import fingerprint, take_snapshot
+from atoll.control.backups.snapshot import fingerprint, staging, take_snapshot
 from atoll.control.chassis import Chassis
+from atoll.control.commit_log import ActiveLog
 from atoll.control.location import SERVICE, Home, LocationRecords, write_home
 from atoll.data_folder import DataFolder
 from atoll.log import get_logger
@@ -41,6 +42,7 @@ class BackupDuty:
         is_first: whether the tables were never restored from a copy.
         days: how long copies are kept.
         leave: called with the new home when another node has taken over the services.
+        commit_log: while it is on, the copies are its checkpoints.
     """
 
     def __init__(
@@ -53,6 +55,7 @@ class BackupDuty:
         is_first: bool,
         days: int,
         leave: Callable[[Home], Awaitable[None]],
+        commit_log: ActiveLog | None = None,
     ) -> None:
         self._world = world
         self._data = data
@@ -62,6 +65,7 @@ class BackupDuty:
         self._is_first = is_first
         self._days = days
         self._leave = leave
+        self._commit_log = commit_log
         self._copied: tuple[tuple[int, int], ...] = ()
         self._begins_at = trio.current_time() + START_DELAY_S
 
@@ -73,7 +77,8 @@ class BackupDuty:
             log.warning("the services run elsewhere since a restore", url=newest.url)
             await self._leave(newest)
             return {"is_superseded": True}
-        if self._is_first and await self._is_stray():
+        is_logged = self._commit_log is not None and self._commit_log.is_on
+        if self._is_first and not is_logged and await self._is_stray():
             log.warning(
                 "the store has copies of other tables, so those here are not copied; start this "
                 "node with --services storage, or make these the cluster's: atoll control renew"
@@ -81,18 +86,19 @@ class BackupDuty:
             return {"is_stray": True}
         if not self._is_first and newest != self._here:
             await self._homes.announce(self._here)
+        if self._commit_log is None:
+            return await self._copy()
+        async with self._commit_log.copying:
+            return await (self._commit_log.checkpoint() if self._commit_log.is_on else self._copy())
+
+    async def _copy(self) -> Report:
         files = sorted((self._data / FOLDER).glob("*.sqlite"))
         state = await self._world.threads.run(fingerprint, files)
         if state == self._copied:
             return {"is_unchanged": True}
-        folder = DataFolder(self._data).run / "copy"
-        self._world.disk.make_folder(folder)
-        self._clear(folder)
-        try:
+        with staging(self._world.disk, self._data / FOLDER) as folder:
             await self._world.threads.run(take_snapshot, files, folder)
             copy = await self._repository.put(folder, self._here.epoch, self._days)
-        finally:
-            self._clear(folder)
         self._copied = state
         return {"files": len(copy.files), "pieces": len(copy.pieces)}
 
@@ -100,10 +106,6 @@ class BackupDuty:
         """Return whether the store has copies of other tables than these."""
         own = f"{self._here.epoch:012}-"
         return any(not name.startswith(own) for name in await self._repository.names())
-
-    def _clear(self, folder: Path) -> None:
-        for name in self._world.disk.entries(folder):
-            self._world.disk.unlink(folder / name)
 
 
 def copy_tables(context: RoleContext, chassis: Chassis, url: str) -> None:
@@ -127,6 +129,7 @@ def copy_tables(context: RoleContext, chassis: Chassis, url: str) -> None:
         chassis.is_first_epoch,
         settings.copy_days,
         partial(_leave, world, data),
+        chassis.commit_log,
     )
     chassis.duties.add("copies", duty.run_once, interval_s=settings.copy_interval_s)
 

@@ -11,15 +11,18 @@ from __future__ import annotations
 
 import json
 import zlib
-from collections.abc import AsyncIterator, Mapping, Sequence
-from dataclasses import asdict, dataclass
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import asdict, dataclass, replace
+from functools import partial
 from itertools import chain
 from pathlib import Path
 
+import trio
 from blake3 import blake3
 
 from atoll.control.backups.retention import superfluous
-from atoll.object_store import Account
+from atoll.object_store import Account, ConditionError, StoredObject, once, read_whole
 from atoll.sealer import Sealer
 from atoll.world import File, World, wall_ms
 
@@ -74,11 +77,11 @@ class Repository:
         self._world = world
         self._sealer = Sealer(secret, _CONTEXT, world.random)
         self._digest_key = blake3(secret, derive_key_context=f"{_CONTEXT}, names").digest()
-        self._copies: dict[str, Copy] | None = None
+        self._copies: dict[str, Copy] = {}
 
     async def names(self) -> list[str]:
         """Return the names of all copies, oldest first."""
-        return [name async for name in self._names(COPIES)]
+        return [stored.name async for stored in self._list(COPIES)]
 
     async def read(self, name: str) -> Copy:
         """Return a copy.
@@ -100,20 +103,56 @@ class Repository:
             epoch: the epoch of the services.
             days: how long copies are kept.
         """
-        if self._copies is None:
-            self._copies = {name: await self.read(name) for name in await self.names()}
-        there = {
-            piece for copy in self._copies.values() for one in copy.files.values() for piece in one
-        }
+        names = await self.names()
+        copy = await self.add(folder, epoch, names[-1] if names else None)
+        await self.thin(copy, days, trio.lowlevel.checkpoint)
+        return copy
+
+    async def add(self, folder: Path, epoch: int, base: str | None) -> Copy:
+        """Store a copy of the files in a folder.
+
+        Args:
+            base: an earlier copy, whose pieces are not stored again. Nobody may be deleting it.
+        """
+        stored = set((await self._read_once(base)).pieces if base else ())
         files = {}
         for name in self._world.disk.entries(folder):
-            files[name] = await self._put_file(folder / name, there)
+            files[name] = await self._put_file(folder / name, stored)
         copy = Copy(epoch, wall_ms(self._world.clock), files)
-        text = json.dumps({"format_version": FORMAT_VERSION, **asdict(copy)})
-        await self._account.write(COPIES, copy.name, _once(text.encode()))
+        while True:
+            text = json.dumps({"format_version": FORMAT_VERSION, **asdict(copy)}).encode()
+            with suppress(ConditionError):
+                await self._account.write(COPIES, copy.name, once(text), condition=_is_absent)
+                break
+            copy = replace(copy, time_ms=copy.time_ms + 1)  # the name may be a checkpoint's
         self._copies[copy.name] = copy
-        await self._thin(self._copies, copy.time_ms // 1000, days)
         return copy
+
+    async def thin(self, newest: Copy, days: int, confirm: Callable[[], Awaitable[None]]) -> None:
+        """Delete copies that need not be kept, then pieces that no copy uses any more.
+
+        This process may freeze and resume after another one has taken over. So it deletes only
+        what it listed before `confirm`, and no piece that was stored again since.
+
+        Args:
+            newest: is kept in any case.
+            days: how long copies are kept.
+            confirm: returns only if no other process has started to store copies.
+        """
+        names = await self.names()
+        old = superfluous((time_of(name) // 1000 for name in names), newest.time_ms // 1000, days)
+        kept = {name for name in names if time_of(name) // 1000 not in old} | {newest.name}
+        if kept.issuperset(names):
+            return
+        self._copies = {name: await self._read_once(name) for name in kept}
+        needed = {piece for copy in self._copies.values() for piece in copy.pieces}
+        unused = [piece async for piece in self._list(PIECES) if piece.name not in needed]
+        await confirm()
+        for name in sorted(set(names) - kept):
+            await self._account.delete(COPIES, name)
+        for piece in unused:
+            with suppress(ConditionError):
+                await self._account.delete(PIECES, piece.name, condition=partial(_is_same, piece))
 
     async def bring(self, copy: Copy, folder: Path) -> None:
         """Write the files of a copy into a folder.
@@ -142,7 +181,7 @@ class Repository:
             for start in range(0, file.size(), PIECE_SIZE_BYTES):
                 piece, sealed = await self._world.threads.run(self._pack, file, start, there)
                 if sealed:
-                    await self._account.write(PIECES, piece, _once(sealed))
+                    await self._account.write(PIECES, piece, once(sealed))
                     there.add(piece)
                 pieces.append(piece)
         finally:
@@ -158,35 +197,24 @@ class Repository:
             zlib.compress(data, 1), piece.encode()
         )
 
-    async def _thin(self, copies: dict[str, Copy], now_s: int, days: int) -> None:
-        """Delete copies that need not be kept, then pieces that no copy uses any more."""
-        old = superfluous((time_of(name) // 1000 for name in copies), now_s, days)
-        for name in [name for name in copies if time_of(name) // 1000 in old]:
-            await self._account.delete(COPIES, name)
-            del copies[name]
-        if old:
-            needed = {
-                piece for copy in copies.values() for one in copy.files.values() for piece in one
-            }
-            async for piece in self._names(PIECES):
-                if piece not in needed:
-                    await self._account.delete(PIECES, piece)
+    async def _read_once(self, name: str) -> Copy:
+        return self._copies.get(name) or await self.read(name)
 
-    async def _names(self, container: str) -> AsyncIterator[str]:
+    async def _list(self, container: str) -> AsyncIterator[StoredObject]:
         after = ""
         while page := await self._account.list(container, after=after, limit=_PAGE):
-            for one in page:
-                yield one.name
+            for stored in page:
+                yield stored
             after = page[-1].name
 
     async def _read(self, container: str, name: str) -> bytes:
-        async with self._account.read(container, name) as found:
-            return b"".join([bytes(chunk) async for chunk in found.chunks])
+        return (await read_whole(self._account, container, name))[1]
 
 
-def _pieces(copies: Mapping[str, Copy]) -> set[str]:
-    return {piece for copy in copies.values() for piece in copy.pieces}
+def _is_absent(current: StoredObject | None) -> bool:
+    return current is None
 
 
-async def _once(data: bytes) -> AsyncIterator[bytes]:
-    yield data
+def _is_same(listed: StoredObject, current: StoredObject | None) -> bool:
+    """Return whether a piece was not stored again; that would have given it another nonce."""
+    return current is not None and current.etag == listed.etag

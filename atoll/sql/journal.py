@@ -1,0 +1,106 @@
+"""The databases' side of the commit log (`atoll.control.commit_log`; docs/design/failover.md).
+
+A folder of SQLite files that follows the log has a *mark*. Nothing may change such files except
+through the log.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import AbstractAsyncContextManager
+from pathlib import Path
+from typing import Protocol, TypeVar
+
+import trio
+from sqlalchemy import Connection
+
+from atoll.errors import RefusedError
+from atoll.sql.changes import LogPosition, SqlStatement, apply_changes
+from atoll.world import Disk, FileTooLargeError, Threads, read_file
+
+MARK_NAME = "commit-log.json"
+MARK_VERSION = 1
+MARK_SIZE_BYTES_MAX = 4096
+
+T = TypeVar("T")
+
+
+class Journal(Protocol):
+    """Makes changes durable on other machines before they are committed on this one."""
+
+    @property
+    def is_on(self) -> bool:
+        """Whether changes must be appended. It may become true at any time, and stays so."""
+
+    def turn(self, file: Path) -> trio.Lock:
+        """Return the lock to hold from the start of a transaction until its commit."""
+
+    def start_soon(self, task: Callable[[], Awaitable[None]]) -> None:
+        """Run a task for as long as the journal is open; raises ClosedError after that."""
+
+    def append(
+        self, file: Path, statements: Sequence[SqlStatement]
+    ) -> AbstractAsyncContextManager[LogPosition]:
+        """Enter once the changes are durable, however long that takes. The block must commit them.
+
+        If it does not, or on cancel, the journal fails, because the file may now be behind it.
+
+        Raises:
+            DatabaseError: the changes are too large, or the journal has ended.
+        """
+
+
+class Committer(Protocol):
+    """Commits one database's transactions while its folder follows the log."""
+
+    @property
+    def is_on(self) -> bool:
+        """Whether the folder follows the log. Any thread may read this."""
+
+    async def write(self, function: Callable[[Connection], T]) -> T:
+        """Do what `atoll.sql.Database.write` does."""
+
+    async def migrate(self, statements: Sequence[SqlStatement]) -> None:
+        """Commit the statements of a migration."""
+
+
+async def commit_statements(
+    journal: Journal, threads: Threads, file: Path, statements: Sequence[SqlStatement]
+) -> None:
+    """Append changes that were recorded and rolled back, and apply them. The turn must be taken."""
+    async with journal.append(file, statements) as position:
+        await threads.run(apply_changes, file, [(position, statements)])
+
+
+def read_mark(disk: Disk, folder: Path) -> LogPosition | None:
+    """Return the entry up to which all files of a folder are complete; None if it has no mark.
+
+    Raises:
+        RefusedError: the mark is damaged, or a newer version wrote it.
+    """
+    path = folder / MARK_NAME
+    try:
+        match json.loads(read_file(disk, path, MARK_SIZE_BYTES_MAX)):
+            case {"version": 1, "history": str(history), "sequence": int(sequence)} if sequence > 0:
+                return LogPosition(history, sequence)
+        raise ValueError(f"it is not a mark of version {MARK_VERSION}")
+    except FileNotFoundError:
+        return None
+    except (ValueError, RecursionError, FileTooLargeError) as error:
+        raise RefusedError(
+            f"{path}: damaged: {error}; move {folder} away, and the node rebuilds it from the store"
+        ) from error
+
+
+def write_mark(disk: Disk, folder: Path, position: LogPosition) -> None:
+    """Record that all files of a folder are complete up to an entry. Blocks."""
+    text = json.dumps({"version": MARK_VERSION, **position._asdict()})
+    disk.replace(folder / MARK_NAME, text.encode() + b"\n")
+
+
+def remove_mark(disk: Disk, folder: Path) -> None:
+    """Detach a folder from the log. Blocks."""
+    if MARK_NAME in disk.entries(folder):
+        disk.unlink(folder / MARK_NAME)
+        disk.sync_folder(folder)
