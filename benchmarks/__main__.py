@@ -30,6 +30,7 @@ SUITES = (
     "swift",
     "imports",
     "cluster",
+    "commit_log",
     "overload",
     "repair",
     "guests",
