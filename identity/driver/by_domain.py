@@ -30,7 +30,7 @@ class DirectoriesByDomain:
         known: maps ids to users and groups that other servers keep.
         of_domain: returns a domain's own directory, or None.
         limit_of: returns how many users or groups of a domain a listing may contain, or None.
-        kvs: the LMDB directory shared by the domains that use it, if there is one.
+        kvs: the key-value directory shared by the domains that use it, if there is one.
     """
 
     def __init__(

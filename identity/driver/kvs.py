@@ -1,14 +1,12 @@
-"""Users and groups in LMDB, for domains with many users that change rarely.
-
-Every method is a separate transaction. So a change persists even if the caller's transaction is
-rolled back later. The service therefore changes users and groups last.
-"""
+"""Users and groups as keys and values; `identity.driver.kvs_table` stores them."""
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
-from typing import TypeVar
+from typing import Protocol, TypeVar
 
 import lmdb
 import msgpack
@@ -34,19 +32,28 @@ _GAP = b"\x00"
 T = TypeVar("T", User, Group)
 
 
-class KvsDirectory:
-    """A directory in an LMDB environment, whose folder is created if it is missing.
+class KeyValues(Protocol):
+    """A transaction on keys and values."""
 
-    A process must open it only once.
-    """
+    def get(self, key: bytes) -> bytes | None:
+        """Return a value."""
 
-    def __init__(self, folder: Path) -> None:
-        folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        self._environment = lmdb.open(str(folder), map_size=MAP_SIZE_BYTES, mode=0o600)
+    def put(self, key: bytes, value: bytes) -> None:
+        """Store a value."""
 
-    def close(self) -> None:
-        """Close the environment."""
-        self._environment.close()
+    def delete(self, key: bytes) -> bool:
+        """Delete a key; return whether it existed."""
+
+    def below(self, prefix: bytes) -> Iterator[tuple[bytes, bytes]]:
+        """Yield the keys with a prefix, and their values."""
+
+
+class KeyValueDirectory(ABC):
+    """A directory in any store of keys and values."""
+
+    @abstractmethod
+    def transaction(self, *, write: bool = False) -> AbstractContextManager[KeyValues]:
+        """Start a transaction."""
 
     def user(self, user_id: str) -> User | None:
         """Return a user."""
@@ -54,7 +61,7 @@ class KvsDirectory:
 
     def user_named(self, domain_id: str, name: str) -> User | None:
         """Return the user with this name in a domain."""
-        with self._environment.begin() as view:
+        with self.transaction() as view:
             user_id = view.get(_name_key(_USER_NAME, domain_id, name))
         return None if user_id is None else self.user(bytes(user_id).decode())
 
@@ -104,33 +111,33 @@ class KvsDirectory:
 
     def add_member(self, group_id: str, user_id: str) -> None:
         """Add a user to a group. The user may already be in it."""
-        with self._environment.begin(write=True) as transaction:
+        with self.transaction(write=True) as transaction:
             for key in _membership_keys(group_id, user_id):
                 transaction.put(key, b"")
 
     def remove_member(self, group_id: str, user_id: str) -> bool:
         """Remove a user from a group; return whether the user was in it."""
-        with self._environment.begin(write=True) as transaction:
+        with self.transaction(write=True) as transaction:
             deleted = [transaction.delete(key) for key in _membership_keys(group_id, user_id)]
         return all(deleted)
 
     def _find(self, key: bytes, read: Callable[[bytes], T]) -> T | None:
-        with self._environment.begin() as view:
+        with self.transaction() as view:
             data = view.get(key)
         return None if data is None else read(bytes(data))
 
     def _all(self, kind: bytes, read: Callable[[bytes], T]) -> list[T]:
-        with self._environment.begin() as view:
-            return [read(value) for _, value in _below(view, kind)]
+        with self.transaction() as view:
+            return [read(value) for _, value in view.below(kind)]
 
     def _related(self, kind: bytes, resource_id: str) -> list[str]:
         start = kind + resource_id.encode() + _GAP
-        with self._environment.begin() as view:
-            return [key[len(start) :].decode() for key, _ in _below(view, start)]
+        with self.transaction() as view:
+            return [key[len(start) :].decode() for key, _ in view.below(start)]
 
     def _put(self, kind: bytes, name_kind: bytes, new: T, old: T | None) -> None:
         name = _name_key(name_kind, new.domain_id, new.name)
-        with self._environment.begin(write=True) as transaction:
+        with self.transaction(write=True) as transaction:
             holder = transaction.get(name)
             if holder is not None and bytes(holder) != new.id.encode():
                 raise NameTakenError(new.name)
@@ -143,7 +150,7 @@ class KvsDirectory:
     def _delete(
         self, kind: bytes, name_kind: bytes, old: T, memberships: list[tuple[str, str]]
     ) -> None:
-        with self._environment.begin(write=True) as transaction:
+        with self.transaction(write=True) as transaction:
             transaction.delete(kind + old.id.encode())
             transaction.delete(_name_key(name_kind, old.domain_id, old.name))
             for pair in memberships:
@@ -151,15 +158,45 @@ class KvsDirectory:
                     transaction.delete(key)
 
 
-def _below(view: lmdb.Transaction, start: bytes) -> Iterator[tuple[bytes, bytes]]:
-    """Yield the keys with a prefix, and their values."""
-    cursor = view.cursor()
-    if cursor.set_range(start):
-        for found, value in cursor:
-            key = bytes(found)
-            if not key.startswith(start):
-                return
-            yield key, bytes(value)
+class KvsDirectory(KeyValueDirectory):
+    """A directory in LMDB, as earlier versions kept it. A process must open it only once."""
+
+    def __init__(self, folder: Path) -> None:
+        folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        self._environment = lmdb.open(str(folder), map_size=MAP_SIZE_BYTES, mode=0o600)
+
+    def close(self) -> None:
+        """Close the environment."""
+        self._environment.close()
+
+    @contextmanager
+    def transaction(self, *, write: bool = False) -> Iterator[KeyValues]:
+        """Start a transaction of LMDB."""
+        with self._environment.begin(write=write) as transaction:
+            yield _LmdbKeyValues(transaction)
+
+
+class _LmdbKeyValues:
+    def __init__(self, transaction: lmdb.Transaction) -> None:
+        self._transaction = transaction
+
+    def get(self, key: bytes) -> bytes | None:
+        value = self._transaction.get(key)
+        return None if value is None else bytes(value)
+
+    def put(self, key: bytes, value: bytes) -> None:
+        self._transaction.put(key, value)
+
+    def delete(self, key: bytes) -> bool:
+        return self._transaction.delete(key)
+
+    def below(self, prefix: bytes) -> Iterator[tuple[bytes, bytes]]:
+        cursor = self._transaction.cursor()
+        if cursor.set_range(prefix):
+            for key, value in cursor:
+                if not bytes(key).startswith(prefix):
+                    return
+                yield bytes(key), bytes(value)
 
 
 def _name_key(kind: bytes, domain_id: str, name: str) -> bytes:

@@ -13,9 +13,11 @@ from sqlalchemy import Connection, select
 from atoll.json_types import Json
 from atoll.log import get_logger
 from atoll.sealer import Sealer
-from atoll.world import Clock
+from atoll.sql import Database
+from atoll.world import Clock, Disk
 from identity.driver.by_domain import DirectoriesByDomain
 from identity.driver.interface import Directory, DirectoryError
+from identity.driver.kvs_table import KvsTableDirectory, import_lmdb
 from identity.driver.ldap.options import LdapOptions
 from identity.driver.options import KVS, LDAP, IdentityOptions
 from identity.driver.remote import DirectoryQuery, RemoteDirectory
@@ -65,7 +67,14 @@ class Directories:
         self._folder = IdentityFolder(data).users
         self._clock = clock
         self._servers: dict[str, tuple[Json, ThreadedDirectory]] = {}
-        self._kvs: Directory | None = None
+
+    async def import_old_directory(self, database: Database, disk: Disk) -> None:
+        """Move the LMDB directory of an earlier version into the database, if there is one."""
+        if disk.entries(self._folder):
+            await database.write(import_lmdb, self._folder)
+            aside = self._folder.with_name(f"{self._folder.name}.imported")
+            if not aside.exists():
+                disk.rename(self._folder, aside)
 
     def open(
         self, connection: Connection, sealer: Sealer, lookup: Callable[[DirectoryQuery], Any]
@@ -77,19 +86,20 @@ class Directories:
             lookup: returns another server's answer to a query, or raises `UnansweredError`.
         """
         known, options = ShadowActors(connection), cache(partial(options_of, connection, sealer))
+        kvs = KvsTableDirectory(connection)
 
         def of_domain(domain_id: str) -> Directory | None:
             driver = options(domain_id).driver
             if driver == LDAP:
                 return RemoteDirectory(domain_id, known, lookup)
-            return self._open_kvs() if driver == KVS else None
+            return kvs if driver == KVS else None
 
         return DirectoriesByDomain(
             SqlDirectory(connection),
             known,
             of_domain,
             lambda domain_id: options(domain_id).list_limit,
-            self._open_kvs() if self._folder.exists() else None,
+            kvs,
         )
 
     def close(self, but: Collection[str] = ()) -> None:
@@ -125,10 +135,3 @@ class Directories:
         server = ThreadedDirectory(domain_id, directory, options.pool_size)
         self._servers[domain_id] = (config, server)
         return server
-
-    def _open_kvs(self) -> Directory:
-        if self._kvs is None:
-            from identity.driver.kvs import KvsDirectory  # needed only where it is used
-
-            self._kvs = KvsDirectory(self._folder)
-        return self._kvs

@@ -285,6 +285,7 @@ async def open_identity(
     directories = Directories(data, world.clock)
     try:
         roster.free_readers()
+        await directories.import_old_directory(database, world.disk)
         users = FixedUsers(StorageFolder(data).users, world)
         identity = Identity(database, roster, secret, settings, world, directories, sagas, users)
         identity.sign_in_codes = SignInCodes(data, world)

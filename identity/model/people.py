@@ -185,3 +185,12 @@ grants = TypedTable[GrantRow](
 
 `identity.rbac.roles` explains targets.
 """
+
+
+directory_entries = Table(
+    "directory_entry",
+    METADATA,
+    Column("hex_key", String(300), primary_key=True),
+    Column("value", LargeBinary(2**24 - 1), nullable=False),
+)
+"""The users and groups of domains with the driver `kvs`; see `identity.driver.kvs_table`."""

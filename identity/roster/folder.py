@@ -31,7 +31,7 @@ class IdentityFolder:
 
     @property
     def users(self) -> Path:
-        """Users and groups of domains that store them in LMDB."""
+        """Where earlier versions kept the users and groups of the driver `kvs`."""
         return self.root / "identity" / "users"
 
     @property

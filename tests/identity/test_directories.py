@@ -1,6 +1,7 @@
 """One contract for all directories of users and groups: tables, LMDB, and a real LDAP server."""
 
 from collections.abc import Iterator
+from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -19,6 +20,7 @@ from identity.driver.interface import (
     User,
 )
 from identity.driver.kvs import KvsDirectory
+from identity.driver.kvs_table import KvsTableDirectory, import_lmdb
 from identity.driver.query import ALL, where
 from identity.driver.sql import SqlDirectory
 from tests.identity.remote_people import DOMAIN, new_tables, remote_people
@@ -71,10 +73,19 @@ def sql(tables: Connection) -> Directory:
 
 
 @pytest.fixture
-def kvs(tmp_path: Path) -> Iterator[Directory]:
-    directory = KvsDirectory(tmp_path / "kvs")
-    yield fill(directory)
-    directory.close()
+def kvs(tmp_path: Path, tables: Connection) -> Directory:
+    """The directory as an earlier version wrote it, after its import."""
+    with closing(KvsDirectory(tmp_path / "kvs")) as old:
+        fill(old)
+    import_lmdb(tables, tmp_path / "kvs")
+    return KvsTableDirectory(tables)
+
+
+def test_a_repeated_import_does_not_bring_users_back(kvs, tables, tmp_path) -> None:
+    user = kvs.users(ALL)[0]
+    kvs.delete_user(user.id)
+    import_lmdb(tables, tmp_path / "kvs")
+    assert kvs.user(user.id) is None
 
 
 @pytest.fixture(scope="module")
