@@ -58,7 +58,6 @@ class RowRecorder:
         self._first = [SqlStatement(f"DROP TRIGGER {_quoted(name)}") for name, _ in triggers]
         self._last = [SqlStatement(sql) for _, sql in triggers]
         self._has_deferred_keys = any("DEFERRED" in (sql or "").upper() for _, _, sql in schema)
-        self._schema_version = self._read_schema_version()
         width = max((len(kind.values) for kind in self._kinds), default=1)
         driver.execute("PRAGMA temp_store=MEMORY")
         driver.execute("PRAGMA recursive_triggers=ON")  # or REPLACE deletes rows unnoticed
@@ -69,6 +68,11 @@ class RowRecorder:
                 f"INSERT INTO recorded_rows (kind, {_slots(len(values))}) "
                 f"VALUES ({number}, {', '.join(values)}); END"
             )
+        self.start()
+
+    def start(self) -> None:
+        """Accept the present schema version; recreating the triggers elsewhere advances it."""
+        self._schema_version = self._read_schema_version()
 
     def collect(self) -> list[SqlStatement]:
         """Return the changes of the open transaction since the last call.

@@ -83,12 +83,15 @@ class RecordedTransaction:
             driver.set_progress_handler(None, 0)  # the log may have taken longer than its deadline
             store_position(driver, position)
             connection.commit()
+        self.statements = []
         self.close()
 
     def close(self) -> None:
         """Roll back what is not committed."""
         connection, self._connection = self._connection, None
         if connection is not None:
+            if self.statements:  # it may have outlasted its pool, which would never close it
+                connection.invalidate()
             connection.close()
 
     def _start(self) -> Connection:
@@ -99,6 +102,7 @@ class RecordedTransaction:
             create_position_table(driver)
             connection.info[_RECORDER] = RowRecorder(driver)
         connection.begin()
+        connection.info[_RECORDER].start()
         return connection
 
 

@@ -116,8 +116,8 @@ class Node:
 def dump(file):
     """Return the schema and all rows of a file, in their stored order."""
     with closing(sqlite3.connect(file)) as connection:
-        query = "SELECT type, name, sql FROM sqlite_master WHERE name != ? ORDER BY name"
-        schema = connection.execute(query, (POSITION_TABLE,)).fetchall()
+        query = "SELECT type, name, sql FROM sqlite_master WHERE name NOT IN (?, ?) ORDER BY name"
+        schema = connection.execute(query, (POSITION_TABLE, "sqlite_sequence")).fetchall()
         tables = [name for kind, name, _ in schema if kind == "table"]
         rows = {name: connection.execute(f'SELECT * FROM "{name}"').fetchall() for name in tables}  # noqa: S608
         return {"": schema, **rows}

@@ -22,6 +22,7 @@ import trio
 from blake3 import blake3
 
 from atoll.control.backups.retention import superfluous
+from atoll.failures import NotFoundError
 from atoll.object_store import Account, ConditionError, StoredObject, once, read_whole
 from atoll.sealer import Sealer
 from atoll.world import File, World, wall_ms
@@ -114,7 +115,9 @@ class Repository:
         Args:
             base: an earlier copy, whose pieces are not stored again. Nobody may be deleting it.
         """
-        stored = set((await self._read_once(base)).pieces if base else ())
+        stored: set[str] = set()
+        with suppress(NotFoundError):
+            stored |= (await self._read_once(base)).pieces if base else set()
         files = {}
         for name in self._world.disk.entries(folder):
             files[name] = await self._put_file(folder / name, stored)
