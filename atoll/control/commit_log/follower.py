@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 from collections import defaultdict
 from collections.abc import Sequence
 from contextlib import suppress
@@ -17,6 +16,7 @@ from atoll.control.commit_log.errors import (
     TrimmedError,
 )
 from atoll.control.commit_log.slots import LogSlots
+from atoll.data_folder import DataFolder
 from atoll.failures import NotFoundError, UnavailableError
 from atoll.log import get_logger
 from atoll.sealer import UnsealError
@@ -45,6 +45,7 @@ class LogFollower:
         self._slots = slots
         self._copies = copies
         self._folder = folder
+        self._new = DataFolder(folder.parent).run / f"{folder.name}.new"
         self._world = world
         self._last: LogEntry | None = None
 
@@ -133,34 +134,33 @@ class LogFollower:
         if head is None or head.checkpoint is None:
             raise NotReadyError("the store does not have a checkpoint of the services' tables yet")
         mark = LogPosition(head.history, head.checkpoint.sequence)
-        await self._world.threads.run(self._remove, "new")
-        self._world.disk.make_folder(self._beside("new"))
+        await self._world.threads.run(self._empty, self._new)
+        self._world.disk.make_folder(self._new)
         try:
             copy = await self._copies.read(head.checkpoint.copy)
-            await self._copies.bring(copy, self._beside("new"))
+            await self._copies.bring(copy, self._new)
         except (NotFoundError, UnsealError, ValueError) as error:
             newer = await self._slots.last()
             if newer is not None and newer.checkpoint != head.checkpoint:
                 raise UnavailableError("The checkpoint was replaced while it was read.") from error
             raise DamagedLogError(f"copy {head.checkpoint.copy} cannot be read: {error}") from error
         is_outdated = old is not None and old.history == mark.history
-        await self._world.threads.run(self._swap, mark, "old" if is_outdated else "before")
+        await self._world.threads.run(self._swap, mark, is_outdated)
         log.info("installed a checkpoint of the tables", copy=copy.name, sequence=mark.sequence)
 
-    def _swap(self, mark: LogPosition, aside: str) -> None:
+    def _swap(self, mark: LogPosition, is_outdated: bool) -> None:
         """Replace the folder. Tables of another history are kept for the operator."""
-        disk = self._world.disk
-        write_mark(disk, self._beside("new"), mark)
-        if disk.entries(self._folder):
-            self._remove(aside)
-            disk.rename(self._folder, self._beside(aside))
-        disk.rename(self._beside("new"), self._folder)
-        disk.sync_folder(self._folder.parent)
-        self._remove("old")
+        disk, folder = self._world.disk, self._folder
+        write_mark(disk, self._new, mark)
+        before, trash = folder.with_name(f"{folder.name}.before"), self._new.with_suffix(".old")
+        if disk.entries(folder):
+            aside = trash if is_outdated else before
+            self._empty(aside)
+            disk.rename(folder, aside)
+        disk.rename(self._new, folder)
+        disk.sync_folder(folder.parent)
+        self._empty(trash)
 
-    def _beside(self, suffix: str) -> Path:
-        return self._folder.with_name(f"{self._folder.name}.{suffix}")
-
-    def _remove(self, suffix: str) -> None:
-        with suppress(FileNotFoundError):
-            shutil.rmtree(self._beside(suffix))
+    def _empty(self, folder: Path) -> None:
+        for name in self._world.disk.entries(folder):
+            self._world.disk.unlink(folder / name)
