@@ -16,7 +16,6 @@ from sqlalchemy import Connection, delete, insert, select
 from identity.driver.kvs import KeyValueDirectory, KeyValues, KvsDirectory
 from identity.model.people import directory_entries
 
-_KEY, _VALUE = directory_entries.c.hex_key, directory_entries.c.value
 _IMPORTED = b"i"
 
 
@@ -28,7 +27,8 @@ class TableKeyValues:
 
     def get(self, key: bytes) -> bytes | None:
         """Return a value."""
-        value: bytes | None = self._connection.scalar(select(_VALUE).where(key.hex() == _KEY))
+        query = select(directory_entries.c.value).where(directory_entries.c.hex_key == key.hex())
+        value: bytes | None = self._connection.scalar(query)
         return value
 
     def put(self, key: bytes, value: bytes) -> None:
@@ -38,12 +38,13 @@ class TableKeyValues:
 
     def delete(self, key: bytes) -> bool:
         """Delete a key; return whether it existed."""
-        statement = delete(directory_entries).where(key.hex() == _KEY)
+        statement = delete(directory_entries).where(directory_entries.c.hex_key == key.hex())
         return bool(self._connection.execute(statement).rowcount)
 
     def below(self, prefix: bytes) -> Iterator[tuple[bytes, bytes]]:
         """Yield the keys with a prefix, and their values."""
-        query = select(_KEY, _VALUE).where(_KEY.between(prefix.hex(), prefix.hex() + "g"))
+        is_below = directory_entries.c.hex_key.between(prefix.hex(), prefix.hex() + "g")
+        query = select(directory_entries).where(is_below)
         for key, value in self._connection.execute(query).all():
             yield bytes.fromhex(key), value
 
