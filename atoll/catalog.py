@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import NamedTuple
+from urllib.parse import urlsplit
 
 
 class Place(NamedTuple):
@@ -52,3 +53,20 @@ class CatalogEntry:
         admin = f"{admin_url}{self.path}" if admin_url else ""
         for type_ in (self.type, *self.aliases):
             yield Place(type_, self.name, f"{url}{self.path}", public, admin)
+
+
+class NodeUrls(NamedTuple):
+    """Where the clients of one node reach the services and the store."""
+
+    services: str
+    store: str
+
+
+def node_catalog(catalog: Iterable[Place], store_url: str, node: NodeUrls) -> dict[str, str]:
+    """Return another node's URL for each of this node's own; configured public URLs stay."""
+    urls = {}
+    for place in catalog:
+        parts = urlsplit(place.url)
+        is_store = f"{parts.scheme}://{parts.netloc}" == store_url
+        urls[place.url] = f"{node.store if is_store else node.services}{parts.path}"
+    return urls

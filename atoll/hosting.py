@@ -10,9 +10,11 @@ from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 
+import trio
+
 from atoll.config import ServerSettings
 from atoll.control.tls import certificates_of, terminate
-from atoll.http import App, Limits, OnResponse, Receive, Scope, Send, serve
+from atoll.http import App, Arrival, Limits, OnResponse, Receive, Scope, Send, serve
 from atoll.http.admission import Admission
 from atoll.http.loan import LEND, lend
 from atoll.log import get_logger
@@ -30,6 +32,7 @@ async def host(
     body_bytes_max: int | None = None,
     lends: bool = True,
     admission: Admission | None = None,
+    arrivals: trio.MemoryReceiveChannel[Arrival] | None = None,
 ) -> None:
     """Serve until the role is told to stop, then finish the requests under way.
 
@@ -43,6 +46,7 @@ async def host(
         lends: whether the application may lend connections; see `atoll.http.loan`. TLS then ends
             in a process of its own.
         admission: see `atoll.http.serve`.
+        arrivals: see `atoll.http.serve`.
 
     Raises:
         RefusedError: the certificate cannot be used.
@@ -67,6 +71,7 @@ async def host(
         tls=None if lends else tls,
         terminate=partial(terminate, context.data) if lends and tls else None,
         admission=admission,
+        arrivals=arrivals,
     )
 
 

@@ -14,11 +14,11 @@ Every wait has a deadline. All errors are a `Failure`, so a handler need not cat
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterable, AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import NamedTuple, Protocol, TypeAlias
+from typing import Any, NamedTuple, Protocol, TypeAlias
 
 from atoll.catalog import CatalogEntry
 from atoll.config import Config
@@ -278,8 +278,10 @@ class StoreDeclaration:
         catalog: its entries in the catalogue.
         public_url: its URL for clients outside the cloud; empty if not configured.
         open: opens the store.
+        node_name: returns the current name of the open store's node; raises UnavailableError.
     """
 
     catalog: Sequence[CatalogEntry]
     public_url: Callable[[Config], str]
     open: Callable[[World, Path, Config], AbstractAsyncContextManager[ObjectStore]]
+    node_name: Callable[[Any], Awaitable[str]] | None = None

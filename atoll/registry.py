@@ -17,6 +17,7 @@ ROLES: Mapping[str, str] = MappingProxyType(
         "control": "atoll.control.process:main",
         "disk": "storage.writer.process:main",
         "follower": "identity.roster.follower:main",
+        "forwarder": "atoll.control.failover.node:forward",
         "keeper": "storage.processes.keeper:main",
         "nbd": "storage.volume.process:main",
         "net": "net.agent.process:main",
@@ -246,7 +247,7 @@ COMMANDS: Mapping[str, tuple[str, str]] = MappingProxyType(
         ),
         "control": (
             "atoll.control.cli:control_group",
-            "List and restore copies of the services' tables.",
+            "Move the services, or restore their tables.",
         ),
         "compute": ("compute.cli:compute_group", "List and drain hosts; find and mend drift."),
         "net": ("net.cli:net_group", "Show this host's networks, or run their agent as root."),

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 WIDTH = 100
@@ -10,6 +10,13 @@ DUTIES = "duties"
 """Key in a role's status: the duties under way or told to pause, by name."""
 NOTES = "notes"
 """Key in a role's status: sentences about this machine's limits, for the start screen."""
+FAILOVER = "failover"
+"""Key in a role's status: where the services of a cluster run, and who could take over."""
+
+
+def failover_view(roles: Iterable[Mapping[str, Any]]) -> Mapping[str, Any] | None:
+    """Return a node's view of the services' failover, given its supervisor's roles."""
+    return next((one["status"][FAILOVER] for one in roles if FAILOVER in one["status"]), None)
 
 
 def state_text(answer: Mapping[str, Any]) -> str:

@@ -17,6 +17,7 @@ from atoll.control.addresses import (
     own_authority,
     url_of_administrators,
 )
+from atoll.control.location import read_node, uses_lease
 from atoll.errors import ConfigError
 from atoll.registry import SERVICES
 from atoll.roles import Bootstrap, RoleInstance, ScreenLine
@@ -85,15 +86,15 @@ def prepare(config: Config, data: Path, world: World) -> Bootstrap:
             world.disk.make_folder(IdentityFolder(data).sign_in_codes)  # before root could
         if DASHBOARD not in names:
             screen.append(ScreenLine("OpenStack", auth_url(config), probe=auth_url(config)))
-    return Bootstrap(
-        instances=(RoleInstance("follower", "follower", may_be_late=True),) if is_elsewhere else (),
-        screen=tuple(screen),
-    )
+    follows = is_elsewhere or uses_lease(config, world.disk, data)
+    follower = RoleInstance("follower", "follower", may_be_late=True)
+    return Bootstrap(instances=(follower,) if follows else (), screen=tuple(screen))
 
 
 def create_sign_in_code(data: Path, world: World) -> str:
     """Return a code that signs in the first administrator once; raises DiskError."""
-    return SignInCodes(data, world).create()
+    codes = SignInCodes(data, world)
+    return codes.create_signed() if read_node(world.disk, data) else codes.create()
 
 
 def variables(config: Config, data: Path, world: World) -> dict[str, str]:

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
+from functools import partial
 from itertools import chain
 
 from starlette.requests import Request
 
+from atoll.catalog import node_catalog
 from atoll.guest_access import STORE, guest_catalog
 from atoll.oidc import load_providers
 from atoll.oidc.settings import OidcSettings
@@ -83,9 +85,16 @@ async def _open(context: ServiceContext) -> AsyncIterator[Identity]:
             identity.iam = LazyIam(context.store.engine, users, keys, secret, aws_region, world)
         context.sagas.know(DELETE_PROJECT, DeletionContext(identity, context.purge))
         identity.guest_catalog = guest_catalog(context.catalog, context.urls.get(STORE, ""))
+        identity.node_catalog = partial(_node_catalog, context)
         where = region(context.config), context.catalog
         await identity.write(prepare, first_passwords(secret), *where, context.quotas)
         yield identity
+
+
+def _node_catalog(context: ServiceContext, host: str) -> Mapping[str, str]:
+    """Keep a client on the node that it logged in to, so that it does not depend on this one."""
+    node = context.node_urls.get(host)
+    return node_catalog(context.catalog, context.urls[STORE], node) if node else {}
 
 
 async def authenticate(identity: Identity, request: Request, kind: str) -> Caller:

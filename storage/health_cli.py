@@ -76,6 +76,7 @@ async def _examine(world: World, data: Path) -> list[Reason]:
             config = read_config(root)
             fleet = await look_at_fleet(world, root, config)
             reasons += health.check_fleet(fleet, config[StorageSettings].clock_drift_ms_max / 1000)
+            reasons += health.check_failover(roles, len(fleet["nodes"]))
             with open_below(world, data) as opened:
                 reasons += health.check_copies(await read_stock(world, data, opened))
         except* (OperatorError, OSError, trio.TooSlowError) as group:

@@ -83,6 +83,7 @@ def _examine(answer: dict[str, Any], world: World, folder: DataFolder) -> list[R
     return [
         *health.check_objects(fleet["durability"]),
         *health.check_fleet(fleet, config[StorageSettings].clock_drift_ms_max / 1000),
+        *health.check_failover(answer["roles"], len(fleet["nodes"])),
         *services,
         *(processes if root != folder.root else ()),  # the fleet has each node's own processes
     ]

@@ -29,7 +29,7 @@ OUTAGE_S_MAX: Final = 300.0
 
 
 class Contact:
-    """Probes the way that agents' reports take. Until `run` is called, there is no outage."""
+    """Probes the way that agents' reports take. Without `run`, only a pause is an outage."""
 
     def __init__(self, monotonic_s: Callable[[], float]) -> None:
         self._monotonic_s = monotonic_s
@@ -46,6 +46,11 @@ class Contact:
         """Record that a probe has succeeded."""
         now_s = self._monotonic_s()
         self._outage, self._probed_s = self._outage_at(now_s), now_s
+
+    def record_pause(self, duration_s: float) -> None:
+        """Record that no control process has run for this long, as before a takeover."""
+        now_s = self._monotonic_s()
+        self._outage = (now_s - duration_s, now_s + RECOVERY_S)
 
     def _outage_at(self, now_s: float) -> tuple[float, float]:
         """Return when the latest outage started, and when agents will have recovered from it."""

@@ -34,21 +34,23 @@ async def greet(wire: Wire, credential: Credential, random: Random) -> None:
         ConnectionError: the other side is gone, or is not a bus.
     """
     nonce = random.randbytes(_NONCE_SIZE_BYTES).hex()
-    await _say(wire, "hello", VERSION, credential.role, credential.host, nonce)
-    match await _receive(wire):
+    await send_step(wire, "hello", VERSION, credential.role, credential.host, nonce)
+    match await receive_step(wire):
         case ["hello", int(), str(theirs), proof]:
             pass
         case _:
             raise ConnectionAbortedError("there is no bus")
     if not is_proven(proof, credential.prove(_HUB, nonce, theirs)):
         raise HandshakeError("the bus has another secret than this credential")
-    await _say(wire, "proof", credential.prove(_AGENT, nonce, theirs))
-    if await _receive(wire) != ["welcome"]:
+    await send_step(wire, "proof", credential.prove(_AGENT, nonce, theirs))
+    if await receive_step(wire) != ["welcome"]:
         raise ConnectionAbortedError("there is no bus")
 
 
-async def admit(wire: Wire, find: Callable[[str, str], Credential], random: Random) -> Credential:
-    """Do the hub's part of the handshake; return the agent's credential.
+async def authenticate(
+    wire: Wire, find: Callable[[str, str], Credential], random: Random
+) -> Credential:
+    """Do the hub's part of the handshake, except for `welcome`; return the agent's credential.
 
     Args:
         wire: a new connection.
@@ -60,7 +62,7 @@ async def admit(wire: Wire, find: Callable[[str, str], Credential], random: Rand
         ConnectionError: the other side is gone.
     """
     nonce = random.randbytes(_NONCE_SIZE_BYTES).hex()
-    match await _receive(wire):
+    match await receive_step(wire):
         case ["hello", int(version), str(role), str(host), str(theirs)]:
             pass
         case _:
@@ -71,23 +73,28 @@ async def admit(wire: Wire, find: Callable[[str, str], Credential], random: Rand
         credential = find(role, host)
     except HandshakeError as error:
         await _refuse(wire, str(error))
-    await _say(wire, "hello", VERSION, nonce, credential.prove(_HUB, theirs, nonce))
+    await send_step(wire, "hello", VERSION, nonce, credential.prove(_HUB, theirs, nonce))
     wanted = credential.prove(_AGENT, theirs, nonce)
-    match await _receive(wire):
+    match await receive_step(wire):
         case ["proof", proof] if is_proven(proof, wanted):
             pass
         case _:
             await _refuse(wire, f"it does not have the key of the {role} agent on {host}")
-    await _say(wire, "welcome")
     return credential
 
 
+async def welcome(wire: Wire) -> None:
+    """End the handshake. The other side sends nothing before that."""
+    await send_step(wire, "welcome")
+
+
 async def _refuse(wire: Wire, reason: str) -> NoReturn:
-    await _say(wire, "refused", reason)
+    await send_step(wire, "refused", reason)
     raise HandshakeError(reason)
 
 
-async def _receive(wire: Wire) -> Any:
+async def receive_step(wire: Wire) -> Any:
+    """Return the only message that the other side may have sent; raises ConnectionError."""
     messages: list[tuple[int, Any]] = []
     while not messages:
         messages = await wire.receive()
@@ -100,6 +107,7 @@ async def _receive(wire: Wire) -> Any:
     return message
 
 
-async def _say(wire: Wire, *message: Any) -> None:
+async def send_step(wire: Wire, *message: Any) -> None:
+    """Send one message of a handshake."""
     wire.post(*message)
     await wire.flush()

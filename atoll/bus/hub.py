@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import errno
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
@@ -11,24 +10,20 @@ from typing import Any
 import trio
 
 from atoll.bus.conversation import Conversation
-from atoll.bus.credentials import Credential, issue
+from atoll.bus.entrance import BusPeer, Entrance
 from atoll.bus.grant import Grant
-from atoll.bus.handshake import HANDSHAKE_S, HELLO_BYTES_MAX, HandshakeError, admit
+from atoll.bus.handshake import welcome
 from atoll.bus.interface import Body
 from atoll.bus.queues import QueuedMessage, Queues
 from atoll.bus.wire import LINE_SIZE_BYTES_MAX, Wire
 from atoll.failures import Failure, InvalidError
 from atoll.log import get_logger
-from atoll.world import Listener, Stream, World
-from atoll.world.real import peer_uid
-from atoll.world.tls import TlsContext, secure
+from atoll.world import Listener, World
+from atoll.world.tls import TlsContext
 
-CONNECTIONS_MAX = 4096
 CONCURRENCY_MAX = 1024
 RECEIVERS_MAX = 1024
-ACCEPT_BACK_OFF_S = 0.1
 RETRY_DELAY_S = 1.0
-_LISTENER_SHUT = (errno.EINVAL, errno.EBADF)
 
 log = get_logger()
 
@@ -46,11 +41,9 @@ class Hub:
     def __init__(
         self, world: World, queues: Queues, secret: bytes, agents: Mapping[str, Sequence[str]]
     ) -> None:
-        self._world = world
         self._queues = queues
-        self._secret = secret
         self._agents = agents
-        self._room = trio.CapacityLimiter(CONNECTIONS_MAX)
+        self._entrance = Entrance(world, secret, agents, self.converse)
 
     async def serve(
         self,
@@ -59,63 +52,14 @@ class Hub:
         tls: TlsContext | None = None,
         uids: Collection[int] | None = None,
     ) -> None:
-        """Serve the agents that connect, for ever.
+        """Serve the agents that connect, for ever; see `Entrance.serve`."""
+        await self._entrance.serve(listener, tls=tls, uids=uids)
 
-        Args:
-            listener: accepts the connections.
-            tls: if given, connections use TLS.
-            uids: for a Unix socket, the ids of the users that may connect.
-        """
-        try:
-            async with trio.open_nursery() as nursery:
-                while True:
-                    try:
-                        stream = await listener.accept()
-                    except OSError as error:
-                        if error.errno in _LISTENER_SHUT:
-                            raise
-                        log.warning("no agent can be accepted", reason=str(error))
-                        await trio.sleep(ACCEPT_BACK_OFF_S)  # errors such as EMFILE are temporary
-                        continue
-                    nursery.start_soon(self._serve, stream, tls, uids)
-        finally:
-            with trio.CancelScope(shield=True):
-                await listener.aclose()
-
-    async def _serve(
-        self, stream: Stream, tls: TlsContext | None, uids: Collection[int] | None
-    ) -> None:
-        """Serve one connection until it ends."""
-        try:
-            if self._room.available_tokens < 1:
-                log.warning("an agent was refused", reason=f"{CONNECTIONS_MAX} are connected")
-                return
-            async with self._room:
-                uid = peer_uid(stream)
-                find = partial(self._find, "" if uids is None or uid in uids else f"user {uid}")
-                with trio.move_on_after(HANDSHAKE_S) as patience:
-                    if tls is not None:
-                        stream = await secure(stream, tls, server_side=True)
-                    wire = Wire(stream, HELLO_BYTES_MAX)
-                    credential = await admit(wire, find, self._world.random)
-                if patience.cancelled_caught:
-                    raise TimeoutError(f"no handshake within {HANDSHAKE_S:g} s")
-                wire.size_bytes_max = LINE_SIZE_BYTES_MAX
-                await self._converse(wire, credential)
-        except OSError as error:
-            log.warning("an agent was refused", reason=str(error) or type(error).__name__)
-        finally:
-            with trio.CancelScope(shield=True):
-                await stream.aclose()
-
-    def _find(self, intruder: str, role: str, host: str) -> Credential:
-        if intruder:
-            raise HandshakeError(f"{intruder} may not use the bus")
-        if role not in self._agents:
-            raise HandshakeError(f"there are no {role} agents")
-        return issue(self._secret, role, host)
-
-    async def _converse(self, wire: Wire, who: Credential) -> None:
+    async def converse(self, peer: BusPeer) -> None:
+        """Welcome an agent, and serve it until its connection ends."""
+        wire, who = peer.wire, peer.credential
+        await welcome(wire)
+        wire.size_bytes_max = LINE_SIZE_BYTES_MAX
         grant = Grant(who.role, who.host, self._agents[who.role])
         log.info("an agent came", role=who.role, host=who.host)
         async with trio.open_nursery() as nursery:

@@ -111,6 +111,16 @@ def address_of_services(config: Config) -> str:
     return f"{scheme_of(config)}://{reachable(addresses[0])}" if addresses else ""
 
 
+def own_origin(config: Config) -> str:
+    """Return the URL at which this node answers for the services, or forwards to them."""
+    return origin_of(config, listening(config, SERVICES, tuple(SERVICES))[0])
+
+
+def uses_own_node(config: Config) -> bool:
+    """Return whether this node's processes reach the services at its own address."""
+    return config.value("identity.home") in ("", f"{own_origin(config)}/identity")
+
+
 def own_authority(config: Config, data: Path) -> Path | None:
     """Return the certificate that clients must trust, if the cloud created its own."""
     folder = DataFolder(data)

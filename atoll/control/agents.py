@@ -21,6 +21,7 @@ from atoll.bus.remote import HubAddress, RemoteBus
 from atoll.cluster import secret_of
 from atoll.config import Config, ServerSettings
 from atoll.control.addresses import enabled_services
+from atoll.control.location import has_home, read_node
 from atoll.control.settings import ControlSettings
 from atoll.data_folder import DataFolder
 from atoll.node_tls import NodesSettings
@@ -99,7 +100,10 @@ async def open_agent_bus(role: str, config: Config, data: Path, world: World) ->
 
 def _homes(config: Config, data: Path, world: World) -> list[HubAddress]:
     """Return the addresses of the control processes, this machine's first."""
-    here = [HubAddress(str(DataFolder(data).bus))] if enabled_services(config, SERVICES) else []
+    has_front = enabled_services(config, SERVICES) or (
+        has_home(config) and read_node(world.disk, data)
+    )
+    here = [HubAddress(str(DataFolder(data).bus))] if has_front else []
     tls = config[NodesSettings].client(world.clock)
     return here + [HubAddress(address, tls) for address in config[BusSettings].homes]
 

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager, nullcontext
+from dataclasses import dataclass, field
 
 import trio
 
 from atoll.agent.contact import Contact
 from atoll.audit import Audit
 from atoll.bus import Bus, BusSettings, open_bus
-from atoll.catalog import CatalogEntry
+from atoll.catalog import CatalogEntry, NodeUrls
 from atoll.control.agents import host_name
 from atoll.control.commit_log import ActiveLog, CommitLog
 from atoll.control.epoch import is_first, read_epoch
@@ -28,6 +28,21 @@ from atoll.world import wall_s
 
 SAGA_INTERVAL_S = 30.0
 COMMIT_LOG_INTERVAL_S = 1.0
+
+
+@dataclass(frozen=True, slots=True)
+class Standby:
+    """What a node of a cluster keeps open while the services close and open again.
+
+    Attributes:
+        node_urls: see `atoll.web.ServiceContext`.
+        paused_s: for how long the services have run nowhere.
+    """
+
+    store: ObjectStore
+    log: CommitLog
+    node_urls: Mapping[str, NodeUrls]
+    paused_s: float
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,6 +63,7 @@ class Chassis:
         locks: exclude the other control processes.
         contact: notices outages of an external broker or database.
         commit_log: makes commits durable in the store, in a cluster of several nodes.
+        node_urls: see `atoll.web.ServiceContext`.
     """
 
     epoch: int
@@ -63,10 +79,13 @@ class Chassis:
     locks: SharedLocks
     contact: Contact
     commit_log: ActiveLog
+    node_urls: Mapping[str, NodeUrls] = field(default_factory=dict)
 
 
 @asynccontextmanager
-async def open_chassis(context: RoleContext) -> AsyncIterator[Chassis]:
+async def open_chassis(
+    context: RoleContext, standby: Standby | None = None
+) -> AsyncIterator[Chassis]:
     """Open the chassis. Sagas that a crash interrupted continue once all services are open.
 
     Raises:
@@ -77,10 +96,14 @@ async def open_chassis(context: RoleContext) -> AsyncIterator[Chassis]:
     # SQLite has one process at a time, whose successor on any node need not wait for its leases.
     holder = f"{host_name(config)}:{data}"[:255] if config[DatabaseSettings].url else "control"
     declared: StoreDeclaration = load(load_registry(context.registry).STORE)
+
+    def commits(store: ObjectStore) -> CommitLog:
+        return standby.log if standby else CommitLog(store, config, data, world)
+
     async with (
         open_bus(config[BusSettings], world) as bus,
-        declared.open(world, data, config) as store,
-        CommitLog(store, config, data, world).activate() as commit_log,
+        nullcontext(standby.store) if standby else declared.open(world, data, config) as store,
+        commits(store).activate() as commit_log,
         open_database(SCHEMA, config[DatabaseSettings], data, world, commit_log) as database,
         trio.open_nursery() as nursery,
     ):
@@ -95,6 +118,8 @@ async def open_chassis(context: RoleContext) -> AsyncIterator[Chassis]:
         if database.is_shared:
             nursery.start_soon(locks.run)
         contact = Contact(world.clock.monotonic_s)
+        if standby:
+            contact.record_pause(standby.paused_s)
         if database.is_shared or config[BusSettings].url:
             nursery.start_soon(contact.run, bus, database, holder)
         yield Chassis(
@@ -111,5 +136,6 @@ async def open_chassis(context: RoleContext) -> AsyncIterator[Chassis]:
             locks,
             contact,
             commit_log,
+            node_urls=standby.node_urls if standby else {},
         )
         nursery.cancel_scope.cancel()

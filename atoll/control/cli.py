@@ -1,4 +1,4 @@
-"""``atoll control``: the copies of the services' tables, and the way back from them."""
+"""``atoll control``: where the services run, and the copies of their tables."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ TIME = "%Y-%m-%dT%H:%M:%SZ"
 
 @click.group("control")
 def control_group() -> None:
-    """List and restore copies of the services' tables."""
+    """Move the services between nodes; list and restore copies of their tables."""
 
 
 @control_group.command()
@@ -87,6 +87,40 @@ def renew(data: Path) -> None:
     except DatabaseError as error:
         raise OperatorError(f"the database does not answer: {error}") from error
     click.echo(f"epoch {epoch} begins with the next start")
+
+
+@control_group.command()
+@click.argument("node", required=False)
+@data_option
+def move(node: str | None, data: Path) -> None:
+    """Hand the services over to the standby NODE, or to any standby; run it on any node.
+
+    Clients wait meanwhile. Requests in progress get 1.5 s to finish.
+    """
+    from atoll.control.failover.handover import move_services
+
+    async def run(site: Site) -> None:
+        name = await move_services(site.world, site.data, site.store, node)
+        click.echo(f"the services run on {name}")
+
+    _run(data, run)
+
+
+@control_group.command()
+@click.argument("mode", type=click.Choice(("on", "off")))
+@data_option
+def standby(mode: str, data: Path) -> None:
+    """Let the running node in DIR take over the services, or keep it from that.
+
+    If it is the active node, "off" stops the services there, and a standby takes over.
+    """
+    from atoll.control.failover.handover import set_standby
+
+    async def run(site: Site) -> None:
+        await set_standby(site.world, site.data, site.config, is_standby=mode == "on")
+        click.echo(f"this node {'may' if mode == 'on' else 'does not'} run the services")
+
+    _run(data, run)
 
 
 def _run(data: Path, command: Callable[[Site], Awaitable[None]]) -> None:

@@ -11,6 +11,7 @@
 from __future__ import annotations
 
 import json
+import os
 from collections.abc import AsyncIterator
 from dataclasses import asdict, dataclass
 from pathlib import Path
@@ -19,11 +20,11 @@ from typing import Protocol, TypeVar
 from atoll.bus.settings import BusSettings
 from atoll.config import Config
 from atoll.config.database import DatabaseSettings
-from atoll.control.addresses import STORE, listening, origin_of
+from atoll.control.addresses import STORE, own_origin
 from atoll.control.settings import ControlSettings
 from atoll.errors import RefusedError
 from atoll.object_store import Account
-from atoll.registry import CONFIG_SECTIONS, HOME_SETTINGS, NODE, SERVICES, load
+from atoll.registry import CONFIG_SECTIONS, HOME_SETTINGS, NODE, load
 from atoll.world import Disk, read_file
 
 FILE_NAME, HOST_FILE_NAME, MEMBER_FILE_NAME = "control.json", "host.json", "member.json"
@@ -117,6 +118,11 @@ def read_node(disk: Disk, data: Path) -> Node | None:
         return None
     node: Node = load(NODE)(disk, data)
     return node if node.address else None
+
+
+def name_of(node: Node) -> str:
+    """Return the name under which operators know a node."""
+    return node.name or os.uname().nodename
 
 
 def uses_lease(config: Config, disk: Disk, data: Path) -> bool:
@@ -216,7 +222,7 @@ def _with_bus(config: Config, source: Path, node: Node, name: str) -> Config:
 
 def _forwarding(config: Config, data: Path) -> Config:
     """Return the settings of a node that reaches the services through its own forwarder."""
-    url = origin_of(config, listening(config, SERVICES, tuple(SERVICES))[0])
+    url = own_origin(config)
     homes = {name: f"{url}{path}" for name, path in HOME_SETTINGS.items()}
     return config.replace(str(data / MEMBER_FILE_NAME), {**homes, "control.services": []})
 

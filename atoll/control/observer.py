@@ -45,6 +45,13 @@ def report_duties(metrics: Metrics, duties: Mapping[str, Any]) -> None:
             metrics.gauge(SAGAS)["shared",] = report["left"] - report["ended"]
 
 
+def clear_duties(metrics: Metrics) -> None:
+    """Zero the gauges of services that have moved away; published series cannot be removed."""
+    for metric in (DUTY_FAILURES, *_GAUGES.values()):
+        gauge = metrics.gauge(metric)
+        gauge.update(dict.fromkeys(gauge, 0))
+
+
 class Observer:
     """Sees every response."""
 

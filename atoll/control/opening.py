@@ -95,6 +95,7 @@ async def open_services(
                 holder=chassis.holder,
                 locks=chassis.locks.family,
                 excused_ms=chassis.contact.excused_ms,
+                node_urls=chassis.node_urls,
             )
             if tables is not None:
                 counted.append((tables, service.counts))

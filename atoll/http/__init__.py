@@ -8,12 +8,13 @@
 from atoll.http.asgi import App, Headers, Message, Receive, Scope, Send
 from atoll.http.errors import ApplicationError, ClientDisconnectedError
 from atoll.http.limits import Limits
-from atoll.http.server import serve, tls_context
+from atoll.http.server import Arrival, serve, tls_context
 from atoll.http.service import OnError, OnResponse
 
 __all__ = [
     "App",
     "ApplicationError",
+    "Arrival",
     "ClientDisconnectedError",
     "Headers",
     "Limits",

@@ -8,7 +8,7 @@ import ssl
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import nullcontext, suppress
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 import trio
 
@@ -28,10 +28,26 @@ from atoll.world.tls import TlsContext, current
 _ACCEPT_BACK_OFF_S = 0.2
 _ACCEPTS_PER_TURN = 64
 """With one per turn of a busy event loop, a health check would wait behind all new clients."""
+_NOTICE_S = 0.25
+"""Connections that a stopping server has just received get this long to send their request."""
 _LISTENER_SHUT = frozenset((errno.EINVAL, errno.EBADF))
 
 Terminate: TypeAlias = Callable[[socket.socket], Awaitable[tuple[socket.socket, int]]]
 """Returns a socket with a client's plain text, and the version of its TLS; or raises OSError."""
+
+
+class Arrival(NamedTuple):
+    """A connection that somebody else has accepted; the server closes its socket.
+
+    Attributes:
+        sock: carries the plain text.
+        tls_version: of the client's own connection; 0 without TLS.
+    """
+
+    sock: socket.socket
+    client: tuple[str, int]
+    server: tuple[str, int]
+    tls_version: int
 
 
 async def serve(
@@ -47,6 +63,7 @@ async def serve(
     terminate: Terminate | None = None,
     with_lifespan: bool = False,
     admission: Admission | None = None,
+    arrivals: trio.MemoryReceiveChannel[Arrival] | None = None,
 ) -> None:
     """Serve an ASGI application until `stopping` is set and the requests under way are done.
 
@@ -66,6 +83,7 @@ async def serve(
         terminate: has another process speak TLS, in place of `tls`.
         with_lifespan: whether the application has an ASGI start-up and shutdown.
         admission: limits the requests in progress; the application must then honour `SHED`.
+        arrivals: further connections to serve; closed here when stopping begins.
 
     Raises:
         ValueError: `tls` allows less than TLS 1.2.
@@ -78,7 +96,7 @@ async def serve(
         service = Service(app, limits or Limits(), world.clock, on_error, on_response, admission)
         server = _Server(service, tls, terminate)
         async with lifespan(app) if with_lifespan else nullcontext() as service.state:
-            await server.run(sockets, stopping)
+            await server.run(sockets, arrivals, stopping)
     finally:
         for listener in sockets:
             listener.close()
@@ -109,7 +127,12 @@ class _Server:
         self._poller = Poller()
         self._room = trio.Semaphore(service.limits.connections_max)
 
-    async def run(self, sockets: Sequence[socket.socket], stopping: trio.Event) -> None:
+    async def run(
+        self,
+        sockets: Sequence[socket.socket],
+        arrivals: trio.MemoryReceiveChannel[Arrival] | None,
+        stopping: trio.Event,
+    ) -> None:
         async with trio.open_nursery() as sweeping:
             sweeping.start_soon(self._service.sweeper.run)
             sweeping.start_soon(self._service.burst.run)
@@ -121,10 +144,15 @@ class _Server:
                     for listener in sockets:
                         listener.setblocking(False)
                         accepting.start_soon(self._accept, listener, connections)
+                    if arrivals is not None:
+                        accepting.start_soon(self._receive, arrivals, connections)
                     await stopping.wait()
                     accepting.cancel_scope.cancel()
                 for listener in sockets:
                     listener.close()
+                if arrivals is not None:  # another server takes over, so no request should fail
+                    self._service.stopping = True
+                    await trio.sleep(_NOTICE_S)
                 self._service.stop()
                 timeout_s = self._service.limits.stop_timeout_s
                 connections.cancel_scope.deadline = trio.current_time() + timeout_s
@@ -144,6 +172,31 @@ class _Server:
                 connections.start_soon(self._serve, sock, address)
                 if not self._room.value:
                     break  # only a client that is known to wait may end the others' keep-alive
+
+    async def _receive(
+        self, arrivals: trio.MemoryReceiveChannel[Arrival], connections: trio.Nursery
+    ) -> None:
+        with arrivals:
+            while True:
+                await self._take_room()
+                connections.start_soon(self._serve_arrival, await arrivals.receive())
+
+    async def _serve_arrival(self, arrival: Arrival) -> None:
+        try:
+            with arrival.sock as sock:
+                sock.setblocking(False)
+                transport = SocketTransport(sock, self._service.burst, self._poller)
+                transport.tls_version = arrival.tls_version
+                await Connection(
+                    self._service,
+                    transport,
+                    client=arrival.client,
+                    server=arrival.server,
+                    scheme="https" if arrival.tls_version else "http",
+                    tls_version=arrival.tls_version,
+                ).run()
+        finally:
+            self._room.release()
 
     async def _take_room(self) -> None:
         """Wait until another connection is allowed.

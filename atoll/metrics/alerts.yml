@@ -166,6 +166,22 @@ groups:
           summary: "An agent of service {{ $labels.service }} is down."
           runbook: docs/how-to/troubleshoot.md#atollagentdown
 
+      - alert: AtollNoStandby
+        expr: atoll_control_standby_missing > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "No standby can take over the services."
+          runbook: docs/how-to/troubleshoot.md#atollnostandby
+
+      - alert: AtollServicesDown
+        expr: atoll_control_unreachable > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} finds no node that runs the services."
+          runbook: docs/how-to/troubleshoot.md#atollservicesdown
+
       - alert: AtollDutyFailing
         expr: atoll_control_duty_failures > 2
         for: 5m

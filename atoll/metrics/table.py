@@ -116,7 +116,25 @@ POOLS_AT_RISK = Metric(
     "Pools whose thin volumes total more than their capacity, and that have less than 20% free.",
     ("service",),
 )
+CONTROL_ACTIVE = Metric(
+    "atoll_control_active", "gauge", "1 on the node of a cluster that runs the services."
+)
+CONTROL_STANDBYS = Metric(
+    "atoll_control_standbys", "gauge", "Nodes that could take over the services."
+)
+CONTROL_STANDBY_MISSING = Metric(
+    "atoll_control_standby_missing",
+    "gauge",
+    "1 on the active node of a cluster of several nodes, if none of them could take over.",
+)
+CONTROL_UNREACHABLE = Metric(
+    "atoll_control_unreachable", "gauge", "1 while a node of a cluster cannot reach the services."
+)
 METRICS = (
+    CONTROL_ACTIVE,
+    CONTROL_STANDBYS,
+    CONTROL_STANDBY_MISSING,
+    CONTROL_UNREACHABLE,
     DUTY_FAILURES,
     AGENTS_UP,
     AGENTS_DOWN,

@@ -39,7 +39,7 @@ DESCRIPTORS_MAX = 64
 BACKLOG = 256
 EXIT_UNKNOWN = 1
 _LARGE_PAGES = "large-pages"
-_OF_SERVICES = frozenset(("control", "follower", "net", "compute", "volume"))
+_OF_SERVICES = frozenset(("control", "follower", "forwarder", "net", "compute", "volume"))
 """These import their modules themselves, so that the store does not wait for them."""
 _PRELOADED = ("atoll.supervisor.start:supervise", "prometheus_client.values:MultiProcessValue")
 

@@ -32,6 +32,7 @@ from atoll.ticking import share_ticks
 from atoll.world import World
 
 _CONTROL_FLAG = "--set control.listen="
+_FRONTS = ("control", "forwarder")
 
 
 class AlreadyRunningError(OperatorError):
@@ -95,9 +96,7 @@ async def supervise(
         await clear_leftovers(folder.role_locks, world.clock, settings.stop_deadline_s)
         addresses: dict[str, ListeningAddress] = {}
         if settings.nodes is None:
-            address = ListeningAddress(settings.listen, settings.backlog, "--listen ")
-            addresses[address.address] = address
-            config = _resolved(config, address)
+            config = _resolved(config, addresses)
         config = _resolve_control(config, settings, addresses)
         if settings.tls and settings.tls_certificate is None:
             from atoll.up.certificate import with_own_certificate  # cryptography is slow to import
@@ -117,9 +116,9 @@ async def supervise(
             def plan() -> Bootstrap:
                 settled = settle(config, world.disk, folder.root)
                 bootstrap = _prepare(settled, folder, world, registry)
-                _reserve(addresses, bootstrap, settled)
+                problems = (*bootstrap.problems, *_reserve(addresses, bootstrap, settled))
                 handover.transfer()
-                return replace(bootstrap, problems=(*bootstrap.problems, *handover.problems))
+                return replace(bootstrap, problems=(*problems, *handover.problems))
 
             metrics.clear(folder.metrics)
             supervisor = Supervisor(
@@ -154,9 +153,12 @@ def _raise_descriptor_limit() -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
 
 
-def _resolved(config: Config, address: ListeningAddress) -> Config:
-    """Return the configuration with the values that only this machine could determine."""
-    workers = config[ServerSettings].workers or len(os.sched_getaffinity(0))
+def _resolved(config: Config, addresses: dict[str, ListeningAddress]) -> Config:
+    """Reserve the store's address; return the values that only this machine could determine."""
+    server = config[ServerSettings]
+    address = ListeningAddress(server.listen, server.backlog, "--listen ")
+    addresses[address.address] = address
+    workers = server.workers or len(os.sched_getaffinity(0))
     return config.replace(
         "this machine", {"server.listen": address.address, "server.workers": workers}
     )
@@ -190,13 +192,27 @@ def _prepare(config: Config, folder: DataFolder, world: World, registry: str) ->
     )
 
 
-def _reserve(addresses: dict[str, ListeningAddress], bootstrap: Bootstrap, config: Config) -> None:
-    """Reserve the addresses that instances use, unless they are already reserved."""
+def _reserve(
+    addresses: dict[str, ListeningAddress], bootstrap: Bootstrap, config: Config
+) -> list[str]:
+    """Reserve the addresses that instances use, unless they already are; return the problems.
+
+    Nodes without services may share a machine, so a forwarder's address need not be free.
+    """
     flags = {
         config.value(name): f"--set {name}=" for name in ("control.admin_listen", "bus.listen")
     }
+    backlog, problems = config[ServerSettings].backlog, []
     for instance in bootstrap.instances:
-        for name in instance.listen:
-            if name not in addresses:
-                flag = flags.get(name, _CONTROL_FLAG) if instance.role == "control" else ""
-                addresses[name] = ListeningAddress(name, config[ServerSettings].backlog, flag)
+        for index, name in enumerate(instance.listen):
+            if name in addresses:
+                continue
+            flag = flags.get(name, "--set bus.listen=" if index else _CONTROL_FLAG)
+            try:
+                addresses[name] = ListeningAddress(name, backlog, flag * (instance.role in _FRONTS))
+            except OperatorError as error:
+                if instance.role != "forwarder":
+                    raise
+                addresses[name] = ListeningAddress("127.0.0.1:0", backlog)
+                problems.append(f"This node forwards no clients to the services: {error}")
+    return problems

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TypeVar
 
 import trio
 
 from atoll.bus import Bus
-from atoll.catalog import Place
+from atoll.catalog import NodeUrls, Place
 from atoll.config import Config
 from atoll.errors import RefusedError
 from atoll.locks import Locks, NamedLocks
@@ -60,6 +60,7 @@ class ServiceContext:
         holder: this process's name in leases, which stays the same after a restart.
         locks: returns a family of locks that exclude all control processes, given its name.
         excused_ms: returns how much of an agent's silence is due to the broker or the database.
+        node_urls: `Host` header → addresses of each other node that forwards to this one; it grows.
     """
 
     config: Config
@@ -82,6 +83,7 @@ class ServiceContext:
     holder: str = ""
     locks: Callable[[str], NamedLocks] = _local_locks
     excused_ms: Callable[[], int] = int
+    node_urls: Mapping[str, NodeUrls] = field(default_factory=dict)
 
     @property
     def database(self) -> Database:

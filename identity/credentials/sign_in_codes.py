@@ -2,15 +2,20 @@
 
 A code is an empty file whose name holds the code's hash and its expiry. So neither the folder nor a
 backup of it reveals a code, and a code that root created needs no change of owner.
+
+In a cluster, another node may redeem the code. There it is signed with the cluster's secret,
+and identity's tables record its use.
 """
 
 from __future__ import annotations
 
+import hmac
 import re
 from hashlib import sha256
 from pathlib import Path
 from typing import Final
 
+from atoll.cluster import secret_of
 from atoll.world import World, wall_s
 from identity.roster.folder import IdentityFolder
 
@@ -18,6 +23,8 @@ LIFETIME_S: Final = 600
 CODE_SIZE_BYTES: Final = 16
 _FILE_NAME: Final = re.compile(r"[0-9a-f]{64}-[0-9]+")
 """Nothing else is deleted: root may create a code where the folder's owner has put a link."""
+_SIGNED: Final = re.compile(r"(([0-9a-f]{32})_([0-9]{1,12}))_([0-9a-f]{32})")
+_SKEW_S: Final = 60
 
 
 class SignInCodes:
@@ -25,6 +32,7 @@ class SignInCodes:
 
     def __init__(self, data: Path, world: World) -> None:
         self._folder = IdentityFolder(data).sign_in_codes
+        self._data = data
         self._world = world
 
     def create(self) -> str:
@@ -41,6 +49,24 @@ class SignInCodes:
         code = self._world.random.randbytes(CODE_SIZE_BYTES).hex()
         disk.replace(self._folder / f"{_digest(code)}-{now_s + LIFETIME_S}", b"")
         return code
+
+    def create_signed(self) -> str:
+        """Return a new code that any node of the cluster accepts."""
+        expires_s = int(wall_s(self._world.clock)) + LIFETIME_S
+        text = f"{self._world.random.randbytes(CODE_SIZE_BYTES).hex()}_{expires_s}"
+        return f"{text}_{self._signature(text)}"
+
+    def verify(self, code: str) -> tuple[str, int] | None:
+        """Return the ID and expiry of a signed code that is valid; it may have been used."""
+        match = _SIGNED.fullmatch(code)
+        if match is None or not hmac.compare_digest(match[4], self._signature(match[1])):
+            return None
+        is_current = 0 < int(match[3]) - wall_s(self._world.clock) <= LIFETIME_S + _SKEW_S
+        return (match[2], int(match[3])) if is_current else None
+
+    def _signature(self, text: str) -> str:
+        message = f"atoll 2026 sign-in code {text}".encode()
+        return hmac.new(secret_of(self._data, self._world), message, sha256).hexdigest()[:32]
 
     def redeem(self, code: str) -> bool:
         """Return whether a code is valid. If so, it never is again, not even after a crash.

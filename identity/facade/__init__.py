@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Collection, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -72,10 +72,11 @@ class Identity(KeySources):
         self.fixed_users = fixed_users
         self.iam = _no_iam
         self.guest_catalog: Mapping[str, str] = {}
+        self.node_catalog: Callable[[str], Mapping[str, str]] = lambda _host: {}
 
     def catalog_urls(self, host: str) -> Mapping[str, str]:
         """Return the catalog's URLs to replace for a client that sent this `Host` header."""
-        return self.guest_catalog if host == SERVICES_HOST else {}
+        return self.guest_catalog if host == SERVICES_HOST else self.node_catalog(host)
 
     async def quotas(self, type_: str, project_id: str) -> dict[str, int]:
         """Return a project's quotas; the defaults where it has none of its own."""

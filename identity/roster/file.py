@@ -136,11 +136,15 @@ class RosterFile:
 
     def revision(self) -> int:
         """Return the last revision of the tables in the roster; -1 if all must be written again."""
-        version, revision = msgpack.unpackb(self.state() or msgpack.packb((0, 0)))
-        return int(revision) if version == FORMAT_VERSION else -1
+        return _revision_of(self.state())
 
     def update(
-        self, entries: Iterable[tuple[bytes, bytes | None]], revision: int, *, is_all: bool = False
+        self,
+        entries: Iterable[tuple[bytes, bytes | None]],
+        revision: int,
+        *,
+        is_all: bool = False,
+        after: int | None = None,
     ) -> None:
         """Write entries durably, all or none.
 
@@ -148,12 +152,15 @@ class RosterFile:
             entries: keys and encoded entries; None deletes an entry.
             revision: the revision of the tables that the roster then has.
             is_all: whether to delete all other entries.
+            after: if given, nothing is written unless the roster still has this revision.
 
         Raises:
             RosterError: the disk failed, or is full.
         """
         try:
             with self._environment.begin(write=True) as transaction:
+                if after is not None and after != _revision_of(transaction.get(_STATE)):
+                    return
                 if is_all:
                     transaction.drop(self._environment.open_db(), delete=False)
                 for key, data in entries:
@@ -172,3 +179,8 @@ class RosterFile:
     def close(self) -> None:
         """Close the environment."""
         self._environment.close()
+
+
+def _revision_of(state: bytes | memoryview | None) -> int:
+    version, revision = msgpack.unpackb(state) if state else (0, 0)
+    return int(revision) if version == FORMAT_VERSION else -1

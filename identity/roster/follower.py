@@ -1,4 +1,4 @@
-"""Keeps this machine's roster up to date if identity runs on another machine of the cluster."""
+"""Keeps this machine's roster up to date while identity runs on another machine of the cluster."""
 
 from __future__ import annotations
 
@@ -7,7 +7,10 @@ from urllib.parse import urlsplit
 
 import trio
 
-from atoll.control.location import SERVICE, LocationRecords, write_home
+from atoll.certificates import trust_in
+from atoll.config import ServerSettings
+from atoll.control.addresses import address_of_services, uses_own_node
+from atoll.control.location import HERE, SERVICE, LocationRecords, read_home, write_home
 from atoll.failures import Failure
 from atoll.http.client import HttpClient, HttpFailedError
 from atoll.log import get_logger
@@ -69,7 +72,9 @@ class _Follower:
         self._world = context.world
         self._roster = roster
         self._homes = homes
-        self._home = context.config[IdentitySettings].home
+        home = context.config[IdentitySettings].home
+        self._home = home or f"{address_of_services(context.config)}/{NAME}"
+        self._is_own_node = uses_own_node(context.config)
         self._sealer = Sealer(
             secret_of(context.data, context.world), SECRETS_CONTEXT, context.world.random
         )
@@ -82,10 +87,12 @@ class _Follower:
     async def follow(self) -> None:
         """Apply changes until stopped, or until identity has moved."""
         stopping = self._context.stopping
+        certificate = self._context.config[ServerSettings].tls_certificate
         client = HttpClient(
             self._world,
             self._home,
             TIMEOUT_S,
+            trust_in(certificate if self._is_own_node else None),
             answer_size_bytes_max=ANSWER_SIZE_BYTES_MAX,
             answer_s_max=ANSWER_S_MAX,
         )
@@ -124,7 +131,9 @@ class _Follower:
         return True
 
     async def _has_moved(self) -> bool:
-        """Return whether identity has a new address since a restore, and store that address."""
+        """Return whether identity has a new address and store that address."""
+        if self._is_own_node:  # which forwards
+            return False
         try:
             newest = await self._homes.newest()
         except Failure as failure:
@@ -134,6 +143,8 @@ class _Follower:
         if newest is None or url == self._home:
             return False
         log.info("identity has moved", home=url)
-        write_home(self._world.disk, self._context.data, newest)
+        noted = read_home(self._world.disk, self._context.data)
+        if noted is None or noted.url != HERE:  # the node may have become a standby meanwhile
+            write_home(self._world.disk, self._context.data, newest)
         self._home = url
         return True

@@ -50,5 +50,7 @@ def apply_response(sealer: Sealer, roster: RosterFile, request: bytes, sealed: b
     """
     entries, revision, is_all = msgpack.unpackb(sealer.open(sealed, _RESPONSE + request))
     if entries or is_all:
-        roster.update(entries, revision, is_all=is_all)
+        # On the active node, identity itself may have written something newer meanwhile.
+        _, known = msgpack.unpackb(sealer.open(request, _REQUEST))
+        roster.update(entries, revision, is_all=is_all, after=known)
     return len(entries)

@@ -19,7 +19,7 @@ from identity.model.delegation import ApplicationCredentialRow, application_cred
 from identity.rbac.roles import SYSTEM
 from identity.roster.bearer import RefusedBearerError
 from identity.roster.entries import EntryKind
-from identity.service import access_keys, federation, projects, users
+from identity.service import access_keys, federation, projects, tokens, users
 from identity.service.authenticator import Authenticator
 from identity.service.transaction import Transaction
 
@@ -199,7 +199,11 @@ async def by_sign_in_code(identity: Authenticator, data: Mapping[str, Any], _add
     code, codes = data.get("code") if isinstance(data, Mapping) else None, identity.sign_in_codes
     if not isinstance(code, str):
         raise expected("code", "sign_in_code")
-    if codes is None or not codes.redeem(code):
+    if codes is not None and (signed := codes.verify(code)):
+        is_valid = await identity.write(tokens.use_once, *signed)
+    else:
+        is_valid = codes is not None and codes.redeem(code)
+    if not is_valid:
         raise UnknownCallerError("the sign-in code is wrong, used or expired")
     user = await identity.read(_find_user, {"name": ADMIN, "domain": {"id": DEFAULT_DOMAIN_ID}})
     if user is None or not users.is_usable(user, identity.settings, identity.now_s()):

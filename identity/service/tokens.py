@@ -44,6 +44,15 @@ def _about(position: int) -> bytes:
     return b"token key %d" % position
 
 
+def use_once(tx: Transaction, id_: str, expires_s: int) -> bool:
+    """Revoke something that is valid for a single use; return whether it was unused."""
+    used = select(revocations.c.audit_id).where(revocations.c.audit_id == id_)
+    if tx.connection.scalar(used) is not None:
+        return False
+    revoke(tx, id_, expires_s)
+    return True
+
+
 def revoke(tx: Transaction, audit_id: str, expires_s: int) -> None:
     """Revoke a token, or a whole chain of tokens by the audit id of the first.
 

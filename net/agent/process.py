@@ -12,7 +12,7 @@ import trio
 from atoll.cluster import read_cluster
 from atoll.config import Config
 from atoll.control.agents import has_other_hosts, host_address, host_name, open_agent_bus
-from atoll.control.location import has_home
+from atoll.control.location import has_home, read_node
 from atoll.errors import RefusedError
 from atoll.roles import RoleContext
 from net.agent.agent import Agent
@@ -52,8 +52,13 @@ async def _tunnel_address(config: Config) -> str | None:
 
 
 def _own_upstreams(context: RoleContext) -> Upstreams:
-    """Return the store of a host that has joined; control knows the addresses on its own host."""
-    if not has_home(context.config):
+    """Return the addresses of a cluster's node, which stay valid when the services move.
+
+    An agent that root runs separately does not know them, and uses those that control sends.
+    """
+    config = context.config
+    is_known = "server.listen" in config.explicit() and read_node(context.world.disk, context.data)
+    if not (is_known or has_home(config)):
         return {}
     return node_upstreams(context.config, context.data, is_local=True)
 

@@ -13,7 +13,8 @@ from pathlib import Path
 from typing import TypeAlias, TypedDict
 
 from atoll.config import Config, ServerSettings
-from atoll.control.addresses import enabled_services, listening
+from atoll.control.addresses import enabled_services, listening, uses_own_node
+from atoll.control.location import has_home
 from atoll.data_folder import DataFolder
 from atoll.guest_access import SERVICES_PORT, STORE_PORT
 from atoll.registry import SERVICES
@@ -43,14 +44,16 @@ Upstreams: TypeAlias = Mapping[str, Upstream]
 
 
 def node_upstreams(config: Config, data: Path, *, is_local: bool) -> Upstreams:
-    """Return this node's store and, if they run here, the services.
+    """Return this node's store and, if it runs or forwards to them, the services.
 
     Args:
         is_local: whether they are for this host's relay, or for another host's.
     """
     server, nodes = config[ServerSettings], read_nodes(DataFolder(data).nodes)
     addresses = {STORE_PORT: nodes[0].listen if nodes else server.listen}
-    for address in listening(config, SERVICES, enabled_services(config, SERVICES)):
+    forwards = has_home(config) and uses_own_node(config)
+    names = tuple(SERVICES) if forwards else enabled_services(config, SERVICES)
+    for address in listening(config, SERVICES, names):
         addresses[SERVICES_PORT] = address
     certificate = _read_certificate(server.tls_certificate) if server.tls_certificate else None
     upstreams = {}

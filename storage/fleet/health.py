@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from enum import IntEnum
 from typing import Any, NamedTuple
 
+from atoll.status import failover_view
 from storage.fleet.repair_status import repair_findings
 from storage.fleet.status import FILLING, UP
 from storage.ledger.copy_count import Stock
@@ -118,6 +119,20 @@ def check_services(roles: Iterable[Mapping[str, Any]]) -> Iterator[Reason]:
                 yield _warning("duty_failing", f"duty {duty} has failed {failures} times in a row")
             if down := report.get("agents_down"):
                 yield _warning("agent_down", f"{duty.partition('.')[0]} agents down: {down}")
+
+
+def check_failover(roles: Iterable[Mapping[str, Any]], nodes: int) -> Iterator[Reason]:
+    """Yield what keeps the services of a cluster of so many nodes from running or failing over."""
+    view = failover_view(roles)
+    if view is None:
+        return
+    if view["problem"]:
+        yield critical("services_down", f"no node runs the services: {view['problem']}")
+    elif view["active"] and nodes > 1 and not (view["standbys"] or view["is_shared"]):
+        message = f"no standby can take over the services if {view['active']} fails"
+        yield _warning("no_standby", message)
+    if view.get("obstacle") and (view["active"] or not view["problem"]):
+        yield _warning("not_standby", f"this node cannot take over: {view['obstacle']}")
 
 
 def check_processes(roles: Iterable[Mapping[str, Any]]) -> Iterator[Reason]:

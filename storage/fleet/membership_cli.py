@@ -29,6 +29,7 @@ def leave(data: Path, timeout_s: float) -> None:
     from storage.node.running import run_on_cloud
 
     async def run(running: Running) -> None:
+        await _stop_being_standby(running)
         await _remove(running, None)
         click.echo("this node can be switched off, and its folder removed")
 
@@ -98,6 +99,23 @@ def address(data: Path, new_address: str) -> None:
     with keep_stopped(disk, data):
         set_address(disk, data, new_address)
     click.echo(f"the node has the address {new_address} from its next start on")
+
+
+async def _stop_being_standby(running: Running) -> None:
+    """Hand the services over for good, unless they would then run nowhere."""
+    from atoll.control.failover.handover import set_standby
+    from atoll.data_folder import DataFolder
+    from atoll.status import failover_view
+    from atoll.supervisor.answer import ask
+
+    roles = (await ask(running.world.network, DataFolder(running.data).socket, "status"))["roles"]
+    view = failover_view(role for role in roles if role["role"] == "control")
+    if view is None or view["is_shared"]:
+        return
+    if view["is_active"] and not view["standbys"]:
+        click.echo("no standby can take over the services; see atoll control standby --help")
+    else:
+        await set_standby(running.world, running.data, running.config, is_standby=False)
 
 
 async def _find(running: Running, name: str | None) -> tuple[str, str]:

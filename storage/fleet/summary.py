@@ -8,7 +8,7 @@ from typing import Any, Final
 from atoll.agent import census
 from atoll.console import format_size, printable
 from atoll.registry import AGENTS
-from atoll.status import DUTIES, NOTES, state_text
+from atoll.status import DUTIES, NOTES, failover_view, state_text
 from storage.fleet.health import Reason, verdict
 from storage.fleet.status import FILLING, UP, rings_line
 
@@ -33,7 +33,7 @@ def summary_lines(
         lines.append(f"  and {len(reasons) - REASONS_MAX} more; atoll health lists all")
     if "fleet" in answer and answer["fleet"]["rings"]["epoch"]:  # scripts wait here for a change
         lines.append(rings_line(answer["fleet"]["rings"]))
-    rows = [*_store(answer), *_guests(answer["roles"]), *addresses]
+    rows = [*_store(answer), *_services(answer["roles"]), *_guests(answer["roles"]), *addresses]
     rows += [
         (one["name"], f"{one['phase']} on this host (agent)")
         for one in answer["roles"]
@@ -73,6 +73,14 @@ def _versions(nodes: Sequence[Mapping[str, Any]]) -> Iterator[tuple[str, str]]:
         if len(all_names) > NAMES_MAX:
             where += f" and {len(all_names) - NAMES_MAX} more"
         yield "Version", printable(f"{version} on {where}" if len(nodes) > 1 else version)
+
+
+def _services(roles: Sequence[Mapping[str, Any]]) -> Iterator[tuple[str, str]]:
+    view = failover_view(roles)
+    if view and view["active"] and not view["is_shared"]:
+        standbys, more = view["standbys"][:NAMES_MAX], len(view["standbys"]) - NAMES_MAX
+        names = (", ".join(standbys) or "none") + f" and {more} more" * (more > 0)
+        yield "Services", printable(f"active on {view['active']}; standby: {names}")
 
 
 def _guests(roles: Sequence[Mapping[str, Any]]) -> Iterator[tuple[str, str]]:

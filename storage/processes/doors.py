@@ -147,7 +147,7 @@ def _open(
         bucket_of_host,
         lambda: exposition(metrics_folder),
         swift.claims,
-        Relay(iam, config, secret, world),
+        Relay(iam, config, secret, world, context.data),
         node.clock,
         read_access(config[MetricsSettings], world.disk),
         url_of_dashboard(config),

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import Final
 
 from atoll.aws.routing import RELAY_HEADER, refuse_service, send_error, signed_service, vouch_for
 from atoll.certificates import trust_in
 from atoll.config import Config, ServerSettings
 from atoll.control.addresses import address_of_services
+from atoll.control.location import has_home, settle
 from atoll.http import App, Receive, Scope, Send
 from atoll.http.admission import SHED
 from atoll.http.client import HttpAnswer, HttpClient, HttpFailedError
@@ -32,10 +34,15 @@ class Relay:
     Args:
         iam: serves IAM and STS, and refuses requests without a signature.
         secret: the cluster's secret.
+        data: the node's folder, which notes where services that have moved now run.
     """
 
-    def __init__(self, iam: App, config: Config, secret: bytes, world: World) -> None:
+    def __init__(
+        self, iam: App, config: Config, secret: bytes, world: World, data: Path | None = None
+    ) -> None:
         self._iam = iam
+        self._config = config
+        self._data = data if has_home(config) else None
         self._url = address_of_services(config)
         self._certificate = config[ServerSettings].tls_certificate
         self._secret = secret
@@ -74,6 +81,8 @@ class Relay:
         ]
         passed.append((RELAY_HEADER.decode(), vouch_for(scope, self._secret).decode()))
         query = scope["query_string"].decode("latin-1")
+        if self._data is not None:
+            self._url = address_of_services(settle(self._config, self._world.disk, self._data))
         # A new connection each time: on a stale one, a change could neither fail nor be repeated.
         client = HttpClient(
             self._world,

@@ -6,7 +6,7 @@ from atoll.catalog import CatalogEntry
 from atoll.config import Config
 from atoll.object_store import StoreDeclaration
 from storage.auth.authenticator import ACCOUNT_PREFIX
-from storage.services.opening import open_store
+from storage.services.opening import Accounts, open_store
 from storage.swift.settings import SwiftSettings
 
 
@@ -15,8 +15,19 @@ def public_url(config: Config) -> str:
     return config[SwiftSettings].storage_url.rstrip("/")
 
 
+async def node_name(store: Accounts) -> str:
+    """Return this node's name in the cluster's roster; empty until it has registered."""
+    from storage.node.roster import read_roster
+    from storage.services.answers import answering
+
+    node = (await store.running()).node
+    with answering(), node.epochs.request():
+        return (await read_roster(node.store)).names.get(node.identity.address, "")
+
+
 STORE = StoreDeclaration(
     catalog=(CatalogEntry("object-store", "swift", f"/v1/{ACCOUNT_PREFIX}$(project_id)s"),),
     public_url=public_url,
     open=open_store,
+    node_name=node_name,
 )

@@ -37,6 +37,7 @@ CONDITIONS = {
         "atoll_partitions_short": (0, 1),
     },
     "AtollNodeSilent": {"atoll_nodes_silent": (0, 1)},
+    "AtollNoStandby": {"atoll_control_standby_missing": (0, 1)},
     "AtollOffsiteBackupMissing": {
         'atoll_offsite_schedules{state="ok"}': (3, 2),
         'atoll_offsite_schedules{state="late"}': (0, 1),
@@ -51,6 +52,7 @@ CONDITIONS = {
         'atoll_control_requests_total{status="200"}': (100, 100),
         'atoll_control_requests_total{status="500"}': (1, 20),
     },
+    "AtollServicesDown": {"atoll_control_unreachable": (0, 1)},
     "AtollStoreErrors": {
         'atoll_requests_total{status="200"}': (100, 100),
         'atoll_requests_total{status="503"}': (1, 20),

@@ -103,6 +103,8 @@ BANS = (
             "atoll/supervisor/forks.py",
             "atoll/supervisor/hung.py",
             "atoll/supervisor/sockets.py",
+            "atoll/control/failover/front.py",
+            "atoll/control/failover/splice.py",
             "atoll/control/tls.py",
             "atoll/hosting.py",
             "atoll/http/server.py",

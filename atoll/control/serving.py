@@ -1,0 +1,94 @@
+"""Opens all services, and provides the applications that serve them."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from typing import Any
+
+from starlette.middleware.cors import CORSMiddleware
+from starlette.types import ASGIApp
+
+from atoll.cluster import read_cluster
+from atoll.control.addresses import enabled_services, for_administrators, url_of_services
+from atoll.control.backups.duty import copy_tables
+from atoll.control.chassis import Chassis, Standby, open_chassis
+from atoll.control.gateway import Gateway
+from atoll.control.observer import report_duties
+from atoll.control.opening import open_services
+from atoll.control.proxies import BehindProxies
+from atoll.control.settings import ControlSettings
+from atoll.metrics import Metrics
+from atoll.registry import load, load_registry
+from atoll.roles import RoleContext
+from atoll.web import Service
+
+
+@dataclass(frozen=True, slots=True)
+class Running:
+    """The open services.
+
+    Attributes:
+        doors: the application for all clients, and then the one for administrators, if they have
+            an address of their own.
+    """
+
+    chassis: Chassis
+    doors: Sequence[ASGIApp]
+    metrics: Metrics
+
+    def status(self) -> Mapping[str, object]:
+        """Return their part of the role's status, and update their gauges."""
+        duties = self.chassis.duties.status()
+        report_duties(self.metrics, duties)
+        return {"duties": duties, "commit_log": self.chassis.commit_log.status()}
+
+
+def load_services(context: RoleContext) -> dict[str, Service[Any]]:
+    """Return the declarations of the enabled services, by name."""
+    services = load_registry(context.registry).SERVICES
+    return {name: load(services[name][1]) for name in enabled_services(context.config, services)}
+
+
+@asynccontextmanager
+async def open_running(
+    context: RoleContext, port: int, standby: Standby | None = None
+) -> AsyncIterator[Running]:
+    """Open the services that clients reach at a port, and start their duties.
+
+    Raises:
+        RefusedError: a service's data does not fit this program.
+        ConfigError: the operator's rules file cannot be used.
+    """
+    services, config = load_services(context), context.config
+    async with (
+        open_chassis(context, standby) as chassis,
+        open_services(context, chassis, services, port) as apps,
+    ):
+        secrets = read_cluster(context.world.disk, context.data)
+        for_all = Gateway(
+            apps,
+            {port: next(iter(services))},
+            knows_administrators=not for_administrators(config),
+            secret=bytes.fromhex(secrets.token_secret) if secrets else b"",
+        )
+        doors = [_with_middleware(context, for_all, config[ControlSettings].public_url)]
+        if for_administrators(config):
+            doors.append(_with_middleware(context, Gateway(apps, {}), ""))
+        copy_tables(context, chassis, url_of_services(config, port))
+        yield Running(chassis, doors, context.metrics)
+
+
+def _with_middleware(context: RoleContext, app: ASGIApp, public_url: str) -> ASGIApp:
+    """Return the application with support for browsers (CORS) and proxies."""
+    settings = context.config[ControlSettings]
+    if settings.cors_origins:
+        app = CORSMiddleware(
+            app,
+            allow_origins=settings.cors_origins,
+            allow_methods=("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"),
+            allow_headers=("*",),
+            expose_headers=("X-Subject-Token", "X-Openstack-Request-Id", "OpenStack-API-Version"),
+        )
+    return BehindProxies(app, settings.trusted_proxies, public_url)
