@@ -34,6 +34,7 @@ SUITES = (
     "overload",
     "repair",
     "guests",
+    "failover",
     "identity",
     "image",
     "metering",

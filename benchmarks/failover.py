@@ -1,0 +1,53 @@
+"""How long the services and their guests are away when the active node of three dies or hands over.
+
+Three machines in a sandbox, which needs root, each with a device, standby services and a compute
+host. The active one runs a guest under emulation (TCG), and loses power. The pause of a move is the
+longest request of two clients that create and delete users and groups through all nodes.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+
+from benchmarks.load import NotInstalledError
+from benchmarks.report import Row, value_row
+from compute.defaults.names import first_image
+from tests.cluster.machines import active_of, three_machines
+from tests.cluster.recording_client import RecordingClient
+from tests.cluster.trial import Trial
+from tests.sandbox.sandbox import ENTER
+
+
+def run(quick: bool) -> list[Row]:
+    """Measure in a sandbox; a quick run is the same."""
+    if os.geteuid() or not first_image().exists():
+        raise NotInstalledError("it needs root and build/tiny.qcow2")
+    output = subprocess.check_output([*ENTER, sys.executable, "-m", __name__])
+    return [json.loads(line) for line in output.splitlines()]
+
+
+def _measure(folder: Path) -> Iterator[Row]:
+    with three_machines(folder) as machines:
+        kinds = {kind: (f"/v3/{kind}s", {}, 5) for kind in ("user", "group")}
+        client = RecordingClient(machines, kinds)
+        with client.running(dict.fromkeys(kinds, 0.05)):
+            for _ in machines:
+                active_of(machines).atoll("control", "move")
+        failed = sum(count for (_, status), count in client.statuses.items() if status // 100 != 2)
+        yield value_row("atoll control move, longest request, s", client.longest_s, at_most=3)
+        yield value_row("atoll control move, failed requests", failed, at_most=0)
+        token_s, guest_s = Trial(machines).strike(active_of(machines), "kill")
+        yield value_row("death of the control node to a token, s", token_s, at_most=30)
+        yield value_row("death of the control node to its guest running, s", guest_s, at_most=90)
+
+
+if __name__ == "__main__":
+    with tempfile.TemporaryDirectory() as folder:
+        for one in _measure(Path(folder)):
+            print(json.dumps(one), flush=True)
