@@ -13,6 +13,7 @@ from typing import Final
 
 from blake3 import blake3
 from cryptography import x509
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID
@@ -30,6 +31,13 @@ FILE_SIZE_BYTES_MAX: Final = 64 * 1024
 _ALWAYS: Final = (datetime(2000, 1, 1, tzinfo=UTC), datetime(9999, 12, 31, tzinfo=UTC))
 _CONTEXT: Final = "atoll 2026 authority of nodes"
 _USAGES: Final = (ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH)
+_DAMAGE: Final = (
+    ValueError,
+    TypeError,
+    InvalidSignature,
+    UnsupportedAlgorithm,
+    x509.InvalidVersion,
+)
 
 log = get_logger()
 
@@ -72,11 +80,13 @@ def _remaining(cluster: Cluster, path: Path, world: World) -> timedelta:
         data = read_file(world.disk, path, FILE_SIZE_BYTES_MAX)
         certificate, signer = x509.load_pem_x509_certificates(data)
         key = serialization.load_pem_private_key(data, None)
+        for one in (certificate, signer):
+            one.verify_directly_issued_by(signer)
         is_sound = (
             certificate.public_key() == key.public_key()
             and signer.public_key() == authority_of(cluster).key.public_key()
         )
-    except (FileNotFoundError, FileTooLargeError, ValueError, TypeError):
+    except (FileNotFoundError, FileTooLargeError, *_DAMAGE):
         return timedelta()
     return certificate.not_valid_after_utc - _now(world) if is_sound else timedelta()
 

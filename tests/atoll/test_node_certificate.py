@@ -94,7 +94,12 @@ def test_a_node_with_an_invalid_certificate_comes_back(tmp_path, shift):
     assert reaches(start(tmp_path / "late"), other)
 
 
-@pytest.mark.parametrize("damage", [lambda _: b"", lambda text: text[:-200], bytes.swapcase])
+def change_signature(text):
+    end = text.index(b"-----END CERTIFICATE") - 12
+    return text[: end - 20] + text[end - 20 : end].swapcase() + text[end:]
+
+
+@pytest.mark.parametrize("damage", [lambda _: b"", lambda text: text[:-200], change_signature])
 def test_a_damaged_certificate_is_replaced(tmp_path, damage):
     start(tmp_path)
     path = tmp_path / "node.pem"

@@ -104,6 +104,7 @@ def test_a_node_of_a_cluster_does_not_come_back_as_a_standalone_one(tmp_path, mo
     lose_keys(data)
     restore(WORLD, data, tmp_path / "keys", "secret")
     assert read_node(WORLD.disk, data).address == node.address
+    assert read_cluster(WORLD.disk, data).uses_tls
 
 
 def test_format_version_1_is_read_and_any_change_is_refused():
