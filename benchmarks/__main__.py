@@ -31,6 +31,7 @@ SUITES = (
     "imports",
     "cluster",
     "commit_log",
+    "node_tls",
     "overload",
     "repair",
     "guests",

@@ -102,7 +102,8 @@ async def supervise(
             from atoll.up.certificate import with_own_certificate  # cryptography is slow to import
 
             config = with_own_certificate(config, folder, world)
-        config = with_node_certificate(config, folder.root, world)
+        if settings.nodes is None:  # otherwise each node has its own
+            config = with_node_certificate(config, folder.root, world)
         is_new = not (folder.root / CLUSTER_FILE).exists()
         handover = stack.enter_context(hand_over(config, folder, is_new=is_new))
         large_pages = config[ProcessSettings].large_pages
