@@ -46,6 +46,7 @@ class Machine:
     def __init__(self, folder: Path, number: int, flags: tuple[str, ...]) -> None:
         self.name, self.address = NAMES[number - 1], f"198.18.0.{number}"
         self.folder = DataFolder(folder / self.name)
+        self.program = ATOLL
         self._number, self._flags = number, flags
         self._cable = f"cable{number}"
         self._init: subprocess.Popen[bytes] | None = None
@@ -57,7 +58,7 @@ class Machine:
         """Run a command on the machine, and return all that it printed."""
         environment = {**os.environ, "ATOLL_DATA": str(self.folder.root), INTERPRETED: ""}
         done = subprocess.run(
-            [*self._enter(), *ATOLL, *words],
+            [*self.enter(), *self.program, *words],
             env=environment,
             capture_output=True,
             text=True,
@@ -84,7 +85,7 @@ class Machine:
         command = ["unshare", "--net", "--mount", "sh", "-c", _BOOT]
         self._init = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         assert self._init.stdout.readline() == b"up\n"
-        there = " ".join(self._enter())
+        there = " ".join(self.enter())
         _run(
             f"ip link add {self._cable} type veth peer name eth0 netns {self._init.pid}",
             f"ip link set {self._cable} master switch up",
@@ -144,7 +145,8 @@ class Machine:
                 os.kill(pid, number)
         return pids
 
-    def _enter(self) -> list[str]:
+    def enter(self) -> list[str]:
+        """Return the words that run the rest of a command on the machine."""
         return ["nsenter", "--target", str(self._init.pid), "--net", "--mount", "--wd"]
 
 
@@ -162,15 +164,26 @@ def active_of(machines: list[Machine]) -> Machine:
 
 
 @contextmanager
-def three_machines(folder: Path, *flags: str) -> Iterator[list[Machine]]:
-    """Run a cluster whose store has a copy on each machine; `flags` are for `atoll up`."""
+def booted_machines(folder: Path, *flags: str) -> Iterator[list[Machine]]:
+    """Run three machines on which Atoll has not run yet; `flags` are for `atoll up`."""
     machines = [Machine(folder, number + 1, flags) for number in range(len(NAMES))]
-    first = machines[0]
     _run("ip link add switch type bridge", f"ip address add {CLIENT}/24 dev switch")
     _run("ip link set switch address 02:00:00:00:18:64 up")
     try:
         for machine in machines:
             machine.boot()
+        yield machines
+    finally:
+        for machine in machines:
+            machine.power_off()
+        _run("ip link delete switch")
+
+
+@contextmanager
+def three_machines(folder: Path, *flags: str) -> Iterator[list[Machine]]:
+    """Run a cluster whose store has a copy on each machine; `flags` are for `atoll up`."""
+    with booted_machines(folder, *flags) as machines:
+        first = machines[0]
         token = first.atoll("cluster", "init", "--address", first.address, "--name", first.name)
         first.start()
         for machine in machines[1:]:
@@ -180,10 +193,6 @@ def three_machines(folder: Path, *flags: str) -> Iterator[list[Machine]]:
         wait_for(lambda: _is_filled(first), PATIENCE_S)
         active_of(machines)
         yield machines
-    finally:
-        for machine in machines:
-            machine.power_off()
-        _run("ip link delete switch")
 
 
 def _is_filled(machine: Machine) -> bool:
