@@ -6,8 +6,10 @@ interface is not reconfigured, and may be Wi-Fi.
 
 from __future__ import annotations
 
+import json
 from contextlib import suppress
 
+from net.agent.kernel.neighbours import announce
 from net.agent.kernel.programs import ProgramError, batch, run
 from net.protocol.host_names import run_folder
 from net.settings import Lan, parse_lan
@@ -32,6 +34,10 @@ def publish(cloud: str, lan: Lan | None) -> None:
         record.with_suffix(".new").write_text(f"{lan.interface}:{lan.range}")
         record.with_suffix(".new").replace(record)
     batch("ip", _commands("replace", lan))
+    if previous != lan:  # the LAN's ARP caches may still point to a host that has failed
+        with suppress(OSError, KeyError):  # they expire anyway
+            mac = json.loads(run("ip", "-json", "link", "show", lan.interface))[0]["address"]
+            announce([(lan.interface, mac, address) for address in lan.range.hosts()])
 
 
 def _commands(verb: str, lan: Lan) -> list[str]:
