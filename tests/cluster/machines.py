@@ -73,7 +73,10 @@ class Machine:
 
     def view(self) -> dict[str, Any]:
         """Return which node is active and which are standbys, as this one sees it."""
-        return dict(failover_view(self.roles()) or {"active": "", "standbys": [], "term": 0})
+        with suppress(ConnectionError):
+            if view := failover_view(self.roles()):
+                return dict(view)
+        return {"active": "", "standbys": [], "term": 0}
 
     def events(self) -> list[dict[str, Any]]:
         """Return its log over all boots."""

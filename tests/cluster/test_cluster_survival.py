@@ -33,6 +33,7 @@ def test_the_cloud_equals_the_record_after_each_host_has_failed_in_each_way(tmp_
                 log.info("%s %s; %s is active", fault, victim.name, active.name)
                 times.append(trial.strike(victim, fault))
                 log.info("token after %.1f s, guest after %.1f s", *times[-1])
+                assert (client.contradictions, trial.watch.duplicates) == ([], set())
         log.info("answers: %s", sorted(client.statuses.items()))
 
         with suppress(AssertionError):  # deletions finish in the background

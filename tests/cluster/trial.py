@@ -20,9 +20,9 @@ FAULTS = {
     "freeze": (Machine.freeze, Machine.thaw),
     "cut": (Machine.cut_off, Machine.reconnect),
 }
-BEAT = """[ -e /run/beats ] || { touch /run/beats; (while :; do
-cat /proc/sys/kernel/random/boot_id >>/root/boots; sync; usleep 500000; done) >/dev/null 2>&1 & }"""
-"""Writes the ID of this boot to the disk twice a second."""
+BEAT = """echo 'while :; do cat /proc/sys/kernel/random/boot_id >>/root/boots; sync; usleep 500000
+done' >/root/beat; echo '::respawn:/bin/sh /root/beat' >>/etc/inittab; sync; kill -HUP 1"""
+"""Makes the guest write the ID of each boot to its disk twice a second."""
 
 
 class GuestWatch:
@@ -122,12 +122,13 @@ class Trial:
         host = until(lambda: self.host_of_guest(survivor))
         started_s = time.monotonic()
         start(victim)
-        until(lambda: log_in(survivor, timeout_s=2).status == 201, 120, pause_s=0.1)
+        until(lambda: log_in(survivor, timeout_s=30).status == 201, 120, pause_s=0.1)
         token_s, guest_s = time.monotonic() - started_s, 0.0
         if host == victim.name:
             until(lambda: self.host_of_guest(survivor) not in ("", host), 180)
             guest_s = time.monotonic() - started_s
-        self.inside(BEAT)
+        if fault != "freeze":  # a router stays on a host whose kernel answers
+            self.inside("true")
         time.sleep(max(0, started_s + 20 - time.monotonic()))  # longer than any lease
         if fault == "freeze":
             self.watch.excused_until_s = math.inf
@@ -137,4 +138,5 @@ class Trial:
         active_of(self.machines)
         until(lambda: User(survivor.folder.root).hosts_up() == set(NAMES))
         assert host in (victim.name, until(lambda: self.host_of_guest(survivor)))
+        self.inside("true")
         return token_s, guest_s
