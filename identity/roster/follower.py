@@ -102,7 +102,8 @@ class _Follower:
                 if await self._ask(client):
                     heard_s = self._world.clock.monotonic_s()
                 elif self._world.clock.monotonic_s() - heard_s > PATIENCE_S:
-                    if await self._has_moved():
+                    # This node forwards by itself, but its certificate may have been renewed.
+                    if self._is_own_node or await self._has_moved():
                         return
                     heard_s = self._world.clock.monotonic_s()
                 with trio.move_on_after(INTERVAL_S):
@@ -132,8 +133,6 @@ class _Follower:
 
     async def _has_moved(self) -> bool:
         """Return whether identity has a new address and store that address."""
-        if self._is_own_node:  # which forwards
-            return False
         try:
             newest = await self._homes.newest()
         except Failure as failure:

@@ -20,3 +20,9 @@ def test_silence_is_excused_from_an_outage_until_agents_have_reported():
     assert excused_s([0, 10, 20], 30) == 30, "no agent had the time to report in between"
     assert excused_s([0, *range(10, 50)], 60) == 11
     assert excused_s([0], 10_000) == OUTAGE_S_MAX
+
+
+def test_the_pause_before_a_takeover_is_excused_until_agents_have_reported():
+    contact = Contact(iter([100, 103, 101 + RECOVERY_S]).__next__)
+    contact.record_pause(17)
+    assert [contact.excused_ms(), contact.excused_ms()] == [20_000, 0]

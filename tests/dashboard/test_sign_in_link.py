@@ -2,6 +2,7 @@
 
 import trio
 
+from atoll.cluster import create_cluster, write_cluster
 from atoll.world import real_world
 from identity.credentials import sign_in_codes
 from identity.credentials.sign_in_codes import LIFETIME_S, SignInCodes
@@ -52,3 +53,20 @@ def test_creating_a_code_deletes_no_other_files(tmp_path):
     (tmp_path / "other" / "notes").touch()
     SignInCodes(tmp_path, real_world()).create()
     assert (tmp_path / "other" / "notes").exists()
+
+
+def test_a_clusters_code_is_valid_on_its_other_nodes_until_it_expires(tmp_path, monkeypatch):
+    world, now_s = real_world(), 1_000_000
+    monkeypatch.setattr(sign_in_codes, "wall_s", lambda _: now_s)
+    cluster, codes = create_cluster(world), []
+    for name, secrets in (("one", cluster), ("two", cluster), ("alien", create_cluster(world))):
+        (tmp_path / name).mkdir()
+        write_cluster(world.disk, tmp_path / name, secrets)
+        codes.append(SignInCodes(tmp_path / name, world))
+    one, two, alien = codes
+    code = one.create_signed()
+    assert two.verify(code) == (code[:32], now_s + LIFETIME_S)
+    assert alien.verify(code) is None
+    assert two.verify(code.replace(f"_{now_s + LIFETIME_S}_", f"_{now_s + 1}_")) is None
+    now_s += LIFETIME_S
+    assert two.verify(code) is None

@@ -70,6 +70,19 @@ async def test_another_machine_learns_of_each_change(
     assert await other.workers.identify(demo.token) is None
 
 
+async def test_a_late_response_does_not_undo_newer_changes(
+    cloud: IdentityCloud, other: OtherMachine
+) -> None:
+    created = await cloud.admin.do("POST", "/v3/users", {"user": {"name": "brief"}}, status=201)
+    user_id = created["user"]["id"]
+    request = encode_request(other.sealer, other.roster, cloud.identity.now_s())
+    late = await ask(cloud.app, "POST", "/v3/roster", body=request)
+    await cloud.admin.do("DELETE", f"/v3/users/{user_id}")
+    await other.follow()
+    apply_response(other.sealer, other.roster, request, late.body)
+    assert not other.knows(user_id)
+
+
 async def test_nobody_else_can_ask_or_answer(cloud: IdentityCloud, other: OtherMachine) -> None:
     question = encode_request(other.sealer, other.roster, cloud.identity.now_s())
     for wrong in (b"", question[:-1], bytes(100)):

@@ -7,7 +7,14 @@ import trio
 from click.testing import CliRunner
 
 from atoll.data_folder import DataFolder
-from storage.fleet.health import Severity, check_copies, check_fleet, check_services, verdict
+from storage.fleet.health import (
+    Severity,
+    check_copies,
+    check_failover,
+    check_fleet,
+    check_services,
+    verdict,
+)
 from storage.health_cli import health
 from storage.ledger.copy_count import OpenStock, Stock
 
@@ -97,6 +104,18 @@ def test_services():
     }
     roles = [{"role": "control", "status": {"duties": duties}}]
     assert summary(check_services(roles)) == (WARNING, ["duty_failing", "agent_down"])
+
+
+def test_failover():
+    def check(nodes=3, **changes):
+        view = {"active": "one", "standbys": ["two"], "is_shared": False, "problem": "", **changes}
+        return summary(check_failover([{"status": {"failover": view}}], nodes))
+
+    assert check() == check(1, standbys=[]) == check(standbys=[], is_shared=True)
+    assert check()[1] == []
+    assert check(standbys=[]) == (WARNING, ["no_standby"])
+    assert check(obstacle="it is too old") == (WARNING, ["not_standby"])
+    assert check(active="", problem="no quorum") == (Severity.CRITICAL, ["services_down"])
 
 
 def test_a_cloud_that_cannot_be_examined_is_critical(tmp_path, monkeypatch):

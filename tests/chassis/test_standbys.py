@@ -1,0 +1,96 @@
+"""Which nodes are standbys, given their files, and when one must not take over."""
+
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+import trio
+
+from atoll.config import Config
+from atoll.control.agents import runs_agent
+from atoll.control.bootstrap import plan
+from atoll.control.failover.candidacy import Candidacy
+from atoll.control.failover.lease import Lease
+from atoll.control.location import read_member, read_node, settle
+from atoll.errors import RefusedError
+from atoll.registry import SERVICES
+from atoll.roles import RoleContext
+from atoll.world import real_world
+from storage.placement.node_file import NodeIdentity, write_node
+
+WORLD = real_world()
+NODE = NodeIdentity("2" * 32, 1, "10.0.0.2:6201")
+CLIENTS, BUS = "10.0.0.2:5000", "10.0.0.2:6202"
+MEMBER = '{"name": "two", "is_standby": true, "is_host": true, "version": 1}'
+RELEASED_HOST = {
+    "host.json": '{"name": "two", "address": "10.0.0.2", "version": 1}',
+    "control.json": '{"epoch": 0, "url": "http://10.0.0.1:5000", "bus": "10.0.0.1:6202"}',
+}
+RESTORED = {"control.json": '{"epoch": 1700000000, "url": "", "bus": ""}'}
+STORE_ONLY = {"control.services": ["storage"]}
+
+
+@pytest.mark.parametrize(
+    ("files", "settings", "process", "is_host"),
+    [
+        ({}, {}, ("control", CLIENTS, BUS), True),
+        ({"member.json": MEMBER}, {}, ("control", CLIENTS, BUS), True),
+        (
+            {"member.json": MEMBER.replace("true", "false", 1)},
+            {},
+            ("forwarder", CLIENTS, BUS),
+            True,
+        ),
+        ({"member.json": MEMBER.replace("true", "false")}, {}, ("forwarder", CLIENTS, BUS), False),
+        ({"member.json": MEMBER}, STORE_ONLY, (), False),
+        (RELEASED_HOST, {}, ("forwarder", CLIENTS), True),
+        (RELEASED_HOST | RESTORED, {}, ("control", CLIENTS, BUS), True),
+        ({}, STORE_ONLY | {"identity.home": "http://one/identity"}, ("forwarder", CLIENTS), False),
+    ],
+)
+def test_the_files_of_a_node_decide_its_processes(tmp_path, files, settings, process, is_host):
+    write_node(WORLD.disk, tmp_path, NODE)
+    for name, text in files.items():
+        (tmp_path / name).write_text(text)
+    config = Config().replace("the test", {"server.listen": "10.0.0.2:8080", **settings})
+    config = settle(config, WORLD.disk, tmp_path)
+    instances = plan(config, SERVICES, read_node(WORLD.disk, tmp_path)).instances
+    assert tuple(word for one in instances for word in (one.role, *one.listen)) == process
+    assert runs_agent(config, "compute") == is_host
+
+
+def test_a_lone_node_has_one_process_and_one_port(tmp_path):
+    (control,) = plan(Config(), SERVICES, read_node(WORLD.disk, tmp_path)).instances
+    assert (control.role, len(control.listen)) == ("control", 1)
+
+
+@pytest.mark.parametrize(
+    "text", ["", "[]", MEMBER.replace("1", "2"), MEMBER.replace("true", '"no"')]
+)
+def test_a_damaged_member_file_is_refused(tmp_path, text):
+    (tmp_path / "member.json").write_text(text)
+    with pytest.raises(RefusedError, match=r"member\.json: damaged"):
+        read_member(WORLD.disk, tmp_path)
+
+
+async def test_a_standby_does_not_take_over_tables_that_it_does_not_know(tmp_path):
+    async def follow():
+        return True
+
+    context = RoleContext(config=Config(), data=tmp_path, world=WORLD, name="control")
+    own = Lease(holder=NODE.node_id, name="two", tables_on=NODE.node_id)
+    schema = SimpleNamespace(name="compute", revisions=("0001", "0002"))
+    candidacy = Candidacy(context, SimpleNamespace(service=str), NODE, own, [schema])
+    older = Lease(holder="1", name="one", tables_on="1", revisions={"compute": "0001", "x": "9"})
+    newer = replace(older, revisions={"compute": "0003"})
+    assert "commit log" in candidacy.obstacle(older)
+    candidacy.log = SimpleNamespace(follow=follow)
+    with trio.move_on_after(0.01):
+        await candidacy.follow()
+
+    assert candidacy.obstacle(older) == ""
+    assert candidacy.lease_after(older).revisions.items() >= {"compute": "0002", "x": "9"}.items()
+    assert "upgrade this node" in candidacy.obstacle(newer)
+    assert "upgrade this node" in candidacy.obstacle(replace(older, version=2))
+    assert candidacy.lease_after(newer).revisions["compute"] == "0003"
+    assert "database.url" in candidacy.obstacle(replace(older, is_shared=True))
