@@ -54,6 +54,8 @@ class User:
             headers["openstack-api-version"] = f"volume {version}"
         else:
             headers["x-openstack-nova-api-version"] = version
+        if version.startswith("3."):
+            headers["openstack-api-version"] = f"volume {version}"
         try:
             connection.request(method, path, None if body is None else json.dumps(body), headers)
             answer = connection.getresponse()

@@ -29,6 +29,9 @@ def test_a_cloud_that_was_killed_amid_its_work(tmp_path):
         owner.reaches(half_done["stack"], "CREATE_COMPLETE", "stack_status")
         servers = owner.ask("GET", f"{NOVA}/servers/detail")["servers"]
         assert [server["status"] for server in servers] == ["ACTIVE"] * 3
+        catalog = owner.ask("GET", "/v3/auth/catalog")["catalog"]
+        assert "placement" in [service["type"] for service in catalog if service["endpoints"]]
+        assert owner.ask("GET", f"/placement/allocations/{half_done['server']}")["allocations"]
         stored.check(cloud, facts["store"])
         inventory.check(owner, facts["services"])
     assert cloud.surprises() == []

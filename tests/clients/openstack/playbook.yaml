@@ -56,6 +56,7 @@
     - floating_ip: {server: web, network: public, wait: true}
     - volume: {name: data, size: 1}
     - volume_snapshot: {name: empty, volume: data}
+    - volume_backup: {name: saved, volume: data}
     - server_volume: {server: web, volume: data}
     - loadbalancer: {name: front, vip_subnet: lan}
     - lb_listener: {name: http, load_balancer: front, protocol: HTTP, protocol_port: 80}

@@ -17,8 +17,14 @@ ANSIBLE = Path(__file__).parents[3] / "build" / "ansible-openstack" / "bin"
 LISTS = (
     *("server", "server group", "volume", "volume snapshot", "image --private", "container"),
     *("loadbalancer", "floating ip", "router", "port", "subnet", "network --internal"),
-    "security group",
+    *("security group", "volume backup", "stack"),
 )
+TEMPLATE = """
+heat_template_version: 2018-08-31
+resources:
+  network: {type: "OS::Neutron::Net"}
+  volume: {type: "OS::Cinder::Volume", properties: {size: 1}}
+"""
 
 
 class Member:
@@ -88,9 +94,14 @@ def member(tmp_path: Path) -> Iterator[Member]:
     assert cloud.surprises() == []
 
 
-def test_a_second_run_changes_nothing_and_cleanup_leaves_nothing(member: Member) -> None:
-    assert len(member.play()) == 24
+def test_a_second_run_changes_nothing_and_cleanup_leaves_nothing(
+    member: Member, tmp_path: Path
+) -> None:
+    assert len(member.play()) == 25
     changed = member.play()
+    # Ansible's module for stacks reports a change on every run.
+    (template := tmp_path / "stack.yaml").write_text(TEMPLATE)
+    member.run(CLIENTS / "openstack", "stack", "create", "--wait", "-t", template, "extra")
     output = member.run(
         CLIENTS / "openstack", "project", "cleanup", "--auth-project", "--auto-approve"
     )
