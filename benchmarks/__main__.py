@@ -32,6 +32,7 @@ SUITES = (
     "cluster",
     "commit_log",
     "node_tls",
+    "shards",
     "overload",
     "repair",
     "guests",

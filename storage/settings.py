@@ -39,6 +39,16 @@ class StorageSettings:
     keeper_interval_s: float = setting(
         1.0, "Pause between the keeper's rounds for reports and expiry.", low=0.05, high=3600
     )
+    shard_rows_max: int = setting(
+        0,
+        "A container's listing, or a shard of it, is split once it has more objects and versions "
+        "than this. 0 starts no splits or merges.",
+        low=0,
+        high=10**12,
+    )
+    shard_interval_s: float = setting(
+        10.0, "Pause between the searches for containers to split or merge.", low=0.05, high=86400
+    )
     keeper_bytes_per_s_max: int = setting(
         256 * 2**20,
         "How much a node's background work may read and move, all duties together.",

@@ -10,6 +10,7 @@ from storage.device.transaction import Decision, Transaction
 from storage.model.account import TABLE as ACCOUNTS
 from storage.model.account import AccountRecord, account_digest, account_range, read_account
 from storage.model.container import (
+    RECORD_VERSION,
     TABLE,
     ContainerRecord,
     container_digest,
@@ -39,6 +40,7 @@ from storage.model.row import (
     scan_rows,
     write_row,
 )
+from storage.model.shards import is_plain, refuses_rows
 from storage.model.timestamp import ZERO
 from storage.model.version_rows import versions_id
 
@@ -84,6 +86,8 @@ def delete(txn: Transaction, ask: DeleteContainer) -> Decision:
         return Decision(Outcome(Status.MISSING))
     if held.changed >= ask.timestamp:
         return Decision(Outcome(Status.STALE, held.changed))
+    if not is_plain(held):  # this device cannot tell whether the shards are empty
+        return Decision(Outcome(Status.CONFLICT, held.latest))
     if _has_rows(txn, held):
         return Decision(Outcome(Status.NOT_EMPTY))
     record = held._replace(deleted=ask.timestamp)
@@ -113,7 +117,7 @@ def put_row(txn: Transaction, ask: PutRow) -> Decision:
     is_version = not is_account and ask.owner_id == versions_id(owner.id)
     if not is_version and ask.owner_id != owner.id:
         return Decision(Outcome(Status.GONE))
-    if ask.judged and isinstance(owner, ContainerRecord) and owner.versioned_since > ask.judged:
+    if isinstance(owner, ContainerRecord) and _is_outdated(owner, ask.judged):
         return Decision(Outcome(Status.OUTDATED))
     name = ask.name.encode()
     held = read_row(txn.batch, ask.owner_id, name)
@@ -121,6 +125,13 @@ def put_row(txn: Transaction, ask: PutRow) -> Decision:
     if held is not None and held.timestamp >= ask.row.timestamp and not is_mistaken:
         return Decision(Outcome(Status.ACCEPTED, held.timestamp))
     return Decision(ACCEPTED, lambda: _store_row(txn, ask, owner, name, held))
+
+
+def _is_outdated(owner: ContainerRecord, judged: bytes) -> bool:
+    """Return whether a row's writer missed a change of versioning or of the shard map."""
+    if judged and owner.versioned_since > judged:
+        return True
+    return owner.version != RECORD_VERSION and refuses_rows(owner, judged)
 
 
 def _store_row(
@@ -290,6 +301,7 @@ def _store(
             txn.sum_up(place, _digest_with_rows(txn, name_hash, one), count if one.alive else 0)
     txn.batch.put(TABLE, name_hash, encode_container(name_hash, record))
     txn.saw(record.latest)
+    txn.has_shards |= not is_plain(record)
     owe_report(txn, record, account_hash, name_hash, record.latest)
 
 

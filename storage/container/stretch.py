@@ -17,6 +17,7 @@ from storage.model.index import KEY_SIZE_BYTES_MAX, Snapshot, prove_absent
 from storage.model.mutation import ACCEPTED, Outcome, PutRows, Status
 from storage.model.row import SLICE_SIZE_BYTES, TABLE, Counters, Row
 from storage.model.seal import DamagedError, pack, unpack
+from storage.model.shards import is_retired
 from storage.model.sums import DIGEST_SIZE_BYTES
 from storage.model.timestamp import ZERO
 from storage.model.version_rows import versions_id
@@ -70,6 +71,8 @@ def put(txn: Transaction, ask: PutRows) -> Decision:
     owner = read_container(txn.batch, ask.owner_hash)
     if owner is None or not owner.alive or ask.owner_id not in (owner.id, versions_id(owner.id)):
         return Decision(Outcome(Status.GONE))
+    if is_retired(owner):
+        return Decision(Outcome(Status.OUTDATED))
     if txn.barred_since(ask.owner_hash) > owner.latest:
         return Decision(Outcome(Status.BARRED))
     entries = [(key, value) for key, value in unpack(TABLE, ask.owner_id, ask.entries)]

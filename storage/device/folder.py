@@ -20,6 +20,8 @@ from storage.model.index import Index, IndexFailedError, OpenIndex
 
 FORMAT_VERSION = 2
 """2 has a journal and tails, which a program of 1 would misread. 1 needs no change to be 2."""
+SHARDED_FORMAT_VERSION = 3
+"""Is set before a device stores its first shard or shard map, so that older programs refuse it."""
 _DESCRIPTION = "device.json"
 _FAILED = "failed"
 _INDEX = "index"
@@ -125,10 +127,10 @@ class DeviceFolder:
             description = _parse(text)
         except (ValueError, TypeError) as error:
             raise RefusedError(f"{self._description}: damaged: {error}") from error
-        if description.format_version not in (1, FORMAT_VERSION):
+        if description.format_version not in (1, FORMAT_VERSION, SHARDED_FORMAT_VERSION):
             raise RefusedError(
                 f"{self._description}: format version {description.format_version}, "
-                f"this program knows {FORMAT_VERSION}"
+                f"this program knows {SHARDED_FORMAT_VERSION}"
             )
         return description
 
@@ -174,7 +176,8 @@ class DeviceFolder:
             writable=writable,
             create=not description.has_index,
         )
-        current = replace(description, has_index=True, format_version=FORMAT_VERSION)
+        version = max(description.format_version, FORMAT_VERSION)
+        current = replace(description, has_index=True, format_version=version)
         if writable and description != current:
             self._describe(current)
         return index
@@ -201,6 +204,12 @@ class DeviceFolder:
         description = self.read()
         if description is not None:
             self._describe(replace(description, is_filled=True))
+
+    def allow_shards(self) -> None:
+        """Raise the device's format version to the one that may have shards; idempotent."""
+        description = self.read()
+        if description is not None and description.format_version < SHARDED_FORMAT_VERSION:
+            self._describe(replace(description, format_version=SHARDED_FORMAT_VERSION))
 
     def renew(self, world: World, *, is_filled: bool) -> None:
         """Give the device a new id, so that nodes forget how many commits it had made."""

@@ -55,6 +55,7 @@ class Transaction:
         batch: for reads, and for writes to tables that are not cached here.
         folders: payload folders to sync before the commit.
         retired: by the names of payload files, what to do with each once the commit is durable.
+        has_shards: whether it stores a record that programs without sharding would misread.
     """
 
     def __init__(
@@ -72,6 +73,7 @@ class Transaction:
         self._drift_ms_max = drift_ms_max
         self.folders: set[Path] = set()
         self.retired: dict[bytes, Callable[[bytes], None]] = {}
+        self.has_shards = False
         self._counters: dict[bytes, Counters] = {}
         self._sums: dict[bytes, Sum] = {}
         self._outbox: dict[bytes, tuple[bytes, *tuple[str, ...]]] = {}

@@ -34,6 +34,7 @@ DUTIES: Mapping[str, str] = {
     "reaper": "removes what a deleted account left",
     "reconstructor": "makes missing fragments again",
     "replicator": "brings devices what they lack, and makes damaged copies whole",
+    "sharder": "splits the listings of large containers, and merges small shards",
     "sweeper": "removes parts of uploads, and payloads in other policies, that nothing names",
     "updater": "tells accounts what their containers hold",
 }

@@ -1,4 +1,4 @@
-"""The record of a container and its stored form, version 1."""
+"""The record of a container and its stored form, versions 1 and 2."""
 
 from __future__ import annotations
 
@@ -17,6 +17,8 @@ from storage.model.timestamp import TIMESTAMP_SIZE_BYTES, ZERO, Timestamp
 TABLE: Final = "containers"
 DIGEST_KEY: Final = b"containers"
 RECORD_VERSION: Final = 1
+SHARDED_VERSION: Final = 2
+"""The same fields, for a shard or a container that has shards; see `storage.model.shards`."""
 RECORDS_KNOWN_MAX: Final = 1024
 VERSIONING: Final = "x-s3-versioning"
 """In a container's metadata: whether it keeps versions of its objects."""
@@ -210,7 +212,7 @@ def read_container(snapshot: Snapshot, name_hash: bytes) -> ContainerRecord | No
 def _decode(name_hash: bytes, body: bytes) -> ContainerRecord:
     """Return the record in a verified body. Cached, because each request reads the same bytes."""
     fields: list[Any] = unpack_body(body)
-    if fields[0] != RECORD_VERSION:
+    if fields[0] not in (RECORD_VERSION, SHARDED_VERSION):
         raise DamagedError(TABLE, name_hash, f"record version {fields[0]} is unknown")
     fields[9] = thaw(fields[9])
     return ContainerRecord(*fields)

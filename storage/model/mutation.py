@@ -124,7 +124,7 @@ class PutRow(NamedTuple):
         owner_id: id that the living owner must have; or the id of a container's versions.
         row: the row; of several rows of a name, the one with the newest timestamp wins.
         judged: the container's `latest` as the writer knew it. The row is refused if versioning was
-            switched since. Empty if that does not matter.
+            switched, or the shard map changed, since. Empty if that does not matter.
     """
 
     account_hash: bytes
@@ -367,6 +367,28 @@ class PutRows(NamedTuple):
     entries: bytes
 
 
+class CopyRows(NamedTuple):
+    """Store rows of a shard's sources in that shard, unless it has newer ones.
+
+    Attributes:
+        owner_id: as in `PutRow`.
+        judged: as in `PutRow`.
+        rows: pairs of a name and the fields of its row, each name once.
+    """
+
+    account_hash: bytes
+    owner_hash: bytes
+    owner_id: bytes
+    judged: bytes
+    rows: tuple[tuple[bytes, tuple[Any, ...]], ...]
+
+
+class PurgeRows(NamedTuple):
+    """Remove some rows of a root or shard that a majority has agreed to retire."""
+
+    name_hash: bytes
+
+
 Mutation = (
     PutObject
     | AmendObject
@@ -396,6 +418,8 @@ Mutation = (
     | PutStretch
     | PutRows
     | OweRow
+    | CopyRows
+    | PurgeRows
 )
 
 # A mutation's position in this tuple is its kind on the wire, so only append.
@@ -428,6 +452,8 @@ _KINDS: tuple[Any, ...] = (
     PutStretch,
     PutRows,
     OweRow,
+    CopyRows,
+    PurgeRows,
 )
 _KIND_OF = {kind: number for number, kind in enumerate(_KINDS)}
 _NESTED: dict[type, dict[int, Any]] = {
@@ -458,7 +484,7 @@ class Status(IntEnum):
     PROMISED = 11  # a round with a greater ballot has a promise; `detail` is that ballot
     BARRED = 12  # the row's container is about to be deleted
     AHEAD = 13  # the timestamp is in the future: one of the two clocks is wrong
-    OUTDATED = 14  # versioning was switched, and the writer did not know
+    OUTDATED = 14  # versioning or the shard map changed, and the writer did not know
     REPLACED = 15  # a reader stored it first, and it was replaced; `detail` is of what replaced it
 
 

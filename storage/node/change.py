@@ -42,7 +42,8 @@ IMPORTING = "importing"
 TIERS = "tiers"
 OIDC = "oidc"
 INSTANCE_PROFILES = "instance-profiles"
-FEATURES: tuple[str, ...] = (HEALING, IMPORTING, TIERS, OIDC, INSTANCE_PROFILES)
+SHARDS = "shards"
+FEATURES: tuple[str, ...] = (HEALING, IMPORTING, TIERS, OIDC, INSTANCE_PROFILES, SHARDS)
 """What this release can do that older ones cannot; each keeper reports it."""
 
 

@@ -74,6 +74,17 @@ async def ask_nodes(
     return reports
 
 
+async def all_nodes_have(
+    feature: str, identity: NodeIdentity, rings: Rings, peers: Peers, ask: Ask
+) -> bool:
+    """Return whether every node responds, and reports a feature."""
+    try:
+        reports = await ask_nodes(identity, rings, peers, ask)
+    except (ConnectionError, trio.TooSlowError):
+        return False
+    return all(one and feature in (one.features or ()) for one in facts_of_all(reports).values())
+
+
 def devices_up(reports: Iterable[Report | None]) -> set[int]:
     """Return the devices whose disk processes run without trouble."""
     roles = (one for report in reports if report is not None for one in report["roles"])

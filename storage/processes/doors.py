@@ -30,7 +30,7 @@ from storage.data_folder import StorageFolder
 from storage.importer.fall_through import FallThrough
 from storage.model.path import PathHasher
 from storage.node.node import Node
-from storage.node.report import ask_nodes, ask_supervisor, facts_of_all
+from storage.node.report import all_nodes_have, ask_supervisor
 from storage.processes.front import Front
 from storage.processes.relay import Relay
 from storage.proxy.engine import Engine
@@ -178,11 +178,7 @@ def _with_aliases(front: Front, settings: SwiftSettings, world: World) -> App:
 async def _all_nodes_have(context: RoleContext, node: Node, feature: str) -> bool:
     """Return whether every node responds, and reports a feature."""
     ask = ask_supervisor(context.world, DataFolder(context.data))
-    try:
-        reports = await ask_nodes(node.identity, node.follower.rings, node.peers, ask)
-    except (ConnectionError, trio.TooSlowError):
-        return False
-    return all(one and feature in (one.features or ()) for one in facts_of_all(reports).values())
+    return await all_nodes_have(feature, node.identity, node.follower.rings, node.peers, ask)
 
 
 def _rate_limits(engine: Engine, context: RoleContext, salt: str) -> RateLimits | None:

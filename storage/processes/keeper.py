@@ -36,9 +36,9 @@ from storage.model.errors import StoreError
 from storage.model.event import EXPIRATION, TRANSITION, occasion
 from storage.model.index import IndexFailedError
 from storage.model.timestamp import ClockDriftError
-from storage.node.change import FEATURES
+from storage.node.change import FEATURES, SHARDS
 from storage.node.node import KEEPER_SLOT, Node, open_node
-from storage.node.report import ask_supervisor
+from storage.node.report import all_nodes_have, ask_supervisor
 from storage.processes.keeper_metrics import report_duties, report_node, report_repair, report_stock
 from storage.proxy.multipart.multipart import Multipart, MultipartSettings
 from storage.proxy.payloads.fanout import FAILURES
@@ -57,6 +57,8 @@ from storage.s3.replication.existing import ExistingObjects
 from storage.s3.replication.replicator import Replicator
 from storage.s3.settings import S3Settings
 from storage.settings import StorageSettings
+from storage.sharder.resharding import Resharding
+from storage.sharder.sharder import Sharder
 from storage.swift.settings import SwiftSettings
 from storage.swift.sync.existing import send_existing
 from storage.swift.sync.realms import Realms
@@ -254,6 +256,7 @@ class Keeper:
         yield "messenger", self.synchronize_existing
         yield "importer", self.run_imports
         yield "inventory", self.write_inventories
+        yield "sharder", self.shard_containers
         yield "auditor", self.audit
         yield "reconstructor", self.reconstruct
         if self._node.identity.address or len(self._node.devices) > 1:
@@ -405,6 +408,25 @@ class Keeper:
             self._count("names_cleared", mover.removed - removed)
 
         await self._every(MOVE_INTERVAL_S, once, is_long=True)
+
+    async def shard_containers(self) -> None:
+        """The sharder: split the listings of large containers, and merge small shards."""
+        node, duty, rows_max = self._node, self.duties["sharder"], self._settings.shard_rows_max
+
+        async def is_upgraded() -> bool:
+            rings = node.follower.rings
+            return await all_nodes_have(SHARDS, node.identity, rings, node.peers, self._ask)
+
+        resharding = Resharding(node.store, node.epochs, duty, rows_max, is_upgraded)
+        sharder = Sharder(node.store, node.devices, resharding, node.epochs, duty, rows_max)
+
+        async def once() -> None:
+            with duty.round():
+                report = await sharder.run_once()
+            self._count("shards_replaced", report.replaced)
+            self._count("shards_purged", report.purged)
+
+        await self._every(self._settings.shard_interval_s, once, is_long=True)
 
     async def run_imports(self) -> None:
         """The importer: copy buckets from the sources that an administrator has configured."""

@@ -17,6 +17,7 @@ from storage.model.object import NULL_VERSION, PAYLOAD, STORED_SIZE, TIER, Objec
 from storage.model.path import PathHasher
 from storage.model.policies import Policies
 from storage.model.row import Counters
+from storage.model.shards import belongs_to, is_shard, root_name
 from storage.model.timestamp import ZERO, HybridClock, Timestamp
 from storage.model.version_rows import VersionEntry, VersionQuery
 from storage.placement.voters import Placement
@@ -389,5 +390,14 @@ class Store:
         versions: Iterable[Timestamp],
         newest: Timestamp,
     ) -> None:
-        """Write the rows of a name again; see `ListingRepair.relist`."""
+        """Write the rows of a name again; see `ListingRepair.relist`.
+
+        Args:
+            container: the name's container, or the shard in which its rows are in doubt.
+        """
+        if is_shard(container.name):
+            root = await self.container(container.account, root_name(container.name))
+            if root is None or not belongs_to(container.name, root):
+                return
+            container = root
         await change_at_home(self._listing_repair.relist, container, name, versions, newest)

@@ -9,6 +9,7 @@ from collections.abc import Callable, Sequence
 from itertools import islice
 from typing import Any, Final, Generic, NamedTuple, TypeVar, TypeVarTuple
 
+from storage.container.shards import SourcePage, Survey, continue_survey, read_source_page
 from storage.container.stretch import RowStretch, read_row_stretch
 from storage.device.comparison import (
     CollectionDigest,
@@ -300,6 +301,17 @@ RANGES = Read(
     "ranges", _ranges, (plain, plain, plain), many(both(plain, named(Counters))), is_vote=False
 )
 """The counts of rows, range by range; see `storage.model.paging.count_ranges`."""
+
+SOURCE_PAGE = Read(
+    "source_page",
+    read_source_page,
+    (plain, plain, plain),
+    named(SourcePage, rows=many(both(plain, _ROW))),
+)
+"""Rows of a shard that is being replaced, with the timestamp of its record."""
+
+SURVEY = Read("survey", continue_survey, (plain, named(Survey), plain), named(Survey))
+"""The next step of a search for the boundaries of new shards."""
 
 SHARED_DIGESTS = Read(
     "shared_digests", shared_digests, (many(both(plain, plain)),), many(plain), is_vote=False

@@ -19,6 +19,7 @@ from storage.model.container import ContainerRecord
 from storage.model.errors import StoreError
 from storage.model.mutation import DropCollection, PutRow, Status
 from storage.model.row import Row
+from storage.model.shards import is_retired
 from storage.model.timestamp import ZERO
 from storage.model.version_rows import versions_id
 from storage.placement.epochs import Epochs
@@ -158,6 +159,8 @@ class CollectionReturn:
             return False  # the replicator brings it there from the other voters
         if theirs.generation > record.generation or not theirs.alive:
             return True  # the collection was deleted or made anew since, so these rows are obsolete
+        if isinstance(theirs, ContainerRecord) and is_retired(theirs):
+            return True
         if theirs.latest < record.latest:
             return False
         if isinstance(record, AccountRecord):

@@ -18,6 +18,7 @@ from storage.model.errors import StoreError
 from storage.model.mutation import Mutation, Outcome, PutAccount, PutContainer, PutRow, Status
 from storage.model.paging import PageRequest
 from storage.model.row import Counters, Row
+from storage.model.shards import is_retired
 from storage.model.timestamp import ZERO, Timestamp
 from storage.model.version_rows import read_version_row_name, versions_id
 from storage.placement.voters import Placement
@@ -165,6 +166,8 @@ class RowRepair:
             return report
         account_hash = self._store.hasher(container.account)
         await self._take([PutContainer(account_hash, name_hash, container, is_decided=True)])
+        if is_retired(container):
+            return report  # each device purges these rows
         for owner_id in (container.id, versions_id(container.id)):
             owner = Owner(account_hash, name_hash, owner_id)
             await self._bring_rows(_Collection(peer, others, owner, container, *rest))
@@ -193,6 +196,9 @@ class RowRepair:
         others agree on them.
         """
         start, stop, digest, is_empty = differing
+        if rows.container is not None and await self._was_retired(rows.owner):
+            rows.report.failed += 1  # the next pass knows whether a majority agrees
+            return
         is_new = not self._local.is_filled or (rows.is_arriving and bool(rows.others))
         if is_empty and rows.container is not None and not self._local.is_filled:
             brought = await self._filling.fill_rows(
@@ -225,6 +231,13 @@ class RowRepair:
             if any(one.status == Status.BARRED for one in await self._take(group)):
                 await self._release(rows)
         rows.report.brought += len(asks)
+
+    async def _was_retired(self, owner: Owner) -> bool:
+        """Return whether the rows were handed over to other shards since the comparison started."""
+        if not self._local.is_filled:
+            return False
+        record = await self._local.read(reads.CONTAINER, owner.name_hash)
+        return record is not None and is_retired(record)
 
     async def _find_alone(
         self,
@@ -274,7 +287,8 @@ class RowRepair:
         """
         _RELEASED.reached()
         try:
-            await self._store.records.containers.release(rows.owner.name_hash)
+            if rows.container is not None:
+                await self._store.records.router.release(rows.container)
         except StoreError as error:
             log.info("a container cannot be released yet", reason=str(error))
         rows.report.failed += 1

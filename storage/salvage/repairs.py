@@ -30,6 +30,7 @@ from storage.model.path import PathHasher
 from storage.model.row import TABLE as ROWS
 from storage.model.row import Counters, encode_counters, row_key, scan_rows
 from storage.model.seal import is_sealed, pack, unpack
+from storage.model.shards import is_retired, root_name
 from storage.model.sums import TABLE as SUMS
 from storage.model.sums import encode_sum
 from storage.model.version_rows import read_version_row_name, versions_id
@@ -84,7 +85,9 @@ def match_listings(view: Snapshot, hasher: PathHasher, lost: Note) -> Iterator[C
     Only for a device that holds all objects of its containers.
     """
     for container in _containers(view):
-        place = container.account, container.name
+        if is_retired(container):
+            continue
+        place = container.account, root_name(container.name)
         for name, row in scan_rows(view, container.id, b""):
             prefix = object_prefix(row.policy, hasher(*place, name.decode()))
             head = newest(view, prefix)

@@ -15,6 +15,7 @@ from atoll.config import Config, DeviceSettings, SupervisorSettings
 from atoll.world import Random
 from atoll.world.simulated import simulated_world
 from ring.builder import Builder
+from storage.model.path import PathHasher
 from storage.model.policies import Policies, first_policies, write_policies
 from storage.placement.node_file import NodeIdentity, write_node
 from storage.placement.rings import ACCOUNTS, CONTAINERS, Rings, ring_path
@@ -35,6 +36,7 @@ RECLAIM_AGE_S = 100
 HOUR_S = 3600
 WRITE_DEADLINE_S = 2.0
 REQUEST_DEADLINE_S = 20.0
+SHARD_ROWS_MAX = 2
 DELAYS_S_MAX = (0.0, 0.001, 0.02)
 SETTINGS = (
     SupervisorSettings(hang_s_max=0),  # simulated disks fail, but never hang
@@ -49,6 +51,7 @@ SETTINGS = (
         reconstruction_interval_s=4.0,
         handoff_delay_s=10.0,
         device_patience_s=0.5,
+        shard_interval_s=1.0,
     ),
 )
 S = TypeVar("S")
@@ -66,6 +69,7 @@ class Shape:
         workers: number of processes of each node that serve clients.
         coded: data and parity fragments of the erasure coded policy; None if there is none.
         has_tiers: whether a further policy stores a storage class, and objects have transitions.
+        has_shards: whether containers are split and merged.
     """
 
     nodes: int
@@ -74,6 +78,7 @@ class Shape:
     workers: int
     coded: tuple[int, int] | None = None
     has_tiers: bool = False
+    has_shards: bool = False
 
     @property
     def devices_of_all(self) -> int:
@@ -135,8 +140,13 @@ def draw_shape(random: Random, nodes: int | None = None) -> Shape:
 class _Settings(Config):
     """Settings without the limits that make sense for real disks only."""
 
+    def __init__(self, shape: Shape) -> None:
+        super().__init__()
+        rows_max = SHARD_ROWS_MAX if shape.has_shards else 0
+        self._simulated = (*SETTINGS[:-1], replace(SETTINGS[-1], shard_rows_max=rows_max))
+
     def __getitem__(self, kind: type[S]) -> S:
-        for section in SETTINGS:
+        for section in self._simulated:
             if isinstance(section, kind):
                 return section
         return _DEFAULTS[kind]
@@ -190,6 +200,7 @@ class Cluster:
 
     def __init__(self, shape: Shape, random: Random, faults: FaultInjector) -> None:
         self.shape = shape
+        self.hasher = PathHasher(bytes.fromhex(IDENTITY.hash_salt))
         self.faults = faults
         self.internet = Internet(random, DELAYS_S_MAX[random.randrange(len(DELAYS_S_MAX))])
         self._random = random
@@ -200,7 +211,7 @@ class Cluster:
                 number,
                 range(number * shape.devices, (number + 1) * shape.devices),
                 shape.workers,
-                _Settings(),
+                _Settings(shape),
                 random,
                 self.internet,
                 address_of(number),

@@ -48,7 +48,16 @@ ENGINE, SWIFT, S3 = range(3)
 """The interfaces that a client can use."""
 RESTART_DELAY_S_MAX = 2.0
 DARK_S_MAX = 5.0
-DUTIES = ("auditor", "updater", "expirer", "reaper", "reconstructor", "replicator", "healer")
+DUTIES = (
+    "auditor",
+    "updater",
+    "expirer",
+    "reaper",
+    "reconstructor",
+    "replicator",
+    "healer",
+    "sharder",
+)
 """The keeper's duties that run here; the others belong to S3."""
 RPC = RpcSettings(
     heartbeat_s=2.5, silence_s_max=6.0, tick_s=1.0, bulk_connections=1, bulk_idle_s_max=3.0

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+import storage.container.server
 import storage.fleet.healer
 import storage.fleet.mover
 import storage.object.effects
@@ -33,11 +34,14 @@ from storage.ledger.copy_count import RangeStock
 from storage.ledger.copy_count import Shape as CodedShape
 from storage.model.mutation import Outcome, PutRow, Status
 from storage.model.row import Counters
+from storage.model.shards import ShardMap
 from storage.placement.out_marks import unmark
 from storage.placement.rollback import CommitHistory
 from storage.proxy.agreement.quorum import Tally
+from storage.proxy.listings.shards import ShardReader
 from storage.proxy.registers.recorder import Recorder
 from storage.replicator.obsolete import ObsoleteRecords
+from storage.sharder.copier import ShardCopier
 from storage.simulation.cluster import Shape
 from storage.simulation.deaths import DEVICE_DIES, RETURNS
 from storage.simulation.faults import FaultInjector
@@ -219,6 +223,21 @@ def _wait_for_all(real: Real, rings: Any, placement: Any, nodes: Any, gone: Any 
     return real(rings, placement, nodes)
 
 
+# Bugs in sharding
+
+
+def _only_source(real: Real, shards: ShardMap, name: bytes) -> Any:
+    return real(shards, name)[:1]
+
+
+async def _trust_map(real: Real, reader: Any, root: Any, read: Real) -> Any:
+    return await read(root)
+
+
+async def _skip_versions(real: Real, copier: Any, root: Any, rows: Any, of_versions: bool) -> None:
+    await real(copier, root, {} if of_versions else rows, of_versions)
+
+
 # Bugs in what is reported
 
 
@@ -260,6 +279,7 @@ def _shaped(shape: Shape) -> Patch:
 
 _SMALL = _shaped(Shape(1, 3, 3, 2))
 _WITH_SPARE = _shaped(Shape(1, 4, 3, 1))
+_SHARDED = _shaped(Shape(1, 4, 3, 2, has_shards=True))
 _RETURNS = _suffering(DEVICE_DIES, RETURNS)
 _EMPTIED = _suffering("a device is emptied")
 _POWER_CUTS = _suffering("power goes out at a step", rate=0.002)
@@ -277,6 +297,15 @@ _LISTED_RACES = _drawn(
         and mixture.pause_s_max == min(PAUSES_S_MAX)
     )
 )
+_LISTED_WRITES = _drawn(
+    lambda mixture, _: (
+        len(mixture.names) > 2
+        and mixture.operations.count("list") > 1
+        and mixture.operations.count("put") > 2
+        and mixture.pause_s_max == PAUSES_S_MAX[1]
+    )
+)
+_VERSIONS = _drawn(lambda mixture, _: mixture.operations.count("version") > 3)
 _CODED = _drawn(lambda mixture, shape: shape.coded is None or ("coded", "a") in mixture.names)
 
 BUGS = {
@@ -375,6 +404,31 @@ BUGS = {
         ),
         seed=6,
         is_rare=True,
+    ),
+    "stale-writer": Bug(
+        "a shard takes rows from a writer with an outdated map",
+        (
+            Patch(storage.container.server, "refuses_rows", _do_nothing),
+            _SHARDED,
+            _LISTED_WRITES,
+            _suffering(),
+        ),
+        is_rare=True,
+    ),
+    "stale-reader": Bug(
+        "a listing does not check that its shards are still active",
+        (Patch(ShardReader, "_confirmed", _trust_map), _SHARDED, _LISTED_WRITES, _suffering()),
+        is_rare=True,
+    ),
+    "single-write": Bug(
+        "during a split, rows are written only to the old shard",
+        (Patch(ShardMap, "numbers_for", _only_source), _SHARDED, _LISTED_WRITES, _suffering()),
+        seed=3,
+        is_rare=True,
+    ),
+    "uncopied-versions": Bug(
+        "a split does not copy the rows of versions",
+        (Patch(ShardCopier, "_write", _skip_versions), _SHARDED, _VERSIONS, _suffering()),
     ),
     "unread-payloads": Bug(
         "the audit does not read payloads",

@@ -22,7 +22,6 @@ from storage.ledger.ledger import Ledger
 from storage.model.due import DueKind, read_due
 from storage.model.errors import OutcomeUnknownError, UnavailableError
 from storage.model.listing import Query
-from storage.model.path import PathHasher
 from storage.model.row import Counters, Row
 from storage.model.timestamp import Timestamp
 from storage.model.version_rows import VersionQuery
@@ -31,7 +30,6 @@ from storage.replicator.duty import WITHDRAWAL_S
 from storage.simulation.checker import SPARE, VERSIONED, Checker, ViolationError
 from storage.simulation.cluster import (
     HOUR_S,
-    IDENTITY,
     RECLAIM_AGE_S,
     REQUEST_DEADLINE_S,
     WRITE_DEADLINE_S,
@@ -107,12 +105,19 @@ class Quiet:
             await trio.sleep(1)
         raise ViolationError(f"nobody makes it whole: {dict(found.damages)}, {found.stock}")
 
-    async def check(self, *, may_rot: bool, check_tiers: Callable[[], Awaitable[None]]) -> None:
+    async def check(
+        self,
+        *,
+        may_rot: bool,
+        check_tiers: Callable[[], Awaitable[None]],
+        wait_for_shards: Callable[[], Awaitable[None]],
+    ) -> None:
         """Read everything, and check it.
 
         Args:
             may_rot: whether bits were flipped.
             check_tiers: removes unused tier objects, which count in their container until then.
+            wait_for_shards: returns once no split or merge is in progress.
 
         Raises:
             ViolationError: a promise was broken.
@@ -138,6 +143,7 @@ class Quiet:
             HOUR_S + 2 * REQUEST_DEADLINE_S
         )  # a clock may have been this far ahead
         await trio.sleep(HEAL_S)
+        await wait_for_shards()
         with trio.move_on_after(HEAL_S_MAX):  # reports about the last removals come later
             while self._owes_reports():
                 await trio.sleep(1)
@@ -342,7 +348,7 @@ class Quiet:
             for number, index in machine.indexes.items()
             if number != away
         ]
-        hasher = PathHasher(bytes.fromhex(IDENTITY.hash_salt))
+        hasher = self._cluster.hasher
         return Fsck(self._cluster.placement, hasher, devices, reads_payloads=reads_payloads).run()
 
     async def _anyone(self, work: Callable[[Store], Awaitable[T]]) -> T:

@@ -22,6 +22,7 @@ from storage.simulation.doors.exchange import ACCOUNT
 from storage.simulation.faults import FaultInjector
 from storage.simulation.operators import Operators
 from storage.simulation.quiet import Quiet
+from storage.simulation.reshards import Reshards
 from storage.simulation.seeded import run_seeded
 from storage.simulation.transitions import Transitions
 from storage.simulation.workload import Client, count_clients, draw_mixture
@@ -29,6 +30,8 @@ from storage.simulation.workload import Client, count_clients, draw_mixture
 DAYS = 2
 TIERS_EVERY = 5
 """One of so many seeds has storage classes and transitions."""
+SHARDS_EVERY = 3
+"""One of so many seeds splits and merges containers."""
 RUN_S_MAX = 3600.0
 STEP_S_MAX = 30.0
 REPAIR_DAY_S = 40.0
@@ -66,7 +69,8 @@ class Report:
     @property
     def operations(self) -> int:
         """How many operations clients made."""
-        return sum(count for what, count in self.outcomes.items() if "transition" not in what)
+        others = ("transition", "reshard")
+        return sum(count for what, count in self.outcomes.items() if not what.startswith(others))
 
 
 def simulate(seed: int, steps: int, nodes: int | None = None, day_s: float = math.inf) -> Report:
@@ -79,9 +83,9 @@ def simulate(seed: int, steps: int, nodes: int | None = None, day_s: float = mat
         day_s: the maximum length of each of the two days.
     """
     random = simulated_world(seed).random
-    report = Report(
-        seed, replace(draw_shape(random, nodes), has_tiers=seed % TIERS_EVERY == TIERS_EVERY - 1)
-    )
+    shape = replace(draw_shape(random, nodes), has_tiers=seed % TIERS_EVERY == TIERS_EVERY - 1)
+    has_shards = shape.has_shards or seed % SHARDS_EVERY == SHARDS_EVERY - 1
+    report = Report(seed, replace(shape, has_shards=has_shards))
     run = _Run(report, random, steps, day_s)
     try:
         run_seeded(seed, run.main)
@@ -131,6 +135,8 @@ class _Run:
         self._operators = Operators(self._cluster, random)
         self._transitions = Transitions(self._cluster, random, self._note)
         mixture = draw_mixture(random, shape)
+        containers = {container for container, _ in mixture.names}
+        self._reshards = Reshards(self._cluster, random, containers, self._note)
         clients = count_clients(mixture, steps)
         if self._deaths.are_possible:
             mixture = replace(mixture, period_s=REPAIR_DAY_S * DAYS * clients / steps)
@@ -156,11 +162,15 @@ class _Run:
                 if await self._deaths.bring_back_late():
                     await self._rest()
                 may_rot = self._faults.counts["bits rot"] > 0
-                await self._quiet.check(may_rot=may_rot, check_tiers=self._transitions.check)
+                await self._quiet.check(
+                    may_rot=may_rot,
+                    check_tiers=self._transitions.check,
+                    wait_for_shards=self._reshards.wait,
+                )
                 nursery.cancel_scope.cancel()
         self._report.seconds = trio.current_time() - started
         self._report.undecided = self._checker.undecided
-        self._report.outcomes += self._transitions.outcomes
+        self._report.outcomes += self._transitions.outcomes + self._reshards.outcomes
         for client in self._clients:
             self._report.outcomes += client.outcomes
 
@@ -185,6 +195,8 @@ class _Run:
             faults.start_soon(self._operators.run)
             if self._report.shape.has_tiers:
                 faults.start_soon(lambda: self._transitions.run(is_slow=self._deaths.are_possible))
+            if self._report.shape.has_shards:
+                faults.start_soon(lambda: self._reshards.run(is_slow=self._deaths.are_possible))
             ends_at = trio.current_time() + self._day_s
             async with trio.open_nursery() as clients:
                 for client in self._clients:

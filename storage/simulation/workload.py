@@ -49,6 +49,7 @@ RACES = 0.3
 pauses."""
 PAUSES_S_MAX = (0.01, 0.1, 1.0)
 RETRY_S_MAX = 1.0
+FRESH_RECORDS = 0.3
 LOOKS_MAX = 10
 LOOK_INTERVAL_S_MAX = 0.5
 # Sizes in bytes: inline, one block, several blocks.
@@ -182,6 +183,7 @@ class Client:
         self._note = note
         self._puts = 0
         self._voice = (ENGINE, SWIFT, S3)[number % 3]
+        self._containers: dict[str, ContainerRecord] = {}
         self._last_seen: dict[Name, str] = {}
         self.versioned = VersionedWork(
             self, checker, random, f"v{number}", lambda data: _Body(random, data, breaks=False)
@@ -264,6 +266,14 @@ class Client:
             self._checker.forget(name, operation)
             raise
 
+    async def _any_container(self, store: Store, name: str) -> ContainerRecord:
+        """Return a container's record; with shards often an old one, as a slow request has it."""
+        if not (self._cluster.shape.has_shards and isinstance(store, Store)):
+            return await _container(store, name)
+        if name not in self._containers or self._random.random() < FRESH_RECORDS:
+            self._containers[name] = await _container(store, name)
+        return self._containers[name]
+
     # Objects
 
     async def _write(self, kind: str, name: Name) -> str:
@@ -281,7 +291,7 @@ class Client:
         system = {STORAGE_CLASS: COLD_CLASS} if is_cold else {}
 
         async def write(store: Store) -> None:
-            container = await _container(store, name[0])
+            container = await self._any_container(store, name[0])
             if isinstance(argument, Swap) and argument.value is None:
                 await store.delete_object(container, name[1], condition)
                 return
@@ -303,7 +313,7 @@ class Client:
         note = f"amended {self._number}.{self._puts}"
 
         async def amend(store: Store) -> ObjectRecord:
-            container = await _container(store, name[0])
+            container = await self._any_container(store, name[0])
             return await store.amend_object(
                 container, name[1], lambda _: Attributes("text/html", {NOTE: note}, {})
             )
@@ -319,7 +329,7 @@ class Client:
 
     async def _delete(self, name: Name) -> str:
         async def delete(store: Store) -> Deletion:
-            return await store.delete_object(await _container(store, name[0]), name[1])
+            return await store.delete_object(await self._any_container(store, name[0]), name[1])
 
         operation = self._checker.begin(name, "delete")
         try:
@@ -379,7 +389,7 @@ class Client:
         started = self._checker.moment()
 
         async def page(store: Store, marker: str) -> dict[str, str]:
-            found = await _container(store, container)
+            found = await self._any_container(store, container)
             entries = await store.list_objects(found, Query(limit=3, marker=marker))
             return {one.name: one.row.etag for one in entries if one.row is not None}
 

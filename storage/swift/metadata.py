@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 from functools import lru_cache
 
 from storage.model.header_text import decode, encode, is_utf8
+from storage.model.shards import SHARD_MAP
 from storage.swift.response import Header, refuse
 from storage.swift.settings import SwiftSettings
 
@@ -50,9 +51,9 @@ OWNER_HEADERS = frozenset(
 )
 """Only the account's owner can see and set these; from others they are ignored."""
 
-_HIDDEN_PREFIXES = ("x-s3-", "x-account-sysmeta-", "x-account-quota-")
-"""Prefixes of values that even the owner cannot see or remove: they belong to S3 or the
-operator."""
+_HIDDEN_PREFIXES = ("x-s3-", "x-account-sysmeta-", "x-account-quota-", SHARD_MAP)
+"""Prefixes of values that even the owner cannot see or remove: they belong to S3, the store
+or the operator."""
 
 
 class MetadataRules:

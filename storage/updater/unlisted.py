@@ -20,6 +20,7 @@ from storage.model.container import ContainerRecord
 from storage.model.due import Due
 from storage.model.listing import Query
 from storage.model.object import PREFIX_SIZE_BYTES, ObjectRecord, object_prefix
+from storage.model.shards import shard_map
 from storage.model.timestamp import Timestamp
 from storage.proxy.store import Store
 from storage.replica import reads
@@ -98,14 +99,27 @@ async def _see_to_name(
     if container is None or container.id != container_id:
         return
     is_plain = bool(records) and all(one.is_null for one in records)
-    if not is_plain or not await _is_listed(store, container, name):
+    # While a shard is being replaced, a listing does not show what its successor lacks.
+    if not is_plain or shard_map(container).targets or not await _is_listed(store, container, name):
         _UNLISTED.reached()
         written = {*versions, *(one.created for one in records)}
         await store.relist(container, name, written, newest)
 
 
+async def _do_replicas_agree(store: Store, container: ContainerRecord, name: str) -> bool:
+    """Return whether a majority has the same row for a name, and no replica asked has another."""
+    location = store.records.router.route(container, name).locations[0]
+    rows = await store.records.context.voters.read(
+        location.voters, lambda replica: replica.read(reads.ROW, location.id, name)
+    )
+    first, *others = rows.values()
+    return all(other == first for other in others)
+
+
 async def _is_listed(store: Store, container: ContainerRecord, name: str) -> bool:
     """Tell whether the listing agrees with the record: both are the same, or both are missing."""
+    if not await _do_replicas_agree(store, container, name):
+        return False  # a split may not copy a row that only a minority has
     record = await store.object(container, name)
     entries = await store.list_objects(container, Query(limit=1, prefix=name))
     row = entries[0].row if entries and entries[0].name == name else None

@@ -104,6 +104,7 @@ async def _serve(context: RoleContext, folder: DeviceFolder, index: Index, devic
         floor_bytes=measure_space(world, folder.root, reserve_bytes).floor_bytes,
         clock=world.clock,
         drift_ms_max=settings.clock_drift_ms_max,
+        allow_shards=folder.allow_shards,
     )
     service = DiskService(writer, world, QUICK_COMMIT_S)
     leftovers = Leftovers(index, folder.payloads, world, 2 * settings.request_deadline_s)

@@ -12,6 +12,7 @@ from typing import Any
 
 import storage.account.server
 import storage.container.server
+import storage.container.shards
 import storage.container.stretch
 import storage.object.fragment_server
 import storage.object.server
@@ -30,6 +31,7 @@ from storage.model.mutation import (
     ClearEvents,
     ClearFragmentDebt,
     ClearOutbox,
+    CopyRows,
     DeleteContainer,
     DiscardPayload,
     DropCollection,
@@ -45,6 +47,7 @@ from storage.model.mutation import (
     OweRow,
     Promise,
     Prove,
+    PurgeRows,
     PutAccount,
     PutContainer,
     PutFragment,
@@ -60,6 +63,7 @@ from storage.model.mutation import (
 from storage.model.object import State
 from storage.model.reserved import SYSTEM_ACCOUNT
 from storage.model.seal import DamagedError, pack
+from storage.model.shards import is_shard
 from storage.model.sums import ring_key
 from storage.model.timestamp import DRIFT_MS_MAX
 
@@ -144,15 +148,23 @@ _SERVERS: dict[type, Callable[[Transaction, Any], Decision]] = {
     Promise: _promise,
     PutStretch: storage.object.stretch.put,
     PutRows: storage.container.stretch.put,
+    CopyRows: storage.container.shards.copy,
+    PurgeRows: storage.container.shards.purge,
 }
 
 
-_GROWING = (AmendObject, PutContainer, PutAccount, PutFragment, PutStretch, PutRows)
+_GROWING = (AmendObject, PutAccount, PutFragment, PutStretch, PutRows)
 
 
 def frees_space(group: Sequence[Mutation]) -> bool:
     """Tell whether a full device accepts a group, because it deletes or is internal bookkeeping."""
-    return not any(isinstance(one, _GROWING) or _adds_data(one) for one in group)
+    return not any(_grows(one) or _adds_data(one) for one in group)
+
+
+def _grows(mutation: Mutation) -> bool:
+    if isinstance(mutation, PutContainer):  # deletions and purges need the records of shards
+        return not is_shard(mutation.record.name)
+    return isinstance(mutation, _GROWING)
 
 
 def _adds_data(mutation: Mutation) -> bool:
@@ -161,10 +173,10 @@ def _adds_data(mutation: Mutation) -> bool:
         record = mutation.record
         return record.state == State.DATA and not may_use_reserve(record.account, record.container)
     if isinstance(mutation, PutContainer):
-        return mutation.record.account != SYSTEM_ACCOUNT
+        return mutation.record.account != SYSTEM_ACCOUNT and not is_shard(mutation.record.name)
     if isinstance(mutation, PutAccount):
         return mutation.record.name != SYSTEM_ACCOUNT
-    return isinstance(mutation, AmendObject)
+    return isinstance(mutation, (AmendObject, CopyRows))
 
 
 class _GroupFailedError(Exception):
@@ -185,6 +197,7 @@ class Writer:
         clock: the clock of the device's node; without it, no timestamp is refused for being in the
             future.
         drift_ms_max: how far a timestamp may be ahead of the clock.
+        allow_shards: is called before each commit that stores a shard or a shard map.
     """
 
     def __init__(
@@ -197,7 +210,9 @@ class Writer:
         floor_bytes: int = 0,
         clock: Clock | None = None,
         drift_ms_max: int = DRIFT_MS_MAX,
+        allow_shards: Callable[[], None] | None = None,
     ) -> None:
+        self._allow_shards = allow_shards
         self._index = index
         self._payloads = payloads
         self._reclaim_age_s = reclaim_age_s
@@ -251,6 +266,8 @@ class Writer:
                     continue
                 answers.append(self._apply_group(txn, number, group))
             txn.finish()
+            if txn.has_shards and self._allow_shards is not None:
+                self._allow_shards()
         for file_name, settle in txn.retired.items():
             try:
                 settle(file_name)

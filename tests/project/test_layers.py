@@ -51,6 +51,7 @@ ROOMS = {
         "auditor",
         "updater",
         "reaper",
+        "sharder",
         "ledger",
         "salvage",
         "fleet",

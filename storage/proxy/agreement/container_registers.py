@@ -24,6 +24,7 @@ from storage.model.errors import (
     UnavailableError,
 )
 from storage.model.mutation import DeleteContainer, Mutation, PutContainer, Status
+from storage.model.shards import is_plain, is_shard
 from storage.model.timestamp import ZERO, Timestamp
 from storage.proxy.agreement.ballots import Ballot, Ballots, OutvotedError
 from storage.proxy.agreement.coalescing import Coalescing
@@ -119,7 +120,8 @@ class ContainerRegisters:
             return None
         record = reduce(newer_container, known)
         lagging = [number for number, one in found.items() if one != record]
-        if len(found) - len(lagging) >= needed:
+        # A shard's record is derived from one that a majority agreed on, so one copy proves it.
+        if len(found) - len(lagging) >= needed or is_shard(record.name):
             if lagging:
                 _LAGGING.reached()
                 with trio.move_on_after(REPAIR_PATIENCE_S):
@@ -253,7 +255,7 @@ class ContainerRegisters:
             record = self._dated(await change(held, self._clock.now(), [number]))
             account_hash = self._hasher(record.account)
             ask: Mutation = PutContainer(account_hash, name_hash, record, latest)
-            if not record.alive:
+            if not record.alive and is_plain(record):
                 ask = DeleteContainer(account_hash, name_hash, record.id, record.deleted)
             votes = await self._voters.write({number: [ask]}, [number])
             if votes.verdict is Verdict.ENOUGH:

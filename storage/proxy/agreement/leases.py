@@ -38,10 +38,18 @@ class Leases(Generic[K, T]):
             return held[0]
         record = await self._ask(key)
         if record is not None:
-            if len(self._held) >= LEASES_MAX:
-                self._held.clear()
-            self._held[key] = (record, now + LEASE_S)
+            self.grant(key, record, now)
         return record
+
+    def grant(self, key: K, record: T, read_at: float) -> None:
+        """Start a lease on a record whose read from a majority started at a time of trio's."""
+        if len(self._held) >= LEASES_MAX:
+            self._held.clear()
+        self._held[key] = (record, read_at + LEASE_S)
+
+    def drop(self, key: K) -> None:
+        """End a lease on a record that may be outdated."""
+        self._held.pop(key, None)
 
 
 async def run_out() -> None:

@@ -28,6 +28,7 @@ from storage.model.path import NAME_HASH_SIZE_BYTES, RESERVED_PREFIX, collection
 from storage.model.quotas import ACCOUNT_QUOTAS
 from storage.model.reserved import bucket_of_payloads
 from storage.model.row import MODIFIED, TIER_BYTES, Counters, Row
+from storage.model.shards import root_name
 from storage.model.timestamp import ZERO, ClockDriftError, Timestamp, milliseconds
 from storage.proxy.agreement.coalescing import Coalescing
 from storage.proxy.agreement.container_registers import ContainerRegisters
@@ -240,12 +241,12 @@ class Accounts:
 
     async def _owing(
         self, account_hash: bytes, devices: Collection[int] | None, rest_s: float
-    ) -> tuple[dict[bytes, list[tuple[int, Debt]]], int]:
+    ) -> tuple[dict[tuple[str, str], list[tuple[int, Debt]]], int]:
         """Return one page of owed reports by container, each with the device that owes it.
 
         The second value is the number of devices that did not answer.
         """
-        owing: dict[bytes, list[tuple[int, Debt]]] = {}
+        owing: dict[tuple[str, str], list[tuple[int, Debt]]] = {}
         found = await self._voters.read_each(
             lambda replica: replica.read(reads.OWED, account_hash, DEBTS_PAGE), devices
         )
@@ -254,7 +255,7 @@ class Accounts:
             is_page = len(debts) == DEBTS_PAGE  # more debts may follow this page
             for debt in debts:
                 if is_page or milliseconds(debt.stamp) <= latest_ms:
-                    owing.setdefault(debt.key, []).append((number, debt))
+                    owing.setdefault((debt.account, _bucket_of(debt)), []).append((number, debt))
         silent = len(self._voters.replicas) - len(
             found
         )  # a container's other replicas owe the same
@@ -276,14 +277,14 @@ class Accounts:
         """Tell an account what a container holds, then clear the debts that have not changed since.
 
         The timestamp is drawn before the counters are read. So a report with a greater timestamp
-        has seen at least as much. Parts and tier objects are reported as part of their bucket.
+        has seen at least as much. Shards, parts and tier objects count in their bucket.
 
         Returns:
             Whether any debt was cleared.
         """
         debt = debts[0][1]
         account_hash = self._hasher(debt.account)
-        name = bucket_of_payloads(debt.container) or debt.container
+        name = _bucket_of(debt)
         container_hash = self._hasher(debt.account, name)
         for _ in range(self._settings.attempts_max):
             now = self._clock.now()
@@ -320,11 +321,13 @@ class Accounts:
                 break
         else:
             raise UnavailableError("too many reports at once")
-        groups: dict[int, list[Mutation]] = {
-            number: [ClearOutbox(owed.key, owed.stamp)] for number, owed in debts
-        }
-        votes = await self._voters.write(groups, list(groups))
-        return bool(votes.accepted_by())
+        by_key: dict[bytes, dict[int, list[Mutation]]] = {}
+        for number, owed in debts:
+            by_key.setdefault(owed.key, {})[number] = [ClearOutbox(owed.key, owed.stamp)]
+        is_cleared = False
+        for groups in by_key.values():
+            is_cleared |= bool((await self._voters.write(groups, list(groups))).accepted_by())
+        return is_cleared
 
     async def _take_back(self, ask: PutRow, timestamp: bytes, votes: Votes) -> None:
         """Remove a report with a future timestamp, written by a node whose clock was ahead.
@@ -342,6 +345,12 @@ class Accounts:
             self._clock.observe(timestamp)
         back = WithdrawRow(*ask[:4], Timestamp(timestamp))
         await self._voters.write({number: [back] for number in holders}, holders)
+
+
+def _bucket_of(debt: Debt) -> str:
+    """Return the container in whose report a debt's rows count."""
+    name = root_name(debt.container)
+    return bucket_of_payloads(name) or name
 
 
 def _move_tier_bytes(by_policy: dict[int, Counters], row: Row) -> None:

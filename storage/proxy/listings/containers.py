@@ -3,29 +3,37 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 
-from storage.model.container import MOVE, RECORD_VERSION, ContainerRecord, Move, Stage
+import trio
+
+from storage.model.container import MOVE, RECORD_VERSION, VERSIONING, ContainerRecord, Move, Stage
 from storage.model.errors import (
     ContainerMissingError,
     ContainerMovingError,
     ContainerNotEmptyError,
+    OutcomeUnknownError,
     UnavailableError,
 )
 from storage.model.listing import Entry, Query
 from storage.model.metadata import merge, stamp
-from storage.model.mutation import ForgetRow
+from storage.model.mutation import ForgetRow, Mutation, Promise, Status
 from storage.model.path import collection_id
 from storage.model.reserved import is_reserved, parts_of
 from storage.model.row import Counters
+from storage.model.shards import SHARD_MAP, ShardMap, is_plain, is_shard, shard_map, with_map
 from storage.model.tiers import tiers_of
 from storage.model.timestamp import ZERO, Timestamp
 from storage.model.version_rows import VersionEntry, VersionQuery, versions_id
+from storage.proxy.agreement.ballots import OutvotedError
 from storage.proxy.agreement.container_registers import DELETION
 from storage.proxy.agreement.key_locks import KeyLocks
-from storage.proxy.agreement.leases import Leases, run_out
-from storage.proxy.agreement.quorum import majority
-from storage.proxy.listings.listings import Owner, exact_counters, list_merged, list_versions_merged
+from storage.proxy.agreement.leases import run_out
+from storage.proxy.agreement.quorum import Verdict, majority
+from storage.proxy.listings.listings import Owner, exact_counters
+from storage.proxy.listings.shards import ShardReader, for_each
 from storage.proxy.registers.records import Records
+from storage.proxy.registers.routing import Location
 from storage.replica import reads
 
 
@@ -40,7 +48,9 @@ class Containers:
         self._registers = records.containers
         self._reachable = records.reachable
         self._key_locks = KeyLocks(records.context.settings.request_deadline_s)
-        self._leases = Leases(self._living)
+        self._router = records.router
+        self._leases = records.router.leases
+        self._reader = ShardReader(records, self.find, self.recent)
 
     # reading
 
@@ -49,7 +59,10 @@ class Containers:
         name_hash = self._hasher(account, container)
         record: ContainerRecord | None
         try:
-            record = await self._registers.newest(name_hash)
+            if len(self._placement.container(name_hash)) == 1:
+                record = await self._registers.newest(name_hash)
+            else:
+                record = await self._renew_lease(name_hash)
         except UnavailableError as error:
             record = await self._reachable.container(name_hash, error)
         return record if record is not None and record.alive else None
@@ -65,9 +78,13 @@ class Containers:
             record = await self._reachable.container(name_hash, error)
             return record if record is not None and record.alive else None
 
-    async def _living(self, name_hash: bytes) -> ContainerRecord | None:
+    async def _renew_lease(self, name_hash: bytes) -> ContainerRecord | None:
+        """Read a record from a majority. A listing that follows confirms its map by the lease."""
+        read_at = trio.current_time()
         record: ContainerRecord | None = await self._registers.newest(name_hash)
-        return record if record is not None and record.alive else None
+        if record is not None and record.alive:
+            self._leases.grant(name_hash, record, read_at)
+        return record
 
     async def _let_leases_run_out(self, name_hash: bytes) -> None:
         """Wait until no request uses the record that was replaced."""
@@ -84,7 +101,7 @@ class Containers:
 
     async def counters_with_tiers(self, record: ContainerRecord) -> tuple[Counters, dict[int, int]]:
         """Return what `counters` does, and how many of the bytes are tier objects, by policy."""
-        own = await self._count(record, *self._rows(record))
+        own = await self._reader.counters(record, of_versions=False)
         tiers: dict[int, int] = {}
         if is_reserved(record.name):
             return own, tiers
@@ -102,52 +119,29 @@ class Containers:
             if not self._reachable.allows(record):
                 raise
             return 0
-        return 0 if beside is None else (await self._count(beside, *self._rows(beside))).size_bytes
+        return (
+            0
+            if beside is None
+            else (await self._reader.counters(beside, of_versions=False)).size_bytes
+        )
 
     async def version_counters(self, record: ContainerRecord) -> Counters:
         """Return the exact counters of a container's versions."""
-        return await self._count(record, *self._version_rows(record))
+        return await self._reader.counters(record, of_versions=True)
 
     async def versions(
         self, record: ContainerRecord, query: VersionQuery, marked: bytes | None
     ) -> list[VersionEntry]:
         """List a container's versions; see `storage.model.version_rows.list_versions`."""
-        place = self._rows(record)
-        try:
-            return await list_versions_merged(self._voters, *place, query, marked)
-        except UnavailableError:
-            if not self._reachable.allows(record):
-                raise
-            return await list_versions_merged(self._voters, *place, query, marked, needed=1)
+        return await self._reader.versions(record, query, marked)
 
     async def entries(self, record: ContainerRecord, query: Query) -> list[Entry]:
         """List a container's objects."""
-        place = self._rows(record)
-        try:
-            return await list_merged(self._voters, *place, query)
-        except UnavailableError:
-            if not self._reachable.allows(record):
-                raise
-            return await list_merged(self._voters, *place, query, needed=1)
+        return await self._reader.entries(record, query)
 
-    async def _count(
-        self, record: ContainerRecord, numbers: Sequence[int], owner: Owner
-    ) -> Counters:
-        try:
-            return await exact_counters(self._voters, numbers, owner)
-        except UnavailableError:
-            if not self._reachable.allows(record):
-                raise
-            return await exact_counters(self._voters, numbers, owner, needed=1)
-
-    def _rows(self, record: ContainerRecord) -> tuple[Sequence[int], Owner]:
-        account_hash = self._hasher(record.account)
-        name_hash = self._hasher(record.account, record.name)
-        return self._placement.container(name_hash), Owner(account_hash, name_hash, record.id)
-
-    def _version_rows(self, record: ContainerRecord) -> tuple[Sequence[int], Owner]:
-        numbers, owner = self._rows(record)
-        return numbers, owner._replace(id=versions_id(record.id))
+    def locations(self, record: ContainerRecord) -> list[Location]:
+        """Return where a container's rows are: in its active shards, or in itself."""
+        return self._router.active(record)
 
     # writing
 
@@ -183,6 +177,7 @@ class Containers:
         async with self._key_locks.of(name_hash):
             held = await self._registers.change(name_hash, change)
             if held is not None and held.alive and values:
+                await self._publish_versioning(held, values)
                 await self._let_leases_run_out(name_hash)
         return held is None or not held.alive or held.created in drawn
 
@@ -198,8 +193,50 @@ class Containers:
             return _described(held, values, now)
 
         async with self._key_locks.of(name_hash):
-            await self._registers.change(name_hash, change)
+            await self._publish_versioning(await self._registers.change(name_hash, change), values)
             await self._let_leases_run_out(name_hash)
+
+    async def _publish_versioning(
+        self, before: ContainerRecord | None, values: Mapping[str, str]
+    ) -> None:
+        """After a switch of versioning, make the shards refuse writers that do not know of it."""
+        if before is not None and not is_plain(before) and VERSIONING in values:
+            try:
+                is_published = await self._publish(before)
+            except UnavailableError:
+                is_published = False
+            if not is_published:
+                raise OutcomeUnknownError("too few devices of the shards confirmed the change")
+
+    async def _publish(self, before: ContainerRecord) -> bool:
+        """Update the records of a root's shards after a change; return whether all confirmed."""
+        root = await self._registers.newest(self._hasher(before.account, before.name)) or before
+        shards = shard_map(before)
+        locations = [
+            self._router.location(before, one.number) for one in shards.active + shards.targets
+        ]
+        return all(await for_each(locations, lambda one: self._router.publish(root, one.name)))
+
+    async def replace_map(self, root: ContainerRecord, shards: ShardMap) -> None:
+        """Give a container another shard map, unless it was deleted or its map changed since.
+
+        Args:
+            root: the container, as it was when the new map was planned.
+        """
+        name_hash = self._hasher(root.account, root.name)
+
+        async def change(
+            current: ContainerRecord | None, now: Timestamp, _: Sequence[int]
+        ) -> ContainerRecord:
+            if current is None or not current.alive or current.id != root.id:
+                raise ContainerMissingError(root.name)
+            if current.metadata.get(SHARD_MAP) != root.metadata.get(SHARD_MAP):
+                raise ContainerMissingError(root.name)
+            return with_map(current, shards, now)
+
+        async with self._key_locks.of(name_hash):
+            with suppress(ContainerMissingError):
+                await self._registers.change(name_hash, change)
 
     async def move(self, held: ContainerRecord, move: Move | None) -> None:
         """Record how far a container's move to another storage policy has come.
@@ -234,27 +271,53 @@ class Containers:
         Its rows are counted twice: before new rows are refused, and again after.
         """
         name_hash = self._hasher(account, container)
-        needed = majority(len(self._placement.container(name_hash)))
 
         async def change(
             held: ContainerRecord | None, now: Timestamp, voters: Sequence[int]
         ) -> ContainerRecord:
-            if held is None or not held.alive:
-                raise ContainerMissingError(container)
-            if held.move is not None:
-                raise ContainerMovingError(container)
-            for _, owner in (self._rows(held), self._version_rows(held)):
-                if (await exact_counters(self._voters, voters, owner, needed)).rows:
-                    raise ContainerNotEmptyError(container)
-            metadata = merge(held.metadata, {DELETION: ("", now)})
-            return held._replace(deleted=now, metadata=metadata)
+            root = _deletable(held, container)
+
+            async def check(location: Location) -> None:
+                barred = await self._bar(location, now) if is_shard(location.name) else voters
+                await self._check_empty(root, location, barred)
+
+            await for_each(self.locations(root), check)
+            return root._replace(deleted=now, metadata=merge(root.metadata, {DELETION: ("", now)}))
 
         async with self._key_locks.of(name_hash):
-            if needed > 1:
-                held = await self._registers.newest(name_hash)
-                await change(held, self._clock.now(), self._placement.container(name_hash))
-            await self._registers.change(name_hash, change, is_deletion=True)
+            root = _deletable(await self._registers.newest(name_hash), container)
+            for of_versions in (False, True):
+                if (await self._reader.counters(root, of_versions=of_versions)).rows:
+                    raise ContainerNotEmptyError(container)
+            before = await self._registers.change(name_hash, change, is_deletion=True)
+            if before is not None and not is_plain(before):
+                with suppress(UnavailableError):  # the sharder deletes the shards that miss this
+                    await self._publish(before)
             await self._let_leases_run_out(name_hash)
+
+    async def _bar(self, shard: Location, ballot: Timestamp) -> Sequence[int]:
+        """Make a majority of a shard refuse new rows until the root has a record after the ballot.
+
+        Returns:
+            The devices that refuse them.
+        """
+        ask: list[Mutation] = [Promise(shard.name_hash, ballot, True)]
+        votes = await self._voters.write(dict.fromkeys(shard.voters, ask), shard.voters)
+        if votes.verdict is Verdict.ENOUGH:
+            return votes.accepted_by()
+        if votes.refusal is Status.PROMISED:
+            self._clock.observe(votes.newest_detail())
+            raise OutvotedError("another deletion came between")
+        raise UnavailableError("too few devices of a shard answered")
+
+    async def _check_empty(
+        self, root: ContainerRecord, location: Location, barred: Sequence[int]
+    ) -> None:
+        needed = majority(len(location.voters))
+        for owner_id in (location.id, versions_id(location.id)):
+            owner = Owner(self._hasher(root.account), location.name_hash, owner_id)
+            if (await exact_counters(self._voters, barred, owner, needed)).rows:
+                raise ContainerNotEmptyError(root.name)
 
     async def reclaim(
         self, account: str, container: str, owner_id: bytes, name: str, timestamp: Timestamp
@@ -285,6 +348,15 @@ class Containers:
         ask = ForgetRow(owner_hash, owner_id, name, timestamp)
         votes = await self._voters.write({number: [ask] for number in numbers}, numbers)
         return not votes.unsent
+
+
+def _deletable(record: ContainerRecord | None, name: str) -> ContainerRecord:
+    """Return a container's record if nothing but its rows can prevent its deletion."""
+    if record is None or not record.alive:
+        raise ContainerMissingError(name)
+    if record.move is not None:
+        raise ContainerMovingError(name)
+    return record
 
 
 def _described(held: ContainerRecord, values: Mapping[str, str], now: Timestamp) -> ContainerRecord:

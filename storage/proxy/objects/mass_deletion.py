@@ -19,6 +19,7 @@ from storage.model.container import ContainerRecord
 from storage.model.event import has_listeners
 from storage.model.mutation import Mutation, PutObject, Status
 from storage.model.object import ObjectRecord, dated, tombstone
+from storage.model.shards import is_plain
 from storage.proxy.engine import Deletion
 from storage.proxy.objects.deletions import Deletions
 from storage.proxy.policy_moves import change_at_home
@@ -78,7 +79,7 @@ class MassDeletion:
 
     def _only_device(self, container: ContainerRecord) -> NearReplica | None:
         """Return the local device that decides alone about a container's rows, or None."""
-        if container.is_moving or has_listeners(container):
+        if container.is_moving or has_listeners(container) or not is_plain(container):
             return None
         numbers = self._writes.target(container, "").container_voters
         replica = self._voters.replicas[numbers[0]]

@@ -89,9 +89,9 @@ class Usages:
             tiers = tiers_of(scope.container, self._placement.known)
             for name in (scope.container, parts_of(scope.container), *tiers.values()):
                 container = await self._containers.find(scope.account, name)
-                numbers = self._placement.container(self._hasher(scope.account, name))
-                if container is not None and not await self._are_alike(numbers, container.id):
-                    return False
+                for location in () if container is None else self._containers.locations(container):
+                    if not await self._are_alike(location.voters, location.id):
+                        return False
             return True
         account_hash = self._hasher(scope.account)
         owed = await self._voters.read_each(

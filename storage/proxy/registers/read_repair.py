@@ -8,6 +8,7 @@ noticing.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import NamedTuple
 
 import trio
@@ -37,6 +38,7 @@ from storage.proxy.agreement.name import Name
 from storage.proxy.agreement.quorum import Tally, Verdict, blocking, majority
 from storage.proxy.agreement.voters import Votes
 from storage.proxy.payloads.copying import copy_payload, set_aside
+from storage.proxy.registers.routing import Router
 from storage.proxy.registers.rows import Listing, Rows
 from storage.replica.interface import ReplicaFailedError
 from storage.writer.client import DeviceUnavailableError
@@ -71,7 +73,10 @@ class Looked(NamedTuple):
 class ReadRepair:
     """Brings records to a majority, or takes them back."""
 
-    def __init__(self, context: EngineContext, rows: Rows, containers: ContainerRegisters) -> None:
+    def __init__(
+        self, context: EngineContext, rows: Rows, containers: ContainerRegisters, router: Router
+    ) -> None:
+        self._router = router
         self._rows = rows
         self._voters = context.voters
         self._containers = containers
@@ -106,13 +111,14 @@ class ReadRepair:
         standing = looked.expected
         if write_of(standing.head) == write_of(record):
             standing = standing._replace(head=record)
-        listing = self._rows.listing(name.policy, [record], looked.versions, standing, since)
+        listing = await self._rows.listing(name.policy, [record], looked.versions, standing, since)
         note = _note(name, record)
         targets = [n for n, one in found.items() if one is None or outranks(record, one)]
         asks = dict.fromkeys(targets, ask)
         if ask.record.location.where == Where.DAMAGED:
             asks = await self._with_payloads(ask, record, found, targets)
-        if len(set(name.voters).intersection(listing.numbers)) < blocking(len(name.voters)):
+        shared = set(name.voters).intersection(listing.numbers)
+        if listing.is_sharded or len(shared) < blocking(len(name.voters)):
             votes = await self._list_first(asks, listing, note)
         else:
             holders = [n for n, one in found.items() if one and _is_as_good(one, record)]
@@ -164,6 +170,10 @@ class ReadRepair:
         if votes.refused_by(Status.BARRED):
             await self._release(listing)
             raise OutvotedError("its container was about to be deleted")
+        if listing.route is not None and votes.refused_by(Status.OUTDATED):
+            with suppress(StoreError):  # if the problem persists, the next attempt reports it
+                await self._router.refresh(listing.route, votes)
+            raise OutvotedError("its container has changed")
         answers = {n: votes.answers[n][:1] for n in asks if n in votes.answers}
         of_record = Votes(answers=answers, unsent=votes.unsent)
         unlisted = of_record.refused_by(Status.SKIPPED)
@@ -240,7 +250,7 @@ class ReadRepair:
             since, ballot.is_spent = ballot.timestamp, True
         _TAKEN_BACK.reached()
         looked.lost.extend(records.values())
-        groups = self._rows.take_back(name.policy, lost, written, since)
+        groups = await self._rows.take_back(name.policy, lost, written, since)
         for number, record in records.items():
             ask = WithdrawObject(name.policy, name.hash, record.write_id, record.changed)
             groups[number] = [ask, *groups.get(number, ())]

@@ -13,6 +13,7 @@ from storage.proxy.registers.reachable import Reachable
 from storage.proxy.registers.read_repair import ReadRepair
 from storage.proxy.registers.recorder import Recorder
 from storage.proxy.registers.registers import Registers
+from storage.proxy.registers.routing import Router
 from storage.proxy.registers.rows import Rows
 from storage.proxy.registers.writes import Writes
 
@@ -27,6 +28,7 @@ class Records:
         reachable: answers readers if no majority does.
         ballots: begins rounds of agreement.
         containers: reads and changes the records of containers.
+        router: finds the shards of containers.
         registers: reads the records of a name from a majority.
         writes: sends a record with its rows, once.
         agreement: finds out what became of a write that no majority confirmed.
@@ -38,6 +40,7 @@ class Records:
     reachable: Reachable
     ballots: Ballots
     containers: ContainerRegisters
+    router: Router
     registers: Registers
     writes: Writes
     agreement: Agreement
@@ -47,12 +50,23 @@ class Records:
 def assemble(context: EngineContext) -> Records:
     """Make the parts for one store."""
     key_locks = KeyLocks(context.settings.request_deadline_s)
-    reachable, ballots, rows = Reachable(context), Ballots(context), Rows(context)
+    reachable, ballots = Reachable(context), Ballots(context)
     containers = ContainerRegisters(context, ballots)
-    registers = Registers(context, rows, ballots, ReadRepair(context, rows, containers))
-    writes = Writes(context, containers)
+    router = Router(context, containers)
+    rows = Rows(context, router)
+    registers = Registers(context, rows, ballots, ReadRepair(context, rows, containers, router))
+    writes = Writes(context, containers, router)
     agreement = Agreement(context, registers, writes, ballots)
     recorder = Recorder(context, registers, writes, agreement, key_locks)
     return Records(
-        context, key_locks, reachable, ballots, containers, registers, writes, agreement, recorder
+        context,
+        key_locks,
+        reachable,
+        ballots,
+        containers,
+        router,
+        registers,
+        writes,
+        agreement,
+        recorder,
     )

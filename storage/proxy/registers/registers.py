@@ -258,7 +258,7 @@ class Registers:
             held = looked.finished or [one for one in settled.values() if one is not None]
             if held:
                 since = ZERO if ballot is None else ballot.timestamp
-                listing = self._rows.listing(name.policy, held, versions, standing, since)
+                listing = await self._rows.listing(name.policy, held, versions, standing, since)
                 await self._rows.bring(listing)
         return settled
 

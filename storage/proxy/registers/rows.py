@@ -5,9 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
-from storage.model.mutation import Mutation, PutRow, WithdrawRow
+from storage.model.errors import ContainerMissingError, UnavailableError
+from storage.model.mutation import Mutation, PutRow, Status, WithdrawRow
 from storage.model.object import ObjectRecord
 from storage.model.row import Row
+from storage.model.shards import is_plain
 from storage.model.timestamp import ZERO, Timestamp
 from storage.model.version_rows import (
     object_row,
@@ -19,6 +21,7 @@ from storage.model.version_rows import (
 from storage.model.versions import Standing
 from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.quorum import Verdict
+from storage.proxy.registers.routing import Route, Router
 
 VERSIONS_MAX = 32
 """How many versions of a name are listed again at once."""
@@ -138,23 +141,31 @@ class Listing(NamedTuple):
     Attributes:
         container_hash: name hash of the container.
         rows: their new content.
-        numbers: the numbers of the devices that hold them.
+        numbers: the numbers of the container's devices.
+        route: the way to the devices that hold them; None if the container is deleted.
     """
 
     container_hash: bytes
     rows: list[Mutation]
     numbers: tuple[int, ...]
+    route: Route | None
+
+    @property
+    def is_sharded(self) -> bool:
+        """Whether the container has a shard map."""
+        return self.route is not None and not is_plain(self.route.root)
 
 
 class Rows:
     """The rows of all names."""
 
-    def __init__(self, context: EngineContext) -> None:
+    def __init__(self, context: EngineContext, router: Router) -> None:
+        self._router = router
         self._hasher = context.hasher
         self._placement = context.placement
         self._voters = context.voters
 
-    def listing(
+    async def listing(
         self,
         policy: int,
         finished: Iterable[ObjectRecord],
@@ -170,9 +181,13 @@ class Rows:
             versions: what replicas held of each version before.
             since: ballot of the round, if any. An earlier round may have listed the name without
                 these records, so the new rows need this newer timestamp.
+
+        Raises:
+            UnavailableError: too few replicas of the container answer.
         """
         last = max(finished, key=lambda one: one.changed)
-        container_hash, rows, numbers = self._of(last, policy)
+        route = await self._route(last)
+        container_hash, rows, numbers = self._of(last, policy, route)
         head = standing.head
         group: list[Mutation] = []
         if len(versions) > 1 or not last.is_null:
@@ -180,18 +195,31 @@ class Rows:
                 found = versions[record.version_id].values()
                 group += _version_rows(rows, record, found, head, max(record.changed, since))
         group.append(rows.current(head, max(standing.floor, last.changed, since)))
-        return Listing(container_hash, group, numbers)
+        return Listing(container_hash, group, numbers, route)
 
     async def bring(self, listing: Listing) -> bool:
         """Write the rows of a name; return whether enough devices answered.
 
         If the container is deleted, no rows are needed.
         """
-        groups = dict.fromkeys(listing.numbers, listing.rows)
-        votes = await self._voters.write(groups, listing.numbers)
-        return votes.verdict is Verdict.ENOUGH or votes.refusal is not None
+        route = listing.route
+        try:
+            if route is None or not listing.is_sharded:
+                groups = dict.fromkeys(listing.numbers, listing.rows)
+                votes = await self._voters.write(groups, listing.numbers)
+                if votes.verdict is Verdict.ENOUGH:
+                    return True
+                if route is None or not votes.refused_by(Status.OUTDATED):
+                    return votes.refusal is not None
+                route = await self._router.refresh(route, votes)
+            await self._router.write(route, listing.rows)
+        except ContainerMissingError:
+            pass
+        except UnavailableError:
+            return False
+        return True
 
-    def take_back(
+    async def take_back(
         self,
         policy: int,
         record: ObjectRecord,
@@ -206,17 +234,33 @@ class Rows:
             since: if a new version is gone for good, the time of that. A round may have listed the
                 version under the round's ballot.
         """
-        _, rows, numbers = self._of(record, policy)
+        route = await self._route(record)
+        _, rows, numbers = self._of(record, policy, route)
         group: list[Mutation] = list(rows.withdrawn(record, versions))
         if since is not None:
             group.append(rows.removed(record.created, since))
-        return {number: list(group) for number in numbers}
+        if route is None:
+            return {number: list(group) for number in numbers}
+        groups: dict[int, list[Mutation]] = {}
+        for location in route.locations:
+            for number in location.voters:
+                groups.setdefault(number, []).extend(route.address_all(group, location))
+        return groups
 
-    def _of(self, record: ObjectRecord, policy: int) -> tuple[bytes, NameRows, tuple[int, ...]]:
-        """Return a record's container, the rows of its name, and the devices that hold them."""
+    async def _route(self, record: ObjectRecord) -> Route | None:
+        names = record.account, record.container, record.container_id, record.name
+        return await self._router.find_route(*names)
+
+    def _of(
+        self, record: ObjectRecord, policy: int, route: Route | None
+    ) -> tuple[bytes, NameRows, tuple[int, ...]]:
+        """Return a record's container, the rows of its name, and the container's devices."""
         account_hash = self._hasher(record.account)
         container_hash = self._hasher(record.account, record.container)
-        rows = NameRows(account_hash, container_hash, record.container_id, record.name, policy)
+        judged = b"" if route is None else route.root.latest
+        rows = NameRows(
+            account_hash, container_hash, record.container_id, record.name, policy, judged
+        )
         return container_hash, rows, self._placement.container(container_hash)
 
 

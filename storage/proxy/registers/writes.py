@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import trio
 
 from atoll.branch import Branch
-from storage.model.container import UNSURE, ContainerRecord
+from storage.model.container import RECORD_VERSION, UNSURE, ContainerRecord
 from storage.model.due import owed_row_key
 from storage.model.errors import (
     ContainerMissingError,
@@ -39,6 +39,7 @@ from storage.proxy.agreement.quorum import Tally, Verdict, blocking, majority
 from storage.proxy.agreement.voters import Votes
 from storage.proxy.registers.late_rows import LateRows
 from storage.proxy.registers.owed_rows import OwedRows
+from storage.proxy.registers.routing import Route, Router, is_rerouted
 from storage.proxy.registers.rows import NameRows
 
 WITHDRAW_DEADLINE_S = 5.0
@@ -71,7 +72,7 @@ class HasVersionsError(Exception):
     """The name has versions, but the write did not update their rows; nothing was stored."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Target:
     """Where the records and rows of a name belong.
 
@@ -80,7 +81,9 @@ class Target:
         object_name: as clients have it.
         name: where its records are.
         container_hash: name hash of the container.
-        container_voters: the devices that hold its rows.
+        container_voters: the devices that hold its rows; with a route, those of its active shard.
+        route: None while the container is not known to have a shard map. It is replaced if a
+            shard refuses it as outdated.
     """
 
     container: ContainerRecord
@@ -89,6 +92,17 @@ class Target:
     rows: NameRows
     container_hash: bytes
     container_voters: tuple[int, ...]
+    route: Route | None = None
+
+    def follow(self, route: Route) -> None:
+        """Send further rows to the shards of a route."""
+        self.route = route
+        self.container_voters = route.locations[0].voters
+
+    def addressed(self, rows: Sequence[PutRow]) -> Sequence[PutRow]:
+        """Return rows in the form in which `container_voters` take them."""
+        route = self.route
+        return rows if route is None else [route.address(row, route.locations[0]) for row in rows]
 
 
 class Writes:
@@ -99,7 +113,9 @@ class Writes:
         owed_rows: notes that devices may delete.
     """
 
-    def __init__(self, context: EngineContext, containers: ContainerRegisters) -> None:
+    def __init__(
+        self, context: EngineContext, containers: ContainerRegisters, router: Router
+    ) -> None:
         self.late_rows = LateRows(context.voters)
         self.owed_rows = OwedRows(context.voters)
         self._clock = context.clock
@@ -107,6 +123,7 @@ class Writes:
         self._placement = context.placement
         self._voters = context.voters
         self._containers = containers
+        self._router = router
 
     def name(self, container: ContainerRecord, name: str) -> Name:
         """Return where the records of a name are."""
@@ -131,7 +148,10 @@ class Writes:
             account_hash, container_hash, container.id, name, container.policy, container.latest
         )
         voters = self._placement.container(container_hash)
-        return Target(container, name, self.name(container, name), rows, container_hash, voters)
+        target = Target(container, name, self.name(container, name), rows, container_hash, voters)
+        if container.version != RECORD_VERSION:
+            target.follow(self._router.route(container, name))
+        return target
 
     def lacks_voters(self, target: Target) -> bool:
         """Tell whether one of a name's voters will probably not answer."""
@@ -172,36 +192,41 @@ class Writes:
             if event is not None:
                 for group in groups.values():
                     group.append(OweEvent(event))
-        owed = self._owe_row(target, groups, record)
+        is_doubled = target.route is not None and len(target.route.locations) > 1
+        unlisted = set(groups) if is_doubled else groups.keys() - set(target.container_voters)
+        owed = self._owe_row(target, groups, unlisted, record) if unlisted else b""
         others = [one for one in target.container_voters if one not in target.name.voters]
+        addressed = target.addressed(rows)
         for number in target.container_voters:
             if number in groups:
-                groups[number].extend(rows)
+                groups[number].extend(addressed)
         tallies = [Tally(asks, majority(len(target.name.voters)))]
         if not others:
             tallies.append(Tally(target.container_voters))
         votes = await self._voters.write(groups, *tallies)
-        if others and votes.verdict is Verdict.ENOUGH:
-            await self._follow(target, others, rows, votes)
+        is_stored = votes.verdict is Verdict.ENOUGH
+        if others and is_stored:
+            await self._follow(target, others, addressed, votes)
         if votes.verdict is not Verdict.ENOUGH:
             error = await self._explain(votes, target, record, rows, asks)
             if isinstance(error, UnsettledError):
                 error.timestamps[record.changed] = is_fresh or _is_fresh(votes, target)
-            raise error
+            if not (is_stored and isinstance(error, UnsettledError) and target.route is not None):
+                raise error
+            await self._list_in_shards(target.route, rows)
+        elif is_doubled and target.route is not None:
+            await self._list_in_shards(target.route, rows, first=1)
         if owed:
-            self.owed_rows.are_listed(groups.keys() - set(target.container_voters), owed)
+            self.owed_rows.are_listed(unlisted, owed)
 
     def _owe_row(
-        self, target: Target, groups: Mapping[int, list[Mutation]], record: ObjectRecord
+        self,
+        target: Target,
+        groups: Mapping[int, list[Mutation]],
+        unlisted: set[int],
+        record: ObjectRecord,
     ) -> bytes:
-        """Make the devices that take the record without its row note that.
-
-        Returns:
-            The key of their notes; empty if there are none.
-        """
-        unlisted = groups.keys() - set(target.container_voters)
-        if not unlisted:
-            return b""
+        """Make the devices that take the record without all its rows note that; return the key."""
         key = owed_row_key(target.name.prefix, record.changed)
         container = target.container
         names = container.account, container.name, container.id, target.object_name
@@ -234,22 +259,30 @@ class Writes:
         """Return the error for a write that did not get its majorities."""
         refusal = votes.refusal
         is_nowhere = votes.is_surely_nowhere(asked) or _is_outdated(votes, target, record)
-        gone = votes.refused_by(Status.GONE)
-        if len(gone) >= blocking(len(target.container_voters)):
+        is_gone = len(votes.refused_by(Status.GONE)) >= blocking(len(target.container_voters))
+        has_new_route, sent_to = False, replace(target)
+        if votes.refused_by(Status.OUTDATED) if target.route is None else is_rerouted(votes):
+            try:
+                has_new_route, is_gone = await self._reroute(target, votes), False
+            except ContainerMissingError:
+                is_gone = True
+        if is_gone:
             _GONE.reached()
             if is_nowhere:
                 return ContainerMissingError("deleted meanwhile")
-            await self._withdraw(target, record, rows, votes.accepted_by())
+            await self._withdraw(sent_to, record, rows, votes.accepted_by())
             return OutcomeUnknownError("deleted meanwhile, where most could tell")
         if len(votes.refused_by(Status.AHEAD)) >= blocking(len(target.name.voters)):
             _AHEAD.reached()
-            await self._withdraw(target, record, rows, votes.accepted_by())
+            await self._withdraw(sent_to, record, rows, votes.accepted_by())
             return OutcomeUnknownError("this node's clock is ahead of the others'")
         await self._release(votes, target)
         if not is_nowhere:
             return UnsettledError(record, rows)
+        if has_new_route:
+            return LostRaceError(target.object_name)
         if refusal is Status.OUTDATED:
-            return UnavailableError("versions of its container were switched meanwhile")
+            return UnavailableError("its container was changed meanwhile")
         if refusal in _JUDGED:
             self._clock.observe(votes.newest_detail() or ZERO)
             _LOST_RACE.reached()
@@ -258,12 +291,25 @@ class Writes:
             return StoreFullError("the devices are full")
         return UnavailableError("too few devices answered")
 
+    async def _reroute(self, target: Target, votes: Votes) -> bool:
+        """Give a target the current route after a refusal; return whether a retry makes sense.
+
+        Raises:
+            ContainerMissingError: the container was deleted.
+        """
+        route = target.route or self._router.route(target.container, target.object_name)
+        try:
+            target.follow(await self._router.refresh(route, votes))
+        except (UnavailableError, OutcomeUnknownError, StoreFullError):
+            return False
+        return True
+
     async def _release(self, votes: Votes, target: Target) -> None:
         """If rows were refused because of an abandoned deletion, lift that ban.
 
         The process that began the deletion may be dead, and nobody else would do it.
         """
-        if votes.refused_by(Status.BARRED):
+        if target.route is None and votes.refused_by(Status.BARRED):
             _BARRED.reached()
             try:
                 await self._containers.release(target.container_hash)
@@ -276,11 +322,26 @@ class Writes:
         Raises:
             OutcomeUnknownError: too few devices confirm the rows.
         """
+        if target.route is not None:
+            await self._list_in_shards(target.route, rows)
+            return
         groups: dict[int, Sequence[Mutation]] = dict.fromkeys(target.container_voters, rows)
         votes = await self._voters.write(groups, target.container_voters)
-        if votes.verdict is not Verdict.ENOUGH:
-            await self._release(votes, target)
-            raise OutcomeUnknownError("too few devices confirmed the listing")
+        if votes.verdict is Verdict.ENOUGH:
+            return
+        if votes.refused_by(Status.OUTDATED):
+            route = self._router.route(target.container, target.object_name)
+            await self._list_in_shards(route, rows)
+            return
+        await self._release(votes, target)
+        raise OutcomeUnknownError("too few devices confirmed the listing")
+
+    async def _list_in_shards(self, route: Route, rows: Sequence[PutRow], first: int = 0) -> None:
+        """Do what `Router.write` does for a record that counts, so a failure is no refusal."""
+        try:
+            await self._router.write(route, rows, first)
+        except StoreError as error:
+            raise OutcomeUnknownError("too few devices confirmed the listing") from error
 
     async def _withdraw(
         self,
@@ -292,7 +353,7 @@ class Writes:
         """Take back what a minority accepted. On cancel: the outcome stays unknown."""
         name = target.name
         ask = WithdrawObject(name.policy, name.hash, record.write_id, record.changed)
-        rows_back = [WithdrawRow(*row[:4], row.row.timestamp) for row in rows]
+        rows_back = [WithdrawRow(*row[:4], row.row.timestamp) for row in target.addressed(rows)]
         groups: dict[int, list[Mutation]] = {}
         for number in numbers:
             groups[number] = [ask] if number in name.voters else []

@@ -152,8 +152,8 @@ def test_the_stored_form_of_a_container() -> None:
         assert read_container(batch, key) == full
         assert read_container(batch, ACCOUNT_HASH) is None
         fields = unpack("containers", key, stored)
-        batch.put("containers", key, pack(key, [2, *fields[1:]]))
-        with pytest.raises(DamagedError, match="version 2"):
+        batch.put("containers", key, pack(key, [3, *fields[1:]]))
+        with pytest.raises(DamagedError, match="version 3"):
             read_container(batch, key)
 
 

@@ -96,6 +96,10 @@ MUTATIONS: dict[type, st.SearchStrategy[Any]] = {
     mutation.PutStretch: st.builds(mutation.PutStretch, BYTES, st.booleans()),
     mutation.PutRows: st.builds(mutation.PutRows, BYTES, BYTES, BYTES, BYTES, BYTES),
     mutation.OweRow: st.builds(mutation.OweRow, BYTES, TEXT, TEXT, BYTES, TEXT, BYTES),
+    mutation.CopyRows: st.builds(
+        mutation.CopyRows, BYTES, BYTES, BYTES, BYTES, st.lists(st.tuples(BYTES, ROWS)).map(tuple)
+    ),
+    mutation.PurgeRows: st.builds(mutation.PurgeRows, BYTES),
 }
 
 
@@ -182,6 +186,10 @@ def samples() -> dict[str, Any]:
         "DropCollection": mutation.DropCollection(CONTAINER_HASH, at(1)),
         "OweListing": mutation.OweListing(1, (5, 4095)),
         "PutStretch": mutation.PutStretch(b"entries", is_decided=True),
+        "CopyRows": mutation.CopyRows(
+            ACCOUNT_HASH, CONTAINER_HASH, CONTAINER_ID, at(1), ((b"name", row.row),)
+        ),
+        "PurgeRows": mutation.PurgeRows(CONTAINER_HASH),
         "PutRows": mutation.PutRows(
             ACCOUNT_HASH, CONTAINER_HASH, CONTAINER_ID, bytes(16), b"entries"
         ),

@@ -13,6 +13,7 @@ from blake3 import blake3
 
 from atoll.world import DiskError, DiskFullError
 from atoll.world.simulated import MemoryDisk
+from storage.container.shards import Survey
 from storage.device.payload import PayloadDamagedError
 from storage.model.blocks import BLOCK_SIZE_BYTES
 from storage.model.collections import Collections
@@ -183,6 +184,8 @@ async def test_every_read_is_the_same_from_another_node(kind: str, tmp_path: Pat
             "version_entries": (CONTAINER_ID, VersionQuery(), None),
             "page": (CONTAINER_ID, first._replace(backwards=True)),
             "ranges": (CONTAINER_ID, b"", None),
+            "source_page": (CONTAINER_HASH, CONTAINER_ID, b"o1"),
+            "survey": (CONTAINER_ID, Survey(), 5),
             "shared_digests": ([(ring_key(0), ALL_RANGES), (b"containers", ALL_RANGES)],),
             "range_digests": (b"containers", ALL_RANGES),
             "range_states": (ring_key(0), b""),

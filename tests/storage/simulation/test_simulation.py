@@ -153,6 +153,17 @@ def test_the_run_that_finds_a_bug_of_the_repair_passes_without_it(bug: str) -> N
     assert report.faults["a device dies"]
 
 
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "bug", ["stale-writer", "stale-reader", "single-write", "uncopied-versions"]
+)
+def test_the_run_that_finds_a_bug_of_sharding_passes_without_it(bug: str) -> None:
+    with replace(BUGS[bug], patches=BUGS[bug].patches[1:]).planted():
+        report = simulate(BUGS[bug].seed, STEPS)
+    assert not report.violation
+    assert report.outcomes["reshard started"]
+
+
 def test_a_bug_is_taken_out_again() -> None:
     real = Counters.replace
     with planted("stale-counters"):

@@ -1,0 +1,1 @@
+"""The sharder: splits large containers into ranges of names, and merges small ranges."""

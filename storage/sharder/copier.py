@@ -1,0 +1,177 @@
+"""Copies the rows of the shards that are being replaced to their successors.
+
+It reads only from devices that already refuse writers with an older map, and from a majority of
+them. So each acknowledged row is either on a page that it reads, or was written to the targets by
+its own writer.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from operator import attrgetter
+
+from atoll.branch import Branch
+from storage.container.shards import SourcePage
+from storage.duties.duty import Duty
+from storage.duties.worker_pool import work_off
+from storage.model.container import ContainerRecord
+from storage.model.errors import UnavailableError
+from storage.model.mutation import CopyRows, Mutation
+from storage.model.row import Row
+from storage.model.shards import position_of, shard_map, shard_name
+from storage.model.timestamp import Timestamp
+from storage.model.version_rows import read_version_row_name, versions_id
+from storage.placement.epochs import Epochs
+from storage.proxy.agreement.quorum import Verdict, majority
+from storage.proxy.store import Store
+from storage.replica import reads
+from storage.replica.interface import Replica, ReplicaFailedError
+from storage.replicator.row_repair import GROUP_ROWS_MAX, ROW_SIZE_BYTES
+
+WRITES_AT_ONCE = 8
+_RELISTED = Branch("shards: a row that no majority had was rewritten from its records, not copied")
+
+
+class ShardCopier:
+    """The copy for one replacement. It remembers its progress, so a failure repeats only one page.
+
+    Args:
+        root: the container, with the map that starts the replacement.
+        epochs: registers requests with the version of the rings that they use.
+        duty: is charged for the rows.
+
+    Attributes:
+        shards: that map.
+    """
+
+    def __init__(self, store: Store, root: ContainerRecord, epochs: Epochs, duty: Duty) -> None:
+        self._store = store
+        self._router = store.records.router
+        self._voters = store.records.context.voters
+        self._epochs = epochs
+        self._duty = duty
+        self.shards = shard_map(root)
+        self._pending = [
+            (shard.number, of_versions)
+            for shard in self.shards.sources
+            for of_versions in (False, True)
+        ]
+        self._start = b""
+
+    async def run(self, root: ContainerRecord) -> None:
+        """Copy all remaining rows. On cancel: the next call continues.
+
+        Args:
+            root: the container as a majority has it now; its map must be `shards`.
+
+        Raises:
+            StoreError: too few devices answer, or they know a newer map.
+        """
+        with self._epochs.request():
+            for shard in self.shards.targets + self.shards.sources:
+                if not await self._router.publish(root, shard_name(root, shard.number)):
+                    raise UnavailableError("too few devices of a shard took its record")
+        while self._pending:
+            with self._epochs.request():
+                self._start, count = await self._copy_page(root, *self._pending[0])
+            if not self._start:
+                del self._pending[0]
+            await self._duty.spend(count * ROW_SIZE_BYTES, count)
+
+    async def _copy_page(
+        self, root: ContainerRecord, number: int, of_versions: bool
+    ) -> tuple[bytes, int]:
+        """Copy one page; return where the next one starts, and the number of rows."""
+        source = self._router.location(root, number)
+        owner_id = versions_id(source.id) if of_versions else source.id
+
+        async def read(replica: Replica) -> SourcePage:
+            page = await replica.read(reads.SOURCE_PAGE, source.name_hash, owner_id, self._start)
+            if not is_fenced(page, root):
+                raise ReplicaFailedError(replica.number, "it has an outdated shard map")
+            return page
+
+        pages = list((await self._voters.read(source.voters, read)).values())
+        stop = min((page.stop for page in pages if page.stop), default=b"")
+        agreed, doubtful = compare_pages(pages, stop, majority(len(source.voters)))
+        await self._write(root, agreed, of_versions)
+        await self._relist(root, doubtful, of_versions)
+        return stop, len(agreed) + len(doubtful)
+
+    async def _write(
+        self, root: ContainerRecord, rows: Mapping[bytes, Row], of_versions: bool
+    ) -> None:
+        targets = self.shards.targets
+        by_target: dict[int, list[tuple[bytes, Row]]] = {}
+        for name, row in rows.items():
+            key = read_version_row_name(name)[0].encode() if of_versions else name
+            by_target.setdefault(targets[position_of(targets, key)].number, []).append((name, row))
+        account_hash = self._store.hasher(root.account)
+
+        async def send(job: tuple[int, Sequence[tuple[bytes, Row]]]) -> None:
+            target = self._router.location(root, job[0])
+            owner_id = versions_id(target.id) if of_versions else target.id
+            group: list[Mutation] = [
+                CopyRows(account_hash, target.name_hash, owner_id, root.latest, tuple(job[1]))
+            ]
+            votes = await self._voters.write(dict.fromkeys(target.voters, group), target.voters)
+            if votes.verdict is not Verdict.ENOUGH:
+                reason = "no answer" if votes.refusal is None else votes.refusal.name
+                raise UnavailableError(f"too few devices of a new shard took its rows: {reason}")
+
+        jobs = [
+            (number, pairs[at : at + GROUP_ROWS_MAX])
+            for number, pairs in by_target.items()
+            for at in range(0, len(pairs), GROUP_ROWS_MAX)
+        ]
+        await work_off(jobs, send, WRITES_AT_ONCE)
+
+    async def _relist(
+        self, root: ContainerRecord, rows: Mapping[bytes, Row], of_versions: bool
+    ) -> None:
+        """Write rows from their objects' records, to the source and to the target."""
+        newest = max((row.timestamp for row in rows.values()), default=root.latest)
+        versions: dict[str, list[Timestamp]] = {}
+        for row_name in rows:
+            if of_versions:
+                name, created = read_version_row_name(row_name)
+                versions.setdefault(name, []).append(created)
+            else:
+                versions[row_name.decode()] = []
+
+        async def relist(name: str) -> None:
+            _RELISTED.reached()
+            await self._store.relist(root, name, versions[name], newest)
+
+        await work_off(versions, relist, WRITES_AT_ONCE)
+
+
+def is_fenced(page: SourcePage, root: ContainerRecord) -> bool:
+    """Return whether a page's device refused writers with older maps before it read the page."""
+    return page.latest >= root.latest
+
+
+def compare_pages(
+    pages: Sequence[SourcePage], stop: bytes, needed: int
+) -> tuple[dict[bytes, Row], dict[bytes, Row]]:
+    """Return the newest row of each name: those that a majority has, and the others.
+
+    The others may belong to a write that failed, so a copy would make a wrong row permanent.
+
+    Args:
+        stop: all pages are complete up to this name; empty for no limit.
+        needed: the size of a majority.
+    """
+    copies: dict[bytes, list[Row]] = {}
+    for page in pages:
+        for name, row in page.rows:
+            if not stop or name < stop:
+                copies.setdefault(name, []).append(row)
+    agreed, doubtful = {}, {}
+    for name, rows in copies.items():
+        newest = max(rows, key=attrgetter("timestamp"))
+        if rows.count(newest) >= needed:
+            agreed[name] = newest
+        else:
+            doubtful[name] = newest
+    return agreed, doubtful
