@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Mapping
 
 from atoll.branch import Branch
 from atoll.log import get_logger
-from storage.device.comparison import COLLECTIONS_MAX, ranges_mask
+from storage.device.comparison import COLLECTIONS_MAX, CollectionDigest, ranges_mask
 from storage.duties.duty import Duty
 from storage.model.account import AccountRecord
 from storage.model.collections import Collections
@@ -20,7 +20,7 @@ from storage.model.errors import StoreError
 from storage.model.mutation import DropCollection, PutRow, Status
 from storage.model.row import Row
 from storage.model.shards import is_retired
-from storage.model.timestamp import ZERO
+from storage.model.timestamp import ZERO, Timestamp
 from storage.model.version_rows import versions_id
 from storage.placement.epochs import Epochs
 from storage.placement.voters import OfRanges, Placement
@@ -83,9 +83,9 @@ class CollectionReturn:
             ReplicaFailedError: the device itself cannot be read or written.
         """
 
-        async def drop(kind: Collections, name_hash: bytes) -> bool:
-            record = await self._read(self._local, kind, name_hash)
-            return record is not None and await self._drop(name_hash, record)
+        async def drop(_: Collections, collection: CollectionDigest) -> bool:
+            # An unfilled device does not return its records, because that read counts as a vote.
+            return await self._drop(collection.name_hash, Timestamp(collection.latest))
 
         with self._epochs.request():  # the device is proven only after this has ended
             await self._for_each(awaited_ranges, drop)
@@ -93,7 +93,7 @@ class CollectionReturn:
     async def _for_each(
         self,
         ranges: Callable[[int, OfRanges, OfRanges], bytes],
-        delete: Callable[[Collections, bytes], Awaitable[bool]],
+        delete: Callable[[Collections, CollectionDigest], Awaitable[bool]],
     ) -> int:
         forgotten = 0
         own = self._local.number
@@ -108,14 +108,15 @@ class CollectionReturn:
                     reads.COLLECTIONS, kind, ranges_mask(iter(held)), after
                 )
                 for one in page:
-                    forgotten += await delete(kind, one.name_hash)
+                    forgotten += await delete(kind, one)
                 if len(page) < COLLECTIONS_MAX:
                     break
                 after = page[-1].name_hash
         return forgotten
 
-    async def _return(self, kind: Collections, name_hash: bytes) -> bool:
+    async def _return(self, kind: Collections, collection: CollectionDigest) -> bool:
         """Delete a collection if all voters have it; return whether it was deleted."""
+        name_hash = collection.name_hash
         record = await self._read(self._local, kind, name_hash)
         if record is None:
             return False
@@ -128,10 +129,10 @@ class CollectionReturn:
             except (StoreError, DeviceUnavailableError, CommitUnknownError) as error:
                 log.info("a voter does not show its rows yet", device=number, reason=str(error))
                 return False
-        return await self._drop(name_hash, record)
+        return await self._drop(name_hash, record.latest)
 
-    async def _drop(self, name_hash: bytes, record: Record) -> bool:
-        ask = DropCollection(name_hash, record.latest)
+    async def _drop(self, name_hash: bytes, latest: Timestamp) -> bool:
+        ask = DropCollection(name_hash, latest)
         is_left = True
         while is_left:
             await self._duty.spend(0, GROUP_ROWS_MAX)

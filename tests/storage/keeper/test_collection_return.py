@@ -15,6 +15,7 @@ from storage.placement.epochs import Epochs
 from storage.placement.voters import Placement
 from storage.proxy.engine import Attributes, Versioning
 from storage.replica import reads
+from storage.replicator import collection_return
 from storage.replicator.collection_return import CollectionReturn
 from storage.writer.recount import count_sums
 from tests.storage.memory_store import BytesBody, MemoryStore, build_ring, memory_store
@@ -86,6 +87,23 @@ async def test_a_device_that_left_forgets_what_it_had(monkeypatch: pytest.Monkey
         assert await env.store.counters(container) == counters
         assert await env.store.list_versions(container, VersionQuery()) == versions
         check_sums(env)
+
+
+async def test_an_unfilled_device_drops_what_it_is_about_to_vote_on(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """It may have been restored from an old copy, and a ring change waits for it."""
+    async with memory_store(devices=4, replicas=4) as env:
+        await fill(env)
+        container, left = await container_of(env), leave(env)
+        monkeypatch.setattr(collection_return, "awaited_ranges", collection_return.foreign_ranges)
+        local, duty = env.devices[left].replica, free_duty(env.world.clock)
+        local.is_filled = False
+        replicas = env.voters.replicas
+        await CollectionReturn(
+            env.store, env.placement, replicas, local, duty, Epochs()
+        ).drop_awaited()
+        assert rows_on(env, left, container) == 0
 
 
 async def test_nothing_is_forgotten_that_a_voter_lacks() -> None:
