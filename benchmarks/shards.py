@@ -7,8 +7,9 @@ left. Its names ascend like timestamps. The keepers then split it.
 from __future__ import annotations
 
 import http.client
+import random
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from functools import partial
 from mmap import PAGESIZE
@@ -66,7 +67,12 @@ def name_of(number: int) -> str:
 def shard_rows(folder: Path, names: int) -> list[Row]:
     """Fill a container with this many names, have it split, and measure it."""
     flags = ("--nodes", str(NODES), "--devices", "1", "--workers", "1")
-    settings = (f"shard_rows_max={names // LIMITS}", "keeper_operations_per_s_max=1000000")
+    settings = (
+        f"shard_rows_max={names // LIMITS}",
+        "keeper_operations_per_s_max=1000000",
+        "keeper_nice=0",
+        "shard_interval_s=1",
+    )
     cloud = Cloud(folder / "four", (*flags, *(f"--set=storage.{one}" for one in settings)))
     with _running(cloud):
         cloud.create("small")
@@ -170,22 +176,33 @@ def _cpu_s(cloud: Cloud) -> float:
     return sum(Process(pid).cpu_s() for pid in pids)
 
 
+def _cpu_ms(cloud: Cloud, requests: Callable[[], float]) -> float:
+    """Return the processor time for each of a batch of requests."""
+    begin_s = _cpu_s(cloud)
+    requests()
+    return (_cpu_s(cloud) - begin_s) / REQUESTS * 1e3
+
+
 def _request_rows(cloud: Cloud, shards: Sequence[Shard], names: int) -> list[Row]:
     """Compare requests to the sharded container with the same requests to the small one."""
 
     def markers(numbers: Sequence[int]) -> list[dict[str, str]]:
         return [{"marker": name_of(number)} for number in numbers]
 
-    anywhere = markers(range(0, names - 2 * PAGE_ROWS, names // REQUESTS - 7 * PAGE_ROWS // 3))
+    anywhere = markers(random.Random(0).sample(range(names - 2 * PAGE_ROWS), REQUESTS))
     step = names // len(shards)
-    across = markers([step * at - PAGE_ROWS // 2 for at in range(1, len(shards))])
+    across = markers([step * at - PAGE_ROWS // 2 for at in range(1, len(shards))] * REQUESTS)[
+        :REQUESTS
+    ]
     rows = []
     with closing(Pages(cloud)) as pages:
         small = partial(pages.ms, "small", markers([0] * REQUESTS))
         for what, queries in (("anywhere", anywhere), ("across two shards", across)):
-            comparison = compare(ROUNDS, partial(pages.ms, "large", queries), small)
+            large = partial(pages.ms, "large", queries)
             name = f"listing page {what}, ms against a small container"
-            rows.append(ratio_row(name, comparison, at_most=PAGE_RATIO_MAX))
+            rows.append(ratio_row(name, compare(ROUNDS, large, small), at_most=PAGE_RATIO_MAX))
+            cpu = compare(ROUNDS, partial(_cpu_ms, cloud, large), partial(_cpu_ms, cloud, small))
+            rows.append(ratio_row("    CPU ms, all nodes", cpu))
     for method, suffix in (("HEAD", ""), ("PUT", "/new")):
         large, small = (partial(_ms, cloud, method, one + suffix) for one in ("large", "small"))
         name = f"{method} {'object' if suffix else 'container'}, ms against a small container"
