@@ -36,6 +36,7 @@ from storage.placement.rings_file import FILE_NAME as RINGS_FILE
 from storage.processes.keeper import Keeper
 from storage.rpc.server import RpcServer
 from storage.rpc.settings import RpcSettings
+from storage.settings import StorageSettings
 from storage.simulation.doors.s3 import S3Door
 from storage.simulation.doors.swift import SwiftDoor
 from storage.simulation.faults import DATA, FaultInjector, device_of
@@ -48,17 +49,8 @@ ENGINE, SWIFT, S3 = range(3)
 """The interfaces that a client can use."""
 RESTART_DELAY_S_MAX = 2.0
 DARK_S_MAX = 5.0
-DUTIES = (
-    "auditor",
-    "updater",
-    "expirer",
-    "reaper",
-    "reconstructor",
-    "replicator",
-    "healer",
-    "sharder",
-)
-"""The keeper's duties that run here; the others belong to S3."""
+DUTIES = ("auditor", "updater", "expirer", "reaper", "reconstructor", "replicator", "healer")
+"""The keeper's duties that run here; so does the sharder, in runs that have shards."""
 RPC = RpcSettings(
     heartbeat_s=2.5, silence_s_max=6.0, tick_s=1.0, bulk_connections=1, bulk_idle_s_max=3.0
 )
@@ -319,8 +311,9 @@ class Machine:
             await node.peers.meet_all()
             nursery.start_soon(keeper.move_rings)
             nursery.start_soon(keeper.remember)
+            has_shards = self.config[StorageSettings].shard_rows_max > 0
             for name, work in keeper.works():
-                if name in DUTIES:
+                if name in DUTIES or (name == "sharder" and has_shards):
                     nursery.start_soon(keeper.duties[name].run, work)
             for end in (context.stopping, node.local.changed):
                 nursery.start_soon(_cancel_after, end, nursery.cancel_scope)
