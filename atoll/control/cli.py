@@ -29,12 +29,13 @@ def control_group() -> None:
 def copies(data: Path, as_json: bool) -> None:
     """List the copies in the store, newest first."""
     from atoll.control.backups.repository import time_of
+    from atoll.control.backups.restore import format_copy_time
 
     async def show(site: Site) -> None:
         views = []
         for name in sorted(await site.repository().names(), key=time_of, reverse=True):
-            made = datetime.fromtimestamp(time_of(name) // 1000, UTC)
-            views.append({"time": made.strftime(TIME), "epoch": int(name.partition("-")[0])})
+            epoch = int(name.partition("-")[0])
+            views.append({"time": format_copy_time(time_of(name)), "epoch": epoch})
         print_listing(views, "{time}  epoch {epoch}".format_map, as_json=as_json)
 
     _run(data, show)
@@ -47,17 +48,24 @@ def copies(data: Path, as_json: bool) -> None:
     type=click.DateTime([TIME, "%Y-%m-%dT%H:%M:%S", "%Y-%m-%dT%H:%M", "%Y-%m-%d"]),
     help="Restore the newest copy from this time (UTC) or earlier.",
 )
+@click.option(
+    "--revive-access",
+    is_flag=True,
+    help="With --at: also bring back the users, passwords, keys and roles that were revoked since.",
+)
 @progress("Restoring the tables")
-def restore(data: Path, at: datetime | None) -> None:
-    """Restore the newest copy of the tables on the node in DIR, which then serves them.
+def restore(data: Path, at: datetime | None, revive_access: bool) -> None:
+    """Restore the services' tables, and run the services on the node in DIR.
 
-    Services on other nodes stop, and those nodes follow this one. Tables that are here already are
-    kept as DIR/sql.before.
+    Without --at, these are the newest tables. With it, access that was revoked since stays revoked,
+    and resources that were created or deleted since are reported. None is destroyed.
     """
+    if revive_access and at is None:
+        raise click.UsageError("--revive-access needs --at")
     from atoll.control.backups.restore import restore
 
     before = None if at is None else at.replace(tzinfo=UTC)
-    _run(data, lambda site: restore(site, before, click.echo))
+    _run(data, lambda site: restore(site, before, click.echo, revives_access=revive_access))
 
 
 @control_group.command()
@@ -66,6 +74,7 @@ def renew(data: Path) -> None:
     """Begin a new epoch after you restored the database of database.url yourself.
 
     Stop all services first. Without a new epoch, agents ignore tables older than those they know.
+    Access that was revoked after the backup works again; revoke it again.
     """
     import trio
 
@@ -87,6 +96,11 @@ def renew(data: Path) -> None:
     except DatabaseError as error:
         raise OperatorError(f"the database does not answer: {error}") from error
     click.echo(f"epoch {epoch} begins with the next start")
+    click.echo(
+        "warning: users, passwords, keys and tokens that were revoked after the backup work again, "
+        "and servers and volumes may differ from the tables",
+        err=True,
+    )
 
 
 @control_group.command()

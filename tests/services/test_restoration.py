@@ -1,18 +1,25 @@
 """Restoring older tables revives no revoked access, destroys nothing, and reports what differs."""
 
+import re
 import shutil
-from contextlib import asynccontextmanager
+import sqlite3
+from contextlib import asynccontextmanager, closing, nullcontext
 
 import pytest
 import trio
 from sqlalchemy import text
 
+from atoll.config import Config
+from atoll.control.backups import restore as command
 from atoll.control.backups.merging import format_report, merge_tables
 from atoll.control.backups.snapshot import take_snapshot
+from atoll.control.commit_log import CommitLog
+from atoll.control.commit_log.lineage import read_lineage
 from atoll.control.epoch import renew
 from atoll.restoration import Fate
 from atoll.sql import DatabaseSettings
 from atoll.sql.transaction import SYSTEM
+from atoll.times import parse_datetime
 from atoll.world import real_world
 from compute.agent.agent import Agent as GuestAgent
 from compute.agent.listener import HostListener
@@ -21,7 +28,7 @@ from compute.service.hosts import drift
 from orchestration.declaration import SERVICE as ORCHESTRATION
 from tests.compute.nova import no_tap
 from tests.compute.simulated_driver import SimulatedDriver as Guests
-from tests.identity.identity_cloud import Person, accounts_of, open_cloud
+from tests.identity.identity_cloud import Person, accounts_of, engine_in_memory, open_cloud
 from tests.identity.test_following import OtherMachine
 from tests.orchestration.heat_cloud import SERVICES, _image, heat_cloud
 from tests.volume.simulated_driver import SimulatedDriver as Disks
@@ -364,3 +371,45 @@ async def test_a_stack_action_of_the_past_is_not_resumed(tmp_path):
         assert (await heat.tenant.show(path))["stack_status"] == "CREATE_FAILED"
         await heat.tenant.do("DELETE", path, None, 204)
         await heat.tenant.becomes(path, "DELETE_COMPLETE")
+
+
+@pytest.mark.sample(is_logged=[True])
+@pytest.mark.parametrize("is_logged", [False, True])
+async def test_the_command_restores_and_can_be_undone(tmp_path, monkeypatch, is_logged):
+    async def has_several_nodes(_store):
+        return is_logged
+
+    async def run(before, **options):
+        lines.clear()
+        await command.restore(site, before and parse_datetime(before), lines.append, **options)
+        folder = tmp_path / "sql"
+        if is_logged:
+            folder = tmp_path / f"rebuilt{len(await repository.names())}"
+            await log.rebuild(folder)
+        with closing(sqlite3.connect(folder / "identity.sqlite")) as connection:
+            return {name for (name,) in connection.execute("SELECT name FROM user")} - {
+                "admin",
+                "demo",
+            }
+
+    async with open_cloud(tmp_path) as cloud:
+        deleted = await cloud.admin.make("/v3/users", "user", name="deleted")
+        copy(tmp_path, "old")
+        await cloud.admin.do("DELETE", f"/v3/users/{deleted['id']}")
+        await cloud.admin.make("/v3/users", "user", name="late")
+    monkeypatch.setattr(command, "_suspended", lambda _site: nullcontext())
+    async with engine_in_memory() as engine:
+        store, world, lines = accounts_of(engine), real_world(), []
+        monkeypatch.setattr(type(store), "has_several_nodes", has_several_nodes)
+        site = command.Site(world, tmp_path, Config(), store)
+        repository, log = site.repository(), CommitLog(store, site.config, tmp_path, world)
+        epoch = read_lineage(tmp_path / "sql").epoch
+        old = await repository.add(tmp_path / "old" / "sql", epoch, None)
+        at = command.format_copy_time(old.time_ms)
+        await trio.sleep(1)
+        await log.publish(tmp_path / "sql", epoch)
+        assert await run(None) == {"late"}
+        assert await run(at) == set()
+        assert not [line for line in lines if "warning" in line]
+        (undo,) = re.findall(r"--at (\S+) --revive", (tmp_path / command.REPORT).read_text())
+        assert await run(undo, revives_access=True) == {"late"}
