@@ -12,7 +12,7 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
-from functools import partial
+from functools import cached_property, partial
 from http.client import HTTPConnection
 from itertools import count
 from pathlib import Path
@@ -27,7 +27,7 @@ NUMBERS = count()
 
 
 class ServicesClient:
-    """An administrator of a cloud, with one network."""
+    """An administrator of a cloud."""
 
     def __init__(self, connection: HTTPConnection, password: str) -> None:
         self._connection = connection
@@ -37,9 +37,13 @@ class ServicesClient:
         identity = {"methods": ["password"], "password": {"user": user}}
         scope = {"project": {"name": "admin", "domain": domain}}
         self._post("/identity/v3/auth/tokens", {"auth": {"identity": identity, "scope": scope}})
-        self._network_id = self._post("/network/v2.0/networks", {"network": {}})["network"]["id"]
-        subnet = {"network_id": self._network_id, "cidr": "10.77.0.0/16", "ip_version": 4}
+
+    @cached_property
+    def _network_id(self) -> str:
+        network_id: str = self._post("/network/v2.0/networks", {"network": {}})["network"]["id"]
+        subnet = {"network_id": network_id, "cidr": "10.77.0.0/16", "ip_version": 4}
         self._post("/network/v2.0/subnets", {"subnet": subnet})
+        return network_id
 
     def create_port(self) -> None:
         """Create a port."""
@@ -49,15 +53,19 @@ class ServicesClient:
         """Create a project."""
         self._post("/identity/v3/projects", {"project": {"name": f"p{next(NUMBERS)}"}})
 
-    def _post(self, path: str, body: object) -> Any:
+    def request(self, method: str, path: str, body: object = None) -> tuple[int, Any]:
+        """Return the status and the JSON of a response."""
         headers = {"Content-Type": "application/json", "X-Auth-Token": self._token}
-        self._connection.request("POST", path, json.dumps(body).encode(), headers)
+        self._connection.request(method, path, json.dumps(body).encode() if body else None, headers)
         response = self._connection.getresponse()
-        content = response.read()
-        if response.status != 201:
-            raise RefusedRequestError(f"POST {path}: {response.status}")
         self._token = response.headers.get("X-Subject-Token", self._token)
-        return json.loads(content)
+        return response.status, json.loads(response.read())
+
+    def _post(self, path: str, body: object) -> Any:
+        status, content = self.request("POST", path, body)
+        if status != 201:
+            raise RefusedRequestError(f"POST {path}: {status} {content}")
+        return content
 
 
 def run(quick: bool) -> list[Row]:

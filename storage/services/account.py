@@ -94,7 +94,8 @@ class StoredAccount:
         """Store an object."""
         with answering(), self._epochs.request():
             engine = await self._engine()
-            place = await ensure_container(engine, self._name, container)
+            place = await engine.recent_container(self._name, container)
+            place = place or await ensure_container(engine, self._name, container)
         attributes = Attributes(content_type, metadata or {}, {})
         body = ChunkBody(chunks, with_sha256=with_sha256)
         with translating(), self._epochs.request():  # engine and body bound their own waits
