@@ -150,6 +150,7 @@ class Audit:
 
     async def _release(self, place: Writer) -> None:
         """Have the outbox of a database send what went with changes there."""
+        await place.wait_for_group()
         companions = [one for _, one in self._waiting if one is not None and one.place is place]
         try:
             await place.write(release, companions)

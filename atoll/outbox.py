@@ -54,6 +54,7 @@ async def send_notifications(database: Database, bus: Bus) -> Report:
         except UnavailableError as error:
             log.warning("notifications wait for the bus", reason=str(error))
         if taken:
+            await database.wait_for_group()
             await database.write(_forget, taken)
         sent += len(taken)
         if len(taken) < len(rows):

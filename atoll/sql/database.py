@@ -18,6 +18,7 @@ from atoll.sql.rehearsal import is_rehearsing, rehearse
 from atoll.world import World
 
 TRIES_MAX = 20
+GROUP_WAIT_S = 0.05
 _RETRY_DELAY_S_MAX = 0.02
 
 __all__ = ["BusyError", "ClosedError", "Database", "DatabaseError"]
@@ -50,6 +51,7 @@ class Database:
         self._engines = engines
         self._world = world
         self._committer = committer
+        self._group_members = trio.lowlevel.ParkingLot()
         self._deadline_s = deadline_s
         self._connections = connections
         self._is_closed = False
@@ -100,6 +102,15 @@ class Database:
             self.on_notify()
         return result
 
+    async def wait_for_group(self) -> None:
+        """Wait briefly for another write, so that bookkeeping shares its entry of the commit log.
+
+        An entry of its own would delay a client's next request. Without a log this does not wait.
+        """
+        if self._committer is not None and self._committer.is_on:
+            with trio.move_on_after(GROUP_WAIT_S):
+                await self._group_members.park()
+
     async def aclose(self) -> None:
         """Close all connections, once transactions under way have ended. None begins any more."""
         self._is_closed = True
@@ -131,6 +142,7 @@ class Database:
             return await self._run(self._writers, transact)
         if self._is_closed:
             raise ClosedError("the database is closed")
+        self._group_members.unpark_all()
         return await cast(Committer, committer).write(function)
 
     async def _run(self, turns: Iterable[trio.Semaphore], transact: Callable[[], T]) -> T:

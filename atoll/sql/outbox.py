@@ -75,6 +75,9 @@ class Writer(Protocol):
     async def write(self, work: Callable[[Connection, *Arguments], T], *arguments: *Arguments) -> T:
         """Commit the changes that `work` makes, and return its result."""
 
+    async def wait_for_group(self) -> None:
+        """Wait briefly for another write that shares the next commit."""
+
 
 @dataclass(slots=True, eq=False)
 class Companion:

@@ -119,6 +119,20 @@ async def test_waiting_commits_share_an_entry_and_fail_separately(tmp_path, auto
         assert two.shelves() == {f"s{number}" for number in range(0, 20, 2)}
 
 
+async def test_bookkeeping_shares_the_entry_of_the_next_write(tmp_path, autojump_clock):
+    async def bookkeeping():
+        await services.databases["a"].wait_for_group()
+        await services.add("bookkeeping")
+
+    async with logged_cluster(tmp_path) as cluster, cluster.node("one").serve() as services:
+        before = services.log.status()["sequence"]
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(bookkeeping)
+            await trio.sleep(0.01)
+            await services.add("request")
+        assert services.log.status()["sequence"] == before + 1
+
+
 async def test_without_quorum_writes_fail_in_time_and_reads_show_only_durable_state(
     tmp_path, autojump_clock
 ):
