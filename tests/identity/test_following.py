@@ -74,7 +74,7 @@ async def test_a_late_response_does_not_undo_newer_changes(
     cloud: IdentityCloud, other: OtherMachine
 ) -> None:
     created = await cloud.admin.do("POST", "/v3/users", {"user": {"name": "brief"}}, status=201)
-    user_id = created["user"]["id"]
+    user_id = created.json["user"]["id"]
     request = encode_request(other.sealer, other.roster, cloud.identity.now_s())
     late = await ask(cloud.app, "POST", "/v3/roster", body=request)
     await cloud.admin.do("DELETE", f"/v3/users/{user_id}")
