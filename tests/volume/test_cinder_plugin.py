@@ -18,7 +18,7 @@ PACKAGES = ("cinder_tempest_plugin.api", "cinder_tempest_plugin.rbac")
 FEATURES = ("consistency_group", "volume_revert", "manage_snapshot")
 
 
-def test_api(tmp_path: Path, tiny_image: Path) -> None:
+def test_api(tmp_path: Path) -> None:
     programs, cloud = plugins.programs_of("cinder"), RunningCloud(tmp_path / "data")
     cloud.start(*FLAGS, *QUICK_LOGINS)
     try:
