@@ -32,7 +32,7 @@ from compute.service.flavors import prepare
 from compute.service.purge import purge
 from compute.service.quotas import QUOTAS
 from compute.service.restoration import after_restore
-from compute.service.sagas import attach
+from compute.service.sagas import attach, swap
 from compute.service.sagas.base import RESUME_INTERVAL_S, Runner
 from compute.service.sagas.registry import SAGAS
 from compute.service.usage import COUNTS
@@ -103,6 +103,7 @@ def service(
             runner = Runner(compute, SAGAS, context.holder, nursery)
             compute.on_saga = runner.start
             context.duties.add("compute.sagas", runner.resume, interval_s=RESUME_INTERVAL_S)
+            compute.clients.volumes.swap = partial(swap.migrate, compute)
             grown = partial(_handle_extension, compute)
             await nursery.start(context.bus.listen, "compute-volumes", EXTENDED, grown)
             await create_defaults(context, compute)

@@ -26,7 +26,7 @@ from compute.agent.polling import ReadTraffic, sample_guests
 from compute.agent.rpc import RpcHandler
 from compute.agent.steps import Steps, TakeTap
 from compute.agent.sync import DesiredGuest, DesiredState
-from compute.driver.interface import Driver, DriverError, Found, Phase
+from compute.driver.interface import DiskMirrorer, Driver, DriverError, Found, Phase
 from compute.protocol.desired_state import CHANGED
 from compute.protocol.reports import Report
 from compute.protocol.samples import HostSample
@@ -237,7 +237,11 @@ class Agent:
         return is_unmarked or observed.cloud == self._cloud
 
     async def _report(self, *, is_stopping: bool = False) -> Report:
-        host = replace(await self._driver.describe(), is_stopping=is_stopping)
+        host = replace(
+            await self._driver.describe(),
+            is_stopping=is_stopping,
+            can_mirror_disks=isinstance(self._driver, DiskMirrorer),
+        )
         return Report(
             cloud=self._cloud,
             name=self._name,

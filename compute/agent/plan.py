@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import TypeAlias
 
-from compute.driver.interface import Found, Phase
+from compute.driver.interface import Found, MirrorPhase, Phase, mirror_key
 from compute.protocol.desired_state import Disk, Guest, Power
 
 
@@ -84,8 +84,31 @@ class GrowDisk:
     disk: Disk
 
 
+@dataclass(frozen=True, slots=True)
+class StartMirror:
+    """Start to copy a disk to its `swap_uri`."""
+
+    disk: Disk
+
+
+@dataclass(frozen=True, slots=True)
+class SyncMirror:
+    """Pause the guest, and complete the copy of a disk."""
+
+    disk: Disk
+
+
+@dataclass(frozen=True, slots=True)
+class EndMirror:
+    """End a committed swap by switching to the copy, or an aborted one by dropping it."""
+
+    disk: Disk
+    switches: bool
+
+
+MirrorStep: TypeAlias = StartMirror | SyncMirror | EndMirror
 _PowerStep: TypeAlias = Start | Resume | Pause | Suspend | PressPower | CutPower | DeleteGuest
-Step: TypeAlias = _PowerStep | PlugDisk | PlugPort | Unplug | Grow | GrowDisk
+Step: TypeAlias = _PowerStep | PlugDisk | PlugPort | Unplug | Grow | GrowDisk | MirrorStep
 
 STOPPED = frozenset((Phase.READY, Phase.PAUSED, Phase.STALLED, Phase.ARRIVED))
 """The phases in which a guest is intact and only needs `Resume`."""
@@ -103,8 +126,9 @@ def plan(desired: Guest | None, observed: Found | None, desired_for_s: float) ->
         return [] if observed is None else [DeleteGuest()]
     if desired.migration is not None:
         return []  # the other host may take over at any moment
+    is_swapping = any(disk.swap_uri for disk in desired.disks)
     if observed is None or observed.phase is Phase.DEAD:
-        return _start(desired, observed)
+        return [] if is_swapping else _start(desired, observed)  # control may yet commit the swap
     if observed.phase in (Phase.STARTING, Phase.ARRIVING):
         return []
     if desired.power is Power.OFF or observed.starts < desired.starts:
@@ -113,6 +137,8 @@ def plan(desired: Guest | None, observed: Found | None, desired_for_s: float) ->
         return [CutPower()]
     if observed.phase in (Phase.HALTED, Phase.BROKEN, Phase.SILENT):
         return []  # the report informs control
+    if is_swapping or any(disk.id in observed.mirrors for disk in desired.disks):
+        return list(_swap(desired, observed))
     if observed.phase is Phase.SAVED:
         return [] if desired.power is Power.SUSPENDED else [Start(desired)]
     if observed.phase is Phase.SENT:  # the migration failed; QEMU reactivates disks only on resume
@@ -135,6 +161,19 @@ def _power_off(desired: Guest, observed: Found, desired_for_s: float) -> Step:
     if observed.phase is Phase.RUNNING and desired_for_s < desired.grace_s:
         return PressPower()
     return CutPower()
+
+
+def _swap(desired: Guest, observed: Found) -> Iterator[Step]:
+    """Yield the next step of a volume swap. The guest is not resumed before the swap has ended."""
+    for disk in desired.disks:
+        mirror = observed.mirrors.get(disk.id)
+        if mirror is None:
+            if disk.swap_uri:
+                yield StartMirror(disk)
+        elif mirror.target != mirror_key(disk.swap_uri):
+            yield EndMirror(disk, switches=mirror.target == mirror_key(disk.uri))
+        elif mirror.phase is MirrorPhase.READY:
+            yield SyncMirror(disk)
 
 
 def _adjust(desired: Guest, observed: Found) -> Iterator[Step]:

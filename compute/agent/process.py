@@ -20,11 +20,12 @@ from compute.agent.lease import Lease
 from compute.agent.listener import HostListener
 from compute.agent.paths import driver_of_guests, guests_folder, record_driver, shutdown_socket
 from compute.agent.sync import DesiredState
-from compute.driver.interface import Driver, DriverError
+from compute.driver.interface import DiskMirrorer, Driver, DriverError
 from compute.driver.loader import find_driver
 from compute.driver.streams import serve_streams
 from compute.settings import ComputeSettings
 from net.protocol.taps import read_traffic, take_tap, taps_socket
+from volume.bootstrap import sockets_folders
 
 TAP_DEADLINE_S = 30.0
 DESCRIBE_DEADLINE_S = 5.0
@@ -91,6 +92,8 @@ async def _open_driver(context: RoleContext) -> AsyncIterator[Driver]:
         raise RefusedError(f"compute.driver: {before} has guests here; move them away first")
     try:
         async with find_driver(settings.driver)(guests, settings, context.world) as driver:
+            if isinstance(driver, DiskMirrorer):
+                driver.share_folders(sockets_folders(context.data))
             record_driver(context.world.disk, context.data, settings.driver)
             yield driver
     except OperatorError as error:

@@ -14,7 +14,15 @@ from atoll.bus import Bus
 from atoll.log import get_logger
 from compute.agent import plan
 from compute.agent.nvram import NvramSync
-from compute.driver.interface import DiskGranter, Driver, DriverError, Found, Phase, Tap
+from compute.driver.interface import (
+    DiskGranter,
+    DiskMirrorer,
+    Driver,
+    DriverError,
+    Found,
+    Phase,
+    Tap,
+)
 from compute.driver.streams import Buffered
 from compute.protocol.desired_state import DRIVES, Guest
 
@@ -71,6 +79,19 @@ class Steps:
                 await driver.grow(guest_id, vcpus, memory_mib)
             case plan.GrowDisk(disk):
                 await driver.grow_disk(guest_id, disk)
+            case _:
+                await self._mirror(guest_id, step)
+
+    async def _mirror(self, guest_id: str, step: plan.MirrorStep) -> None:
+        if not isinstance(driver := self._driver, DiskMirrorer):
+            raise DriverError(guest_id, "its host's driver cannot swap volumes")
+        match step:
+            case plan.StartMirror(disk):
+                await driver.start_mirror(guest_id, disk)
+            case plan.SyncMirror(disk):
+                await driver.sync_mirror(guest_id, disk.id)
+            case plan.EndMirror(disk, switches):
+                await driver.end_mirror(guest_id, disk, switches=switches)
 
     def sync_grants(self, guest: Guest, observed: Found) -> None:
         """Grant a guest its desired disks, and revoke the others once it has released them.

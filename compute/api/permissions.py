@@ -23,7 +23,7 @@ _BY_RULE = {
         create_flavor update_flavor delete_flavor update_flavor_access list_hypervisors
         list_services update_services list_aggregates update_aggregates list_usage update_quotas
         migrate_server evacuate_server reset_server get_diagnostics list_migrations
-        get_console_token create_external_events mend_drift
+        get_console_token create_external_events mend_drift swap_volume
     """,
 }
 PERMISSIONS = {

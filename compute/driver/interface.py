@@ -10,6 +10,8 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
+from hashlib import sha256
+from pathlib import Path
 from typing import Protocol, runtime_checkable
 
 from atoll.world import Stream
@@ -78,6 +80,34 @@ class Progress:
     remaining_bytes: int = 0
 
 
+class MirrorPhase(StrEnum):
+    """The progress of the copy of a disk to another export."""
+
+    COPYING = "copying"
+    READY = "ready"  # the copy keeps up with the guest's writes
+    SYNCED = "synced"  # the guest is paused, and the copy is complete and durable
+    FAILED = "failed"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Mirror:
+    """The copy of a disk to another export.
+
+    Attributes:
+        target: the `mirror_key` of that export; empty if it is unknown.
+        reason: why it failed.
+    """
+
+    target: str
+    phase: MirrorPhase
+    reason: str = ""
+
+
+def mirror_key(uri: str) -> str:
+    """Return a name for an export that does not reveal the token in its URI."""
+    return sha256(uri.encode()).hexdigest()[:32]
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Found:
     """The observed state of a guest.
@@ -95,6 +125,7 @@ class Found:
         progress: set while it is being sent to another host.
         migration_id: the live migration that brought it to this host, if any.
         hardware: what it was started with, and its devices' present slots.
+        mirrors: by disk id, the copies for volume swaps.
     """
 
     phase: Phase
@@ -111,6 +142,7 @@ class Found:
     progress: Progress | None = None
     migration_id: str = ""
     hardware: Hardware | None = None
+    mirrors: dict[str, Mirror] = field(default_factory=dict)
 
     def can_grow_to(self, vcpus: int, memory_mib: int) -> bool:
         """Return whether the guest can be resized to this size without a restart."""
@@ -137,6 +169,7 @@ class Host:
         is_stopping: whether the agent is shutting down all guests.
         has_cd_drive: whether the driver attaches a `Disk` with `is_cd` as a bootable CD.
         capabilities: None if the driver ignores `Guest.hardware`.
+        can_mirror_disks: set by the agent if the driver is a `DiskMirrorer`.
     """
 
     kind: str
@@ -151,6 +184,7 @@ class Host:
     is_stopping: bool = False
     has_cd_drive: bool = False
     capabilities: Capabilities | None = None
+    can_mirror_disks: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -393,6 +427,26 @@ class DiskGranter(Protocol):
         Raises:
             DriverError: a grant cannot be deleted.
         """
+
+
+@runtime_checkable
+class DiskMirrorer(Protocol):
+    """A driver that can move a running guest's disk to another export; see `Found.mirrors`.
+
+    The coroutines raise `DriverError`. On cancel: they may be partly done.
+    """
+
+    def share_folders(self, folders: Collection[Path]) -> None:
+        """Let guests that start from now on reach all back ends' sockets, in these folders."""
+
+    async def start_mirror(self, guest_id: str, disk: Disk) -> None:
+        """Start to copy a disk to its `swap_uri`, which may be larger, while the guest runs."""
+
+    async def sync_mirror(self, guest_id: str, disk_id: str) -> None:
+        """Pause the guest, and bring a mirror from `READY` to `SYNCED`."""
+
+    async def end_mirror(self, guest_id: str, disk: Disk, *, switches: bool) -> None:
+        """Remove a mirror. With `switches`, the guest uses its target from now on."""
 
 
 @runtime_checkable

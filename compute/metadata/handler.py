@@ -137,7 +137,10 @@ async def _load(compute: Compute, server_id: str, options: MetadataOptions) -> I
             ({"type": "nic", "bus": "pci", "mac": ports[one["id"]].mac}, one["tag"])
             for one in interfaces
         ),
-        *((_disk_device(one, hardware), one["tag"]) for one in disks),
+        *(
+            (_disk_device(one, hardware, servers.serial_of(server, one)), one["tag"])
+            for one in disks
+        ),
     ]
     return InstanceMetadata(
         id=server["id"],
@@ -163,9 +166,9 @@ async def _load(compute: Compute, server_id: str, options: MetadataOptions) -> I
     )
 
 
-def _disk_device(disk: DiskRow, hardware: Hardware) -> dict[str, str]:
+def _disk_device(disk: DiskRow, hardware: Hardware, serial: str) -> dict[str, str]:
     bus = hardware.data_bus if disk["number"] else hardware.disk_bus
-    return {"type": "disk", "bus": bus.replace("virtio", "pci"), "serial": disk["volume_id"]}
+    return {"type": "disk", "bus": bus.replace("virtio", "pci"), "serial": serial}
 
 
 def _issue_token(

@@ -266,6 +266,8 @@ disks = TypedTable[DiskRow](
     text("attachment_id", ID_LENGTH),
     text("host"),
     json_value("spare", {}),
+    json_value("swap", {}),
+    json_value("serial", {}),
     text("home"),
     flag("is_read_only"),
 )

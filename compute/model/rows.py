@@ -214,6 +214,9 @@ class DiskRow(TypedDict):
         is_hidden: whether this is a local disk in Nova's terms, which Cinder's API does not show.
         uri: the address at which `attachment_id` is exported to `host`.
         spare: `attachment_id`, `host` and `uri` of a second attachment, during a migration.
+        swap: during a volume swap, its `state`, and the new volume's `volume_id`, `attachment_id`,
+            `uri`, `home` and `size_gib`. After the commit, `attachment_id` is the old attachment.
+        serial: an `id` that the guest sees instead of the volume's, while it has these `starts`.
         home: the only host that can reach the volume; empty if any host can.
     """
 
@@ -233,6 +236,8 @@ class DiskRow(TypedDict):
     attachment_id: str
     host: str
     spare: dict[str, str]
+    swap: Json
+    serial: Json
     home: str
     is_read_only: bool
 

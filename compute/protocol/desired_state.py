@@ -30,6 +30,7 @@ FENCE_S = liveness.FENCE_S
 """Guest drivers import it from here."""
 
 _STRICT = ConfigDict(extra="forbid")
+_URI = r"nbd\+unix:///[\w.~%:/-]+\?socket=/[\w.~%/-]+"
 
 CloudId = Annotated[str, Field(pattern=r"^[0-9a-f]{32}$")]
 Id = Annotated[str, Field(pattern=r"^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$")]
@@ -55,23 +56,27 @@ class Disk:
         serial: the serial number that the guest sees: the start of the volume's id.
         size_bytes: the volume's size. A guest that sees a smaller size is notified.
         is_cd: whether it is a CD, from which the guest boots if no earlier disk can.
+        swap_uri: an export to copy the disk to. Meanwhile the host neither starts nor resumes the
+            guest. To commit the swap, control makes it the `uri`; to abort, it removes it.
     """
 
     __pydantic_config__: ClassVar = _STRICT
 
     id: Id
-    uri: Annotated[str, Field(pattern=r"^nbd\+unix:///[\w.~%:/-]+\?socket=/[\w.~%/-]+$")]
+    uri: Annotated[str, Field(pattern=f"^{_URI}$")]
     serial: Annotated[str, Field(pattern=r"^[0-9a-f-]{0,20}$")] = ""
     size_bytes: Count = 0
     is_read_only: bool = False
     is_cd: bool = False
+    swap_uri: Annotated[str, Field(pattern=f"^({_URI})?$")] = ""
 
     @model_serializer(mode="wrap")
     def _serialize(self, handler: SerializerFunctionWrapHandler) -> dict[str, Any]:
-        """Omit a false `is_cd`: older agents refuse unknown fields, also in a live migration."""
+        """Omit unused newer fields: older agents refuse them, also in a live migration."""
         fields: dict[str, Any] = handler(self)
-        if not self.is_cd:
-            del fields["is_cd"]
+        for name in ("is_cd", "swap_uri"):
+            if not fields[name]:
+                del fields[name]
         return fields
 
 

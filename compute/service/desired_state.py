@@ -14,7 +14,7 @@ from atoll.json_types import Json
 from compute import model
 from compute.model.rows import MigrationRow, ServerRow, TombstoneRow
 from compute.protocol.desired_state import Disk, Document, Guest, Migration, Power, dump
-from compute.service import hardware, migrations, servers
+from compute.service import hardware, migrations, servers, swaps
 from compute.service.hosts import hosts
 from compute.service.servers import OPEN, SERVERS
 from compute.service.transaction import Transaction
@@ -68,10 +68,11 @@ def _guest(tx: Transaction, server: ServerRow, host: str, migration: MigrationRo
         Disk(
             id=row["id"],
             uri=row["spare"]["uri"] if is_arriving else row["uri"],
-            serial=row["volume_id"][:SERIAL_LENGTH],
+            serial=servers.serial_of(server, row)[:SERIAL_LENGTH],
             size_bytes=row["size_gib"] * _GIB,
             is_read_only=row["is_read_only"],
             is_cd=servers.is_cd(row),
+            swap_uri=swaps.uri_of(row),
         )
         for row in servers.disks_of(tx, server["id"])
         if row["state"] == OPEN

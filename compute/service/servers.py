@@ -186,6 +186,12 @@ def is_cd(disk: DiskRow) -> bool:
     return disk["role"] in (CD, RESCUE) and disk["is_read_only"]
 
 
+def serial_of(server: ServerRow, disk: DiskRow) -> str:
+    """Return the id that a disk's serial number is taken from. It changes only at a boot."""
+    is_kept = disk["serial"].get("starts") == server["starts"]
+    return str(disk["serial"]["id"]) if is_kept else disk["volume_id"]
+
+
 def disks_of_flavor(flavor: ServerFlavor) -> list[NewDisk]:
     """Return the ephemeral and swap disks that a flavor includes."""
     sizes_gib = {EPHEMERAL: flavor["ephemeral_gib"], SWAP: -(-flavor["swap_mib"] // 1024)}

@@ -29,6 +29,7 @@ POWER_TASKS = (
 """The tasks that a host's report completes. All other tasks belong to sagas."""
 DELETING, REBUILDING, MIGRATING = "deleting", "rebuilding", "migrating"
 RESIZING, REVERTING, RECOVERING = "resize_migrating", "resize_reverting", "reboot_started_hard"
+SWAPPING = "swapping_volume"
 
 TRANSIENT = 503
 """The code of a fault that clears once the guest reaches its desired state."""

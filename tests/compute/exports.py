@@ -2,6 +2,7 @@
 
 import subprocess
 import time
+from contextlib import suppress
 from pathlib import Path
 
 PROGRAM = "qemu-storage-daemon"
@@ -47,6 +48,7 @@ class Export:
             ],
             cwd=self._disk.parent,  # the whole path may be too long for a socket
             umask=0,
+            stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
         )
@@ -55,6 +57,19 @@ class Export:
             assert time.monotonic() < deadline
             assert self._process.poll() is None
             time.sleep(0.01)
+
+    def read(self, size_bytes: int) -> bytes:
+        """Return the start of the disk."""
+        with self._disk.open("rb") as file:
+            return file.read(size_bytes)
+
+    def has_client(self) -> bool:
+        """Return whether the server has another socket than its listener."""
+        links = []
+        for fd in Path(f"/proc/{self._process.pid}/fd").iterdir():
+            with suppress(FileNotFoundError):
+                links.append(str(fd.readlink()))
+        return sum(link.startswith("socket:") for link in links) > 1
 
     def grow(self, size_bytes: int) -> None:
         """Serve it larger; clients have to connect again."""

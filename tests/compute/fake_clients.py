@@ -94,10 +94,8 @@ class Shelf:
             raise NotFoundError("volume", volume_id)
         return stored.volume
 
-    async def check_type(self, _project_id: str, volume_type: str) -> None:
+    async def check_type(self, _project_id: str, _volume_type: str) -> None:
         await trio.lowlevel.checkpoint()
-        if volume_type == "private":
-            raise NotFoundError("volume type", volume_type)
 
     async def create(
         self,

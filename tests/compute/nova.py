@@ -168,7 +168,10 @@ async def _believe(_compute: Compute, request: Request, _kind: str) -> Caller:
 
 @asynccontextmanager
 async def nova(
-    data: Path, settings: Mapping[str, object] | None = None, after: Nova | None = None
+    data: Path,
+    settings: Mapping[str, object] | None = None,
+    after: Nova | None = None,
+    volumes: Any = None,
 ) -> AsyncIterator[Nova]:
     """Have servers without any host; perhaps with the clients of a control that has ended."""
     world, limits = real_world(), Limits()
@@ -180,7 +183,7 @@ async def nova(
     clients = Clients(
         identity=limits,  # type: ignore[arg-type]
         images=Images(shelf),
-        volumes=shelf,
+        volumes=volumes or shelf,
         networks=Networks(wires),
     )
     declared = replace(service(lambda _context: clients), authenticate=_believe)

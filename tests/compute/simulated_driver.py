@@ -20,9 +20,12 @@ from compute.driver.interface import (
     Feature,
     Found,
     Host,
+    Mirror,
+    MirrorPhase,
     Phase,
     Progress,
     Tap,
+    mirror_key,
     room_to_grow,
 )
 from compute.driver.streams import Buffered
@@ -52,6 +55,7 @@ class _Simulated:
     boots_until: float = math.inf
     due: dict[str, float] = field(default_factory=dict)
     reason: str = ""
+    mirrors: dict[str, Mirror] = field(default_factory=dict)
 
     def found(self) -> Found:
         """Return how it is."""
@@ -74,6 +78,7 @@ class _Simulated:
             memory_mib=guest.memory_mib,
             memory_mib_max=self.room[1],
             progress=self.progress,
+            mirrors=dict(self.mirrors),
         )
 
 
@@ -100,6 +105,8 @@ class SimulatedDriver:
     Attributes:
         lost_disks: exports that cannot be opened.
         send_s: how long a guest that runs takes to get to another host.
+        mirror_s: how long a disk takes to copy: 0, or infinity.
+        mirror_failure: why a copy cannot be synced, if so.
         passwords: that were set, by guest and user.
     """
 
@@ -122,7 +129,8 @@ class SimulatedDriver:
             has_cd_drive: whether it takes guests with a CD.
         """
         self.lost_disks: set[str] = set()
-        self.send_s = 0.0
+        self.send_s = self.mirror_s = 0.0
+        self.mirror_failure = ""
         self.passwords: dict[tuple[str, str], str] = {}
         self._host = Host(
             kind="fake",
@@ -152,6 +160,18 @@ class SimulatedDriver:
     def drive_of(self, guest_id: str) -> bytes:
         """Return the config drive that a guest was started with."""
         return self._guests[guest_id].drive
+
+    def state_of(self, guest_id: str) -> Found:
+        """Return a guest's state. Unlike `find`, this does not hide a change from the agent."""
+        return self._guests[guest_id].found()
+
+    def uris_of(self, guest_id: str) -> list[str]:
+        """Return the exports that a guest's boot-time disks use now."""
+        return [disk.uri for disk in self._guests[guest_id].guest.disks]
+
+    def serials_of(self, guest_id: str) -> list[str]:
+        """Return the serial numbers of a guest's boot-time disks."""
+        return [disk.serial for disk in self._guests[guest_id].guest.disks]
 
     async def describe(self) -> Host:
         """Return what the host has."""
@@ -255,6 +275,33 @@ class SimulatedDriver:
     async def grow_disk(self, guest_id: str, disk: Disk) -> None:
         """Tell a guest the new size of a disk."""
         (await self._running(guest_id)).sizes_bytes[disk.id] = disk.size_bytes
+
+    def share_folders(self, folders: object) -> None:
+        """Do nothing: there are no sockets."""
+
+    async def start_mirror(self, guest_id: str, disk: Disk) -> None:
+        """Start to copy a disk."""
+        phase = MirrorPhase.COPYING if self.mirror_s else MirrorPhase.READY
+        mirror = Mirror(target=mirror_key(disk.swap_uri), phase=phase)
+        (await self._running(guest_id)).mirrors[disk.id] = mirror
+
+    async def sync_mirror(self, guest_id: str, disk_id: str) -> None:
+        """Pause a guest, and complete a copy."""
+        await self.pause(guest_id)
+        if self.mirror_failure:
+            raise DriverError(guest_id, self.mirror_failure)
+        mirrors = self._guests[guest_id].mirrors
+        mirrors[disk_id] = replace(mirrors[disk_id], phase=MirrorPhase.SYNCED)
+
+    async def end_mirror(self, guest_id: str, disk: Disk, *, switches: bool) -> None:
+        """Drop a copy, or switch to it."""
+        state = await self._running(guest_id)
+        mirror = state.mirrors.pop(disk.id)
+        if switches:
+            assert mirror.phase is MirrorPhase.SYNCED
+            assert state.phase is not Phase.RUNNING
+            disks = (disk if old.id == disk.id else old for old in state.guest.disks)
+            state.guest = replace(state.guest, disks=tuple(disks))
 
     async def send(self, guest_id: str, stream: Buffered) -> None:
         """Send a guest to another host."""

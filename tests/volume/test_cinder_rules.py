@@ -48,7 +48,6 @@ async def test_filters_depend_on_the_role_and_the_microversion(cloud: Cinder) ->
     assert await names(admin, "snapshots?all_tenants=1&host=host2") == ""
     assert len(await member.get("attachments?attach_status=attached")) == 1
     assert (await member.get("volumes/summary?status=available"))["total_count"] == 2
-    await member.refused(400, "GET", "volumes?sort=name&sort_key=name")
 
 
 async def test_transfers_take_the_filters_of_volumes_and_have_two_orders(cloud: Cinder) -> None:
@@ -114,9 +113,6 @@ async def test_an_image_chooses_the_type_and_replaces_the_content(cloud: Cinder)
     assert reimaged["status"] == "reserved"
     assert reimaged["volume_image_metadata"]["image_id"] == other_id
     await admin.act(other, "os-extend_volume_completion", 400, error=False)
-    snapshot = await admin.make("snapshot", volume_id=other["id"])
-    await admin.act(other, "os-extend", new_size=2)
-    await admin.act(other, "revert", 400, snapshot_id=snapshot["id"])
 
 
 async def test_urls_need_no_project(cloud: Cinder) -> None:

@@ -12,14 +12,13 @@ from atoll.errors import RefusedError
 from atoll.roles import RoleContext
 from storage.services.opening import open_store
 from volume.agent.agent import Agent
+from volume.bootstrap import FOLDER, exports_folder
 from volume.driver.files.driver import FilesDriver
 from volume.driver.interface import Driver
 from volume.driver.store import StoreDriver
 from volume.preflight import check_programs
 from volume.settings import VolumeSettings
 
-FOLDER = "volume"
-"""Relative to the data folder."""
 SLOT = 4091
 """Distinguishes this process's timestamps in the object store from those of other processes."""
 
@@ -41,7 +40,7 @@ async def main(context: RoleContext) -> None:
     disks = Path(settings.folder or folder).absolute()
     drivers: tuple[Driver, ...] = (
         StoreDriver(data, world),
-        FilesDriver(disks, folder / "exports", world, settings.file_format),
+        FilesDriver(disks, exports_folder(data), world, settings.file_format),
     )
     async with (
         open_agent_bus("volume", config, data, world) as bus,

@@ -10,11 +10,11 @@ from atoll.failures import InvalidError
 from atoll.web import Call
 from volume import model
 from volume.api.bodies import Closed, Id, Name, Nothing, OptionalText, Size
-from volume.api.calls import action, body_of, caller_of, charged, transaction
+from volume.api.calls import action, body_of, caller_of, charged, payer, transaction
 from volume.api.volumes import ONE
 from volume.errors import StateError
 from volume.facade import Volumes
-from volume.service import attachments, disk_swap, reconcile, volumes
+from volume.service import attachments, disk_swap, live_migration, reconcile, volumes
 from volume.service.transaction import Transaction
 
 
@@ -133,20 +133,28 @@ def revert(tx: Transaction, call: Call[Any]) -> None:
     disk_swap.revert(tx, call.path["volume_id"], body_of(call).snapshot_id)
 
 
-@charged(model.volumes, "volume_id")
-def retype(tx: Transaction, call: Call[Any]) -> None:
+async def retype(state: Volumes, call: Call[Any]) -> None:
     """Change the type of a volume."""
-    may_migrate = body_of(call).migration_policy == "on-demand"
-    disk_swap.retype(tx, call.path["volume_id"], body_of(call).new_type, may_migrate=may_migrate)
+    params: Retype = body_of(call)
+    caller = await payer(state, call, model.volumes, "volume_id")
+    arguments = call.path["volume_id"], params.new_type
+    may_migrate = params.migration_policy == "on-demand"
+    if migration := await state.write(
+        caller, disk_swap.retype, *arguments, may_migrate=may_migrate
+    ):
+        await state.start_swap(caller, migration)
 
 
-@transaction
-def migrate(tx: Transaction, call: Call[Any]) -> None:
+async def migrate(state: Volumes, call: Call[Any]) -> None:
     """Migrate a volume to another back end."""
     params: Migration = body_of(call)
+    caller, destination = caller_of(call), params.host or params.cluster or ""
     if bool(params.host) == bool(params.cluster):
         raise InvalidError("One and only one of cluster and host must be set.")
-    disk_swap.migrate(tx, call.path["volume_id"], params.host or params.cluster or "")
+    if migration := await state.write(
+        caller, disk_swap.migrate, call.path["volume_id"], destination
+    ):
+        await state.start_swap(caller, migration)
 
 
 @transaction
@@ -154,6 +162,7 @@ def reset_status(tx: Transaction, call: Call[Any]) -> None:
     """Reset the status of a volume."""
     params: VolumeStatus = body_of(call)
     volume = volumes.get(tx, call.path["volume_id"])
+    live_migration.check_not_running(tx, volume["id"])
     attached = attachments.of_volumes(tx, volume["id"])
     if not params.model_dump(exclude_none=True):
         raise InvalidError("Must specify 'status', 'attach_status' or 'migration_status'.")

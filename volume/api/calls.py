@@ -63,23 +63,28 @@ def transaction(function: Function) -> Handler:
     return handle
 
 
-def charged(table: Table | None = None, key: str = "") -> Callable[[Function], Handler]:
-    """Like `transaction`, but enforce the quotas of the caller, or of the resource's owner.
+async def payer(state: Volumes, call: Call[Any], table: Table | None, key: str) -> Caller:
+    """Return the caller with its own quotas, or with the project and quotas of a resource's owner.
 
     Args:
         table: if an administrator acts on a row of it, that row's project is charged.
         key: the name of the row's id in the path or the body.
     """
+    caller = caller_of(call)
+    if caller.is_admin and table is not None:
+        id_ = call.path.get(key) or getattr(body_of(call), key)
+        if resource := await state.read(caller, Transaction.find, table, id_):
+            caller = replace(caller, project_id=resource["project_id"])
+    return await with_quotas(state, caller)
+
+
+def charged(table: Table | None = None, key: str = "") -> Callable[[Function], Handler]:
+    """Like `transaction`, but enforce the quotas of the `payer`."""
 
     def decorate(function: Function) -> Handler:
         @wraps(function)
         async def handle(state: Volumes, call: Call[Any]) -> ResponseBody | Response:
-            caller = caller_of(call)
-            if caller.is_admin and table is not None:
-                id_ = call.path.get(key) or getattr(body_of(call), key)
-                if resource := await state.read(caller, Transaction.find, table, id_):
-                    caller = replace(caller, project_id=resource["project_id"])
-            return await state.write(await with_quotas(state, caller), function, call)
+            return await state.write(await payer(state, call, table, key), function, call)
 
         return handle
 

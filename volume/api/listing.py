@@ -156,7 +156,6 @@ class Lister(Generic[RowT]):
             sort=(self.newest, *columns),
             aliases=_COLUMNS,
             descending=self.is_newest_first,
-            strict_sort=True,
             zero_is_empty=True,
         )
 

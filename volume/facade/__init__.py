@@ -9,15 +9,16 @@ await volumes.delete(volume_id)
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Protocol
 
 import trio
 
+from atoll import failures
 from atoll.agent import liveness
-from atoll.failures import Failure, UnavailableError
+from atoll.failures import ConflictError, Failure, InvalidError, UnavailableError
 from atoll.reconciler import Report as DutyReport
 from atoll.sql.transaction import SYSTEM, Caller
 from atoll.usage import Usage
@@ -35,6 +36,7 @@ from volume.service import (
     backups,
     disk_swap,
     image_cache,
+    live_migration,
     messages,
     metered,
     reconcile,
@@ -45,6 +47,7 @@ from volume.service import (
     uploads,
     volumes,
 )
+from volume.service.live_migration import LiveMigration as LiveMigration
 from volume.service.offsite import ScheduleFollower
 from volume.service.tables import VolumeRunner
 from volume.service.transaction import Transaction
@@ -126,6 +129,7 @@ class Volumes(VolumeRunner):
 
     Attributes:
         bases_bytes_max: the size limit of each pool's cache of image bases.
+        swap: set by the compute service; starts the swap that migrates an attached volume.
     """
 
     def __init__(self, cloud: str, context: ServiceContext, nursery: trio.Nursery) -> None:
@@ -137,6 +141,7 @@ class Volumes(VolumeRunner):
         self.bus = context.bus
         self._cloud, self._epoch = cloud, context.epoch
         self.bases_bytes_max = self._settings.bases_bytes_max
+        self.swap: Callable[[Caller, LiveMigration], Awaitable[None]] = _refuse_swap
         self._nursery = nursery
         self._schedules = ScheduleFollower(self, context.store)
         self._opened_ms = wall_ms(context.world.clock)
@@ -442,6 +447,28 @@ class Volumes(VolumeRunner):
 
         await self.write(SYSTEM, run)
 
+    async def start_swap(self, caller: Caller, migration: LiveMigration) -> None:
+        """Hand a migration to the compute service, or take it back if that service refuses."""
+        try:
+            await self.swap(caller, migration)
+        except (ConflictError, InvalidError, failures.NotFoundError):
+            # After any other error the swap may have started. If not, the target expires.
+            arguments = migration.target_id, "", migration.earlier_status
+            await self.write(SYSTEM, live_migration.abort, *arguments)
+            raise
+
+    async def await_target(self, target_id: str) -> None:
+        """Wait until the target of a migration can be attached."""
+        await self._await(volumes.get, target_id, lambda row: row["disk_id"])
+
+    async def finish_migration(self, target_id: str) -> None:
+        """End a migration whose guest has been switched to the target."""
+        await self.write(SYSTEM, live_migration.finish, target_id)
+
+    async def abort_migration(self, target_id: str, reason: str) -> None:
+        """End a migration whose guest stays on the old disk."""
+        await self.write(SYSTEM, live_migration.abort, target_id, reason)
+
     async def _member(self, project_id: str) -> Caller:
         return Caller(project_id=project_id, quotas=await self.quotas(project_id))
 
@@ -461,6 +488,13 @@ class Volumes(VolumeRunner):
             return row
 
         return await self.until(run)
+
+
+async def _refuse_swap(_caller: Caller, migration: LiveMigration) -> None:
+    await trio.lowlevel.checkpoint()
+    raise ConflictError(
+        f"Volume {migration.volume_id} is attached, and the compute service is not running."
+    )
 
 
 def _volume(tx: Transaction, volume_id: str) -> Volume:

@@ -15,7 +15,18 @@ from volume.clients.images import Image
 from volume.errors import StateError
 from volume.model import BackupRow, VolumeRow, VolumeTypeRow
 from volume.protocol import GIB, Archive, BackUp, Clone, Delete, DeleteBackup, Restore
-from volume.service import attachments, backends, image_cache, qos, tasks, types, usage, volumes
+from volume.service import (
+    attachments,
+    backends,
+    image_cache,
+    live_migration,
+    qos,
+    tasks,
+    types,
+    usage,
+    volumes,
+)
+from volume.service.live_migration import LiveMigration
 from volume.service.scheduler import Request, mismatch
 from volume.service.tasks import Purpose
 from volume.service.transaction import Transaction
@@ -34,7 +45,7 @@ def revert(tx: Transaction, volume_id: str, snapshot_id: str) -> None:
     """Start to revert a volume to its latest snapshot.
 
     Raises:
-        InvalidError: the volume is in use or was extended, or the snapshot is not its latest.
+        InvalidError: the volume is in use, or the snapshot is not its latest.
     """
     volume = _idle(tx, volume_id, "revert", "available", "error")
     snapshots = tx.where(model.snapshots, volume_id=volume_id)
@@ -44,11 +55,6 @@ def revert(tx: Transaction, volume_id: str, snapshot_id: str) -> None:
             f"Specified snapshot {snapshot_id} is None or not the latest one of volume {volume_id}."
         )
     require("snapshot", latest, "revert", "available")
-    if latest["size_gib"] != volume["size_gib"]:
-        raise InvalidError(
-            f"Volume {volume_id} was extended after snapshot {snapshot_id}, so it cannot be "
-            "reverted. Create a volume from the snapshot instead."
-        )
     backends.check_clone(tx, volume["host"], latest["size_gib"])
     _begin(tx, volume, Purpose.REVERT, Clone(**_disk(tx, volume), source_id=latest["disk_id"]))
 
@@ -98,21 +104,23 @@ def restore(tx: Transaction, volume_id: str, backup: BackupRow) -> VolumeRow:
     return volume
 
 
-def migrate(tx: Transaction, volume_id: str, destination: str) -> None:
-    """Start to migrate a volume to another back end.
+def migrate(tx: Transaction, volume_id: str, destination: str) -> LiveMigration | None:
+    """Start to migrate a volume to another back end; return the swap that an attached one needs.
 
     Raises:
-        InvalidError: the volume is in use, has snapshots, or is on that back end already.
+        InvalidError: the volume is shared, has snapshots, or is on that back end already.
         NoHostError: the back end cannot take it.
     """
     volume, pool = _movable(tx, volume_id), backends.get(tx, destination).pool
     if pool == backends.get(tx, volume["host"]).pool:
         raise InvalidError("Destination host must be different than the current host.")
-    _move(tx, volume, types.of(tx, volume), pool)
+    return _move(tx, volume, types.of(tx, volume), pool)
 
 
-def retype(tx: Transaction, volume_id: str, new_type: str, *, may_migrate: bool) -> None:
-    """Change a volume's type, and migrate it if the type requires that; raises as `migrate`."""
+def retype(
+    tx: Transaction, volume_id: str, new_type: str, *, may_migrate: bool
+) -> LiveMigration | None:
+    """Change a volume's type, and migrate it if the type requires that; see `migrate`."""
     volume = require("volume", volumes.get(tx, volume_id), "retype", "available", "in-use")
     old, new = types.of(tx, volume), types.usable(types.named(tx, new_type))
     if new["id"] == old["id"]:
@@ -125,11 +133,12 @@ def retype(tx: Transaction, volume_id: str, new_type: str, *, may_migrate: bool)
     if not (reason := mismatch(backends.get(tx, volume["host"]), new["extra_specs"])):
         tx.change(model.volumes, volume_id, type_id=new["id"])
         qos.enforce(tx, {**volume, "type_id": new["id"]})
-    elif may_migrate:
-        _move(tx, _movable(tx, volume_id), new)
-        tx.change(model.volumes, volume_id, status="retyping")
-    else:
+        return None
+    if not may_migrate:
         raise InvalidError(f"Retype requires migration but is not allowed: its back end {reason}.")
+    migration = _move(tx, _movable(tx, volume_id), new)
+    tx.change(model.volumes, volume_id, status="retyping")
+    return migration
 
 
 def finish(tx: Transaction, volume: VolumeRow, disk_id: str, host: str, changes: Json) -> None:
@@ -145,8 +154,12 @@ def finish(tx: Transaction, volume: VolumeRow, disk_id: str, host: str, changes:
     attachments.update_status(tx, volume["id"])
 
 
-def _move(tx: Transaction, volume: VolumeRow, volume_type: VolumeTypeRow, *pools: str) -> None:
-    """Migrate a volume as a temporary backup in the object store, which all hosts can reach."""
+def _move(
+    tx: Transaction, volume: VolumeRow, volume_type: VolumeTypeRow, *pools: str
+) -> LiveMigration | None:
+    """Migrate a volume. A detached one travels as a temporary backup, which all hosts can reach."""
+    if attachments.of_volumes(tx, volume["id"]):
+        return live_migration.start(tx, volume, volume_type, *pools)
     size_bytes = volume["size_gib"] * GIB
     request = Request(size_bytes=size_bytes, specs=volume_type["extra_specs"], within=pools)
     source, target = backends.live_member(tx, volume["host"]), backends.schedule(tx, request)
@@ -158,10 +171,11 @@ def _move(tx: Transaction, volume: VolumeRow, volume_type: VolumeTypeRow, *pools
     _begin(tx, {**volume, "host": target.name}, Purpose.MIGRATE, restoring, **changes)
     tasks.enqueue(tx, target.name, DeleteBackup(archive=archive))
     tx.change(model.volumes, volume["id"], migration_status="migrating")
+    return None
 
 
 def _movable(tx: Transaction, volume_id: str) -> VolumeRow:
-    volume = _idle(tx, volume_id, "migrate", "available")
+    volume = require("volume", volumes.get(tx, volume_id), "migrate", "available", "in-use")
     if volume["group_id"] or volumes.has_snapshots(tx, volume_id):
         raise StateError("volume", "A volume that migrates must have no snapshots and no group.")
     return volume

@@ -31,6 +31,7 @@ from volume.service import (
     backups,
     disk_swap,
     groups,
+    live_migration,
     messages,
     metered,
     qos,
@@ -244,6 +245,7 @@ def _substitute(task: Task, dead: Backend, by_name: Mapping[str, Backend]) -> st
 
 def end_states(tx: Transaction) -> int:
     """Expire the transitional statuses that are past their deadline; return their number."""
+    live_migration.expire(tx)
     ended = 0
     for table in (*_MESSAGE_KINDS, model.groups, model.group_snapshots):
         for row in tx.where(table, table.c.deadline_ms.between(1, tx.now_ms)):

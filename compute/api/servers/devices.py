@@ -23,7 +23,7 @@ from compute.errors import NotFoundError
 from compute.facade import Compute
 from compute.model.rows import DiskRow
 from compute.service import power, servers
-from compute.service.sagas import attach
+from compute.service.sagas import attach, swap
 from compute.service.servers import DISKS
 from compute.service.transaction import Transaction
 
@@ -38,7 +38,7 @@ class NewVolumeAttachment(Body):
 
 
 class VolumeAttachmentChanges(NewVolumeAttachment):
-    """An update of a volume attachment. Only `delete_on_termination` can change."""
+    """An update of a volume attachment. Another `volumeId` requests a swap."""
 
     delete_on_termination: Annotated[bool, Versions(85)] = False
     serverId: Id = ""
@@ -119,24 +119,31 @@ async def attach_volume(compute: Compute, call: Call[Any]) -> ResponseBody:
 
 
 async def update_volume(compute: Compute, call: Call[Any]) -> None:
-    """Set whether a volume is deleted with its server."""
+    """Set whether a volume is deleted with its server, or swap it for another volume."""
+    caller, new_id, new = caller_of(call), payload(call).volumeId, None
+    if new_id != call.path["volume_id"]:
+        await compute.read(caller, attach.find_disk, **call.path)
+        call.require("compute:swap_volume", *_ATTACH)
+        project_id = (await server_of(compute, call))["project_id"]
+        try:
+            new = await attach.disk_of_volume(compute, project_id, new_id)
+        except failures.NotFoundError as error:
+            raise InvalidError(str(error)) from error
 
     def run(tx: Transaction) -> None:
         row = attach.find_disk(tx, **call.path)
         servers.find_unlocked(tx, row["server_id"])
-        body = payload(call).model_dump(exclude_unset=True)
+        body = payload(call).model_dump(exclude_unset=True, exclude={"volumeId"})
         dies = body.pop("delete_on_termination", row["dies_with_server"])
         if dies and not row["dies_with_server"]:
             call.require("volume:delete_volume")
-        if body["volumeId"] != row["volume_id"]:
-            raise ConflictError(
-                "Swapping volumes is not supported. Detach one, and attach the other."
-            )
         for name, _ in body.items() - _show_disk(call, row).items():
             raise InvalidError(f"The {name} property is immutable.")
         tx.update(DISKS, DISKS.c.id == row["id"], dies_with_server=dies)
+        if new:
+            swap.start(tx, row["server_id"], row["volume_id"], new)
 
-    await compute.write(caller_of(call), run)
+    await compute.write(caller, run)
 
 
 async def detach_volume(compute: Compute, call: Call[None]) -> None:

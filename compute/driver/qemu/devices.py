@@ -28,6 +28,7 @@ DIMMS_MAX = 16
 """How many times a guest's memory can be extended without a restart."""
 
 _NAME_LENGTH = 27
+_SWAPPED = "-"
 _ARGUMENT = re.compile(r"qemu-[\w-]+: (?:--?\w+ (?:{.*}|\S+): )?")
 
 
@@ -44,6 +45,17 @@ def device_id(name: str) -> str | None:
         return str(UUID(bytes=b32decode(name[1:].upper() + "======")))
     except ValueError:
         return None
+
+
+def node_names(disk_id: str) -> tuple[str, str]:
+    """Return the two names that a disk's block node can have. Each volume swap changes it."""
+    name = device_name(disk_id)
+    return name, name + _SWAPPED
+
+
+def disk_of_node(name: str) -> str | None:
+    """Return the id of the disk that a block node belongs to; None for other nodes."""
+    return device_id(name.removesuffix(_SWAPPED))
 
 
 def socket_of(disk: Disk) -> Path:
@@ -64,7 +76,7 @@ def disk_node(disk: Disk, folders: Mapping[str, int]) -> dict[str, Any]:
             whose path is too long, or passes through folders that its user may not enter.
     """
     socket = socket_of(disk)
-    fd = folders.get(str(socket.parent))
+    fd = folders.get(str(socket.parent), folders.get(str(socket.parent.resolve())))
     return {
         "driver": "nbd",
         "node-name": device_name(disk.id),

@@ -27,7 +27,7 @@ from compute.driver.interface import (
     Tap,
     room_to_grow,
 )
-from compute.driver.qemu import cpus, hotplug, slots, transfer
+from compute.driver.qemu import cpus, hotplug, mirror, slots, transfer
 from compute.driver.qemu.cgroups import OVERHEAD_MIB_MAX, Cgroup, delegated
 from compute.driver.qemu.command_line import command_line
 from compute.driver.qemu.devices import MIB, socket_of
@@ -108,6 +108,7 @@ class QemuDriver:
         self._machines: dict[str, Machine] = {}
         self._connecting: defaultdict[str, trio.Lock] = defaultdict(trio.Lock)
         self._starting: set[str] = set()
+        self._shared: list[Path] = []
         self._cpu_features: dict[str, tuple[str, ...]] = {}
         self._change = trio.Event()
 
@@ -273,6 +274,29 @@ class QemuDriver:
         with _driver_errors(guest_id):
             await hotplug.grow_disk((await self._connect(guest_id)).monitor, disk)
 
+    def share_folders(self, folders: Collection[Path]) -> None:
+        """See `compute.driver.interface.DiskMirrorer`."""
+        self._shared = [folder.resolve() for folder in folders]
+
+    async def start_mirror(self, guest_id: str, disk: Disk) -> None:
+        """See `compute.driver.interface.DiskMirrorer`."""
+        with _driver_errors(guest_id):
+            machine, target = await self._connect(guest_id), replace(disk, uri=disk.swap_uri)
+            self._guest_folder(guest_id).grants.allow(self._users.uid(machine.spec.user), [target])
+            await mirror.start(machine.monitor, disk, machine.spec.folders)
+
+    async def sync_mirror(self, guest_id: str, disk_id: str) -> None:
+        """See `compute.driver.interface.DiskMirrorer`."""
+        with _driver_errors(guest_id):
+            await mirror.sync((await self._connect(guest_id)).monitor, disk_id)
+
+    async def end_mirror(self, guest_id: str, disk: Disk, *, switches: bool) -> None:
+        """See `compute.driver.interface.DiskMirrorer`."""
+        with _driver_errors(guest_id):
+            monitor = (await self._connect(guest_id)).monitor
+            await (mirror.switch if switches else mirror.clear)(monitor, disk.id)
+            self._guest_folder(guest_id).grants.revoke_other_exports(disk)
+
     async def send(self, guest_id: str, stream: Buffered) -> None:
         """Write a guest's spec, config drive, console log and memory to a stream."""
         folder = self._guest_folder(guest_id)
@@ -347,7 +371,8 @@ class QemuDriver:
             folder.make()
             self._cgroup(guest.id).remove()  # resets its counters
             async with folder.open_for_start(drive) as fds:
-                with open_folders(socket_of(disk).parent for disk in guest.disks) as folders:
+                own = (socket_of(disk).parent for disk in guest.disks)
+                with open_folders((*own, *filter(Path.is_dir, self._shared))) as folders:
                     spec = self._specify(cloud, guest, folder, folders)
                     if incoming:
                         spec, fds["state"] = transfer.adopt(incoming[0], spec), incoming[1]

@@ -59,7 +59,7 @@ class Spec:
         machine: QEMU's versioned machine type, which saved state depends on.
         cpu: the CPU model that the guest sees.
         user: the index of its user in `GuestUsers`.
-        folders: the inherited descriptor of each folder that contains its disks' sockets.
+        folders: the inherited descriptor of each folder that may contain its disks' sockets.
         vcpus_max: the limit for live resize; 0 if the guest does not support that.
         memory_mib_max: likewise.
         dimms_mib: memory that was hot-plugged before a migration or suspend.

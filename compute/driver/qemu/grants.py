@@ -9,7 +9,7 @@ again for a running guest; the QEMU driver revokes by uid what a damaged record 
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
@@ -78,8 +78,15 @@ class GuestGrants:
 
     def revoke(self, keep: Collection[str] = ()) -> None:
         """Revoke all grants, except those for the disks whose ids are in `keep`."""
+        self._revoke(lambda grant: grant.disk_id not in keep)
+
+    def revoke_other_exports(self, disk: Disk) -> None:
+        """Revoke the grants that a volume swap has left for a disk."""
+        self._revoke(lambda grant: grant.disk_id == disk.id and grant.export != export_of(disk))
+
+    def _revoke(self, is_revoked: Callable[[_Grant], bool]) -> None:
         recorded = self._read()
-        revoked = [grant for grant in recorded if grant.disk_id not in keep]
+        revoked = list(filter(is_revoked, recorded))
         for grant in revoked:
             Grants(grant.sockets).revoke(grant.uid, grant.export)
         if revoked or self.is_damaged():

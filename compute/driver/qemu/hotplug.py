@@ -5,7 +5,8 @@ from __future__ import annotations
 from contextlib import suppress
 
 from atoll.qmp import Monitor, RefusedError
-from compute.driver.qemu.devices import MIB, device_name, dimm
+from compute.driver.qemu import mirror
+from compute.driver.qemu.devices import MIB, dimm
 from compute.driver.qemu.folder import Spec
 from compute.protocol.desired_state import Disk
 
@@ -40,7 +41,7 @@ async def grow_disk(monitor: Monitor, disk: Disk) -> None:
     NBD sends the size only when a client connects. The server has closed the connection to force
     that, but QEMU notices only on its next read.
     """
-    name = device_name(disk.id)
+    name = await mirror.widen(monitor, disk.id)
     await monitor.execute(
         "human-monitor-command", {"command-line": f'qemu-io {name} "read -q 0 512"'}
     )

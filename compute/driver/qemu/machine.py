@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import replace
@@ -13,13 +14,14 @@ import trio
 
 from atoll.qmp import Event, LostError, Monitor, RefusedError
 from compute.driver.interface import Diagnostics, Found, Phase, Progress
-from compute.driver.qemu import diagnostics
+from compute.driver.qemu import diagnostics, mirror
 from compute.driver.qemu.devices import (
     DIMMS_MAX,
     device_id,
     device_name,
     disk_device,
     disk_node,
+    disk_of_node,
     explain,
     is_nic,
     port_device,
@@ -44,7 +46,10 @@ PHASES = {
     "internal-error": Phase.BROKEN,
 }
 _STATE_EVENTS = frozenset(
-    ("SHUTDOWN", "STOP", "RESUME", "DEVICE_DELETED", "GUEST_PANICKED", "MIGRATION")
+    (
+        *("SHUTDOWN", "STOP", "RESUME", "DEVICE_DELETED", "GUEST_PANICKED", "MIGRATION"),
+        *("BLOCK_JOB_READY", "BLOCK_JOB_COMPLETED"),
+    )
 )
 _ANNOUNCEMENTS = {"initial": 50, "step": 25, "max": 500, "rounds": 20}  # pauses in ms
 _PLUGGED = "/machine/peripheral"
@@ -107,13 +112,15 @@ class Machine:
         status = (await self.monitor.execute("query-status"))["status"]
         phase = PHASES.get(status, Phase.RUNNING)
         reason = f"its vCPUs stopped permanently ({status})" if phase is Phase.BROKEN else ""
-        plugged, sizes_bytes = await self._plugged(), await self._nodes()
-        attached = frozenset(plugged)
+        plugged, nodes = await self._plugged(), await self._nodes()
+        attached, sizes_bytes = frozenset(plugged), dict(nodes)
+        mirrored = [id_ for id_, number in Counter(id_ for id_, _ in nodes).items() if number > 1]
         observed = replace(
             self._found(phase, reason),
             devices=attached,
             halves=frozenset(sizes_bytes) - attached,
             sizes_bytes=sizes_bytes,
+            mirrors={id_: await mirror.observe(self.monitor, id_) for id_ in mirrored},
             progress=await self._progress() if self._is_leaving else None,
         )
         if self._spec is None:
@@ -186,18 +193,17 @@ class Machine:
 
     async def plug_disk(self, disk: Disk) -> None:
         """Hot-plug a disk, cleaning up after an interrupted attempt first."""
-        name = device_name(disk.id)
         if disk.id in await self._plugged():
             return
         slot = await self._free_slot(is_disk=True)
-        await self._drop_node(name)
+        await mirror.clear(self.monitor, disk.id)
         try:
             await self.monitor.execute("blockdev-add", disk_node(disk, self._folders))
             await self.monitor.execute(
                 "device_add", disk_device(disk, self.spec.hardware, slot, self.spec.queues)
             )
         except RefusedError as error:
-            await self._drop_node(name)
+            await mirror.clear(self.monitor, disk.id)
             raise RefusedError(explain(str(error), self._folders)) from error
 
     async def plug_port(self, netdev: Netdev) -> None:
@@ -222,7 +228,7 @@ class Machine:
         name = device_name(device_id)
         kind = (await self._plugged()).get(device_id)
         if kind is None:
-            await self._drop_node(name)
+            await mirror.clear(self.monitor, device_id)
             return
         if is_nic(kind):
             await self._drop_netdev(name)  # stops all traffic at once, and releases the tap
@@ -277,15 +283,10 @@ class Machine:
         devices = ((device_id(entry["name"]), entry["type"]) for entry in entries)
         return {id_: kind for id_, kind in devices if id_ is not None}
 
-    async def _nodes(self) -> dict[str, int]:
-        """Return the size of each open block node, attached or not, by disk id."""
-        nodes = await self.monitor.execute("query-named-block-nodes", {"flat": True})
-        sizes = ((device_id(node["node-name"]), node["image"]["virtual-size"]) for node in nodes)
-        return {id_: size_bytes for id_, size_bytes in sizes if id_ is not None}
-
-    async def _drop_node(self, name: str) -> None:
-        with suppress(RefusedError):  # it does not exist
-            await self.monitor.execute("blockdev-del", {"node-name": name})
+    async def _nodes(self) -> list[tuple[str, int]]:
+        """Return the disk id and size of each open block node. A mirrored disk has two."""
+        sizes = (await mirror.node_sizes(self.monitor)).items()
+        return [(id_, size_bytes) for name, size_bytes in sizes if (id_ := disk_of_node(name))]
 
     async def _drop_netdev(self, name: str) -> None:
         with suppress(RefusedError):  # it does not exist

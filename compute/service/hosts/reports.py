@@ -9,7 +9,7 @@ from compute.driver.interface import Found, Phase
 from compute.model.rows import MigrationRow, ServerRow
 from compute.protocol.desired_state import Power
 from compute.protocol.reports import Report
-from compute.service import actions, hardware, migrations, servers, states
+from compute.service import actions, hardware, migrations, servers, states, swaps
 from compute.service.hosts import hosts
 from compute.service.hosts.hosts import HOSTS, TOMBSTONES
 from compute.service.servers import SERVERS
@@ -36,6 +36,8 @@ def handle_report(tx: Transaction, report: Report, settings: ComputeSettings, kn
         if guest and server["id"] not in moving and hardware.record(tx, server, guest):
             server["revision"] = servers.find(tx, server["id"])["revision"]
         _handle_guest(tx, server, guest, problem)
+        if server["task_state"] == states.SWAPPING:
+            swaps.handle_report(tx, server, guest, problem)
     tombstones = tx.where(TOMBSTONES, host=report.name)
     for tombstone in tombstones:
         if tombstone["revision"] <= known and tombstone["id"] not in report.guests:
@@ -131,4 +133,5 @@ def _stored_state(guest: Found | None) -> Json:
             for name in ("vcpus", "vcpus_max", "memory_mib", "memory_mib_max")
         },
         "progress": asdict(guest.progress) if guest.progress else {},
+        **({"mirrors": sorted(guest.mirrors)} if guest.mirrors else {}),
     }

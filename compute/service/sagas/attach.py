@@ -81,7 +81,11 @@ async def attach(
             raise InvalidError(f"Invalid volume: volume {volume_id} is on another host.")
         hardware.check_disk_change(tx, server, disk)
         number = servers.free_number(tx, DISKS, server_id)
+        serials = {servers.serial_of(server, other) for other in servers.disks_of(tx, server_id)}
         disk_id = servers.add_disk(tx, server_id, number, disk)
+        if volume_id in serials:  # the disk that it was swapped out of still has its serial number
+            serial = {"id": disk_id, "starts": server["starts"]}
+            tx.update(DISKS, DISKS.c.id == disk_id, serial=serial)
         PLUG.start(tx, server, "attach_volume", table=DISKS.name, id=disk_id)
         return tx.get(DISKS, disk_id)
 

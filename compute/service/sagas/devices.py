@@ -11,10 +11,10 @@ from atoll.sql.transaction import SYSTEM
 from compute.clients.networks import Owner, PortRequest
 from compute.clients.volumes import Attachment, Source
 from compute.model.rows import DiskRow, InterfaceRow, ServerRow
-from compute.service import servers
+from compute.service import servers, swaps
 from compute.service.hosts import hosts
 from compute.service.sagas import guests
-from compute.service.sagas.base import Job
+from compute.service.sagas.base import DeletedError, Job
 from compute.service.servers import DISKS, INTERFACES, OPEN, PLANNED
 from compute.service.transaction import Transaction
 
@@ -106,10 +106,28 @@ async def close_disk(job: Job, row: DiskRow, *, deletes: bool = False) -> None:
     """Detach a disk that no guest uses any more. With `deletes`, also delete its volume."""
     volumes = job.compute.clients.volumes
     await drop_spare(job, row)
+    await end_swap(job, row)
     await volumes.detach(row["attachment_id"])
     if deletes:
         await volumes.delete(row["volume_id"])
     await job.compute.write(SYSTEM, Transaction.delete, DISKS, DISKS.c.id == row["id"])
+
+
+async def end_swap(job: Job, row: DiskRow) -> None:
+    """Release the volume that a disk does not keep after a swap, if it has one."""
+    volumes, swap = job.compute.clients.volumes, row["swap"]
+    if not swap:
+        return
+    is_committed = swap["state"] == swaps.COMMITTED
+    if not swap["is_migration"]:
+        await volumes.detach(swap["attachment_id"])
+        if is_committed:
+            await volumes.complete(row["attachment_id"])
+    elif is_committed:
+        await volumes.finish_migration(swap["volume_id"])
+    else:
+        await volumes.abort_migration(swap["volume_id"], swap.get("reason", str(DeletedError())))
+    await change(job, DISKS, row, swap={})
 
 
 async def drop_disks(job: Job, *roles: str) -> None:

@@ -11,10 +11,11 @@ from compute.service.sagas import (
     resize,
     shelve,
     snapshots,
+    swap,
 )
 
 SAGAS = (
-    *(create.BUILD, rebuild.REBUILD, delete.REMOVE, attach.PLUG, attach.UNPLUG),
+    *(create.BUILD, rebuild.REBUILD, delete.REMOVE, attach.PLUG, attach.UNPLUG, swap.SWAP),
     *(snapshots.SNAPSHOT, snapshots.WITH_REBOOT, snapshots.BY_REFERENCE, snapshots.BACKUP),
     *(resize.RESIZE, resize.CONFIRMED, resize.GROW, resize.REVERT),
     *(live_migration.MIGRATE, evacuate.EVACUATE, evacuate.RECOVER),
