@@ -28,12 +28,12 @@ class NodeStore(StoredAccount):
     """A node's view of the store. `hook(operation, container, is_done)` surrounds each change."""
 
     def __init__(self, cluster):
-        super().__init__("\0control", self._engine_of_cluster)
+        super().__init__("\0control", self.engine)
         self.cluster = cluster
         self.is_away = False
         self.hook = None
 
-    async def _engine_of_cluster(self):
+    async def engine(self):
         await trio.lowlevel.checkpoint()
         if self.is_away:
             raise UnavailableError("No quorum.")

@@ -17,6 +17,7 @@ from atoll.object_store import once, read_whole
 from atoll.saga.model import SCHEMA as SAGAS
 from atoll.sql import BusyError, ClosedError, DatabaseError, DatabaseSettings
 from atoll.sql.journal import remove_mark
+from storage.services.account import StoredAccount
 from tests.chassis.library.model import books, shelves
 from tests.chassis.logged_cluster import NAMES, add_shelf, logged_cluster
 from tests.migrated_databases import open_engines
@@ -154,6 +155,22 @@ async def test_without_quorum_writes_fail_in_time_and_reads_show_only_durable_st
             await services.add("later")
         await two.log.take_over()
         assert two.shelves() == one.shelves() == {"unknown", "later"}
+
+
+async def test_commits_and_checkpoints_go_on_in_a_full_store(tmp_path, autojump_clock):
+    async with logged_cluster(tmp_path) as cluster:
+        one, two = cluster.node("one"), cluster.node("two")
+        images = StoredAccount("\0image", one.store.engine)
+        async with one.serve() as services:
+            await images.write("data", "first", once(b"x"))
+            for device in cluster.memory.devices.values():
+                device.writer._floor_bytes = 2**62
+            with pytest.raises(UnavailableError, match="full"):
+                await images.write("data", "second", once(b"x"))
+            await services.add("s")
+            assert (await services.checkpoint())["files"]
+        await two.log.take_over()
+        assert two.shelves() == {"s"}
 
 
 async def test_an_entry_whose_confirmation_is_lost_counts_once(tmp_path, autojump_clock):
