@@ -231,7 +231,8 @@ def workload(tmp_path: Path, tiny_image: Path) -> Iterator[Workload]:
             end(hosts.one)
             hosts.remove_switches()
     raised = [one for node in (hosts.one, hosts.two) for one in node.events() if "exception" in one]
-    assert [one for one in raised if "DatabaseError" not in one["exception"]] == []
+    expected = ("DatabaseError", "BusyError")  # a frozen process may hold a table's lock
+    assert [one for one in raised if not any(name in one["exception"] for name in expected)] == []
 
 
 def restart_control(workload, name):
