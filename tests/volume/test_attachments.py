@@ -4,6 +4,7 @@ import pytest
 from sqlalchemy import select
 
 from atoll.failures import Failure, InvalidError
+from atoll.sql import BusyError
 from atoll.sql.transaction import SYSTEM
 from storage.volume.model import Limits, Rate
 from tests.volume.cinder import HOST, Attachment, Cinder, Source
@@ -129,6 +130,23 @@ async def test_no_state_lasts_that_nobody_finishes(cloud: Cinder) -> None:
     await alice.do("DELETE", f"volumes/{lost['id']}", status=202)
     states = await cloud.volumes.read(SYSTEM, _states)
     assert states[one["id"]] == states[other["id"]] == "available"
+
+
+async def test_locked_tables_do_not_count_as_a_back_ends_silence(cloud, monkeypatch):
+    async def wait_for_lock(*_):
+        raise BusyError("a dead control process holds the lock")
+
+    cloud.agents[f"{HOST}@simulated"].cancel()
+    volume = await cloud.admin.do("POST", "volumes", {"volume": {"size": 1}}, 202)
+    with monkeypatch.context() as patch:
+        patch.setattr(cloud.volumes, "write", wait_for_lock)
+        cloud.cloud.clock.ahead_s = 15
+        with pytest.raises(BusyError):
+            await cloud.volumes.end_states()
+    for ahead_s, status in ((25, "creating"), (40, "error")):
+        cloud.cloud.clock.ahead_s = ahead_s
+        await cloud.volumes.end_states()
+        assert (await cloud.admin.get(f"volumes/{volume['id']}"))["status"] == status
 
 
 async def test_an_abandoned_attachment_lasts_only_if_a_guest_is_connected(cloud: Cinder) -> None:

@@ -20,6 +20,7 @@ from atoll import failures
 from atoll.agent import liveness
 from atoll.failures import ConflictError, Failure, InvalidError, UnavailableError
 from atoll.reconciler import Report as DutyReport
+from atoll.sql import DatabaseError
 from atoll.sql.transaction import SYSTEM, Caller
 from atoll.usage import Usage
 from atoll.web import ServiceContext
@@ -144,7 +145,7 @@ class Volumes(VolumeRunner):
         self.swap: Callable[[Caller, LiveMigration], Awaitable[None]] = _refuse_swap
         self._nursery = nursery
         self._schedules = ScheduleFollower(self, context.store)
-        self._opened_ms = wall_ms(context.world.clock)
+        self._listening_since_ms = wall_ms(context.world.clock)
 
     async def quotas(self, project_id: str) -> Mapping[str, int]:
         """Return a project's quotas."""
@@ -163,7 +164,8 @@ class Volumes(VolumeRunner):
 
     async def end_states(self) -> DutyReport:
         """Expire the tasks, attachments, statuses and uploads that are past their deadline."""
-        has_reports = wall_ms(self._world.clock) - self._opened_ms > liveness.VOLUME.down_ms
+        listening_ms = wall_ms(self._world.clock) - self._listening_since_ms
+        has_reports = listening_ms > liveness.VOLUME.down_ms
         connected = await self._connected()
 
         def run(tx: Transaction) -> DutyReport:
@@ -171,7 +173,11 @@ class Volumes(VolumeRunner):
             ended = attachments.expire_late(tx, connected) if has_reports else 0
             return {**counted, "ended": ended + reconcile.end_states(tx)}
 
-        report = await self.write(SYSTEM, run)
+        try:
+            report = await self.write(SYSTEM, run)
+        except DatabaseError:  # reports cannot be stored either, so all back ends will seem down
+            self._listening_since_ms = wall_ms(self._world.clock)
+            raise
         await uploader.end_abandoned(self, self.images)
         return report
 
