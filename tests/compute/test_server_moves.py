@@ -234,6 +234,13 @@ def test_control_that_heard_nobody_for_a_while_blames_no_host() -> None:
     assert not contact.is_steady(200_000)
 
 
+def test_an_outage_is_noticed_after_the_clock_was_set_back() -> None:
+    contact = hosts.ReportMonitor(0)
+    for now_s in (*range(0, 1000, 10), 500, 510, 600):
+        contact.record(now_s * 1000)
+    assert not contact.is_steady(600_000)
+
+
 async def test_suspend_shelve_rescue_and_rebuild(server: Server) -> None:
     shelf = server.cloud.shelf
     (root,) = shelf.volumes

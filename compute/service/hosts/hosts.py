@@ -36,7 +36,7 @@ class ReportMonitor:
         """Record that a report arrived from any host, at any control process."""
         if now_ms - self._last_ms > _OUTAGE_MS:
             self._since_ms = now_ms
-        self._last_ms = max(self._last_ms, now_ms)
+        self._last_ms = now_ms
 
     def is_steady(self, now_ms: int) -> bool:
         """Return whether reports have kept arriving for at least one host timeout."""
