@@ -8,6 +8,7 @@ import pytest
 import trio
 
 from atoll.agent.liveness import FAILOVER_S
+from atoll.failures import UnavailableError
 from atoll.sql.transaction import SYSTEM
 from net import model
 from net.defaults.first_start import create_defaults
@@ -192,3 +193,17 @@ async def test_a_host_whose_heartbeats_reach_another_process_keeps_its_routers(
     cloud.net.database.is_shared, cloud.net.last_heard_s["h1"] = True, -math.inf
     await second.say(beat={"unreachable": ["192.0.2.1"]})
     assert await cloud.admin.get("agents?alive=false") == []
+
+
+async def test_a_probe_that_the_bus_refuses_is_no_sign_of_life(cloud, monkeypatch):
+    async def call(address, body, *, deadline_s):
+        if address == "net.h1":
+            raise UnavailableError("Too many messages wait for net.h1.")
+        return await deliver(address, body, deadline_s=deadline_s)
+
+    _, second = await join(cloud, {}, {})
+    deliver = cloud.bus.call
+    monkeypatch.setattr(cloud.bus, "call", call)
+    cloud.net.database.is_shared, cloud.net.last_heard_s["h1"] = True, -math.inf
+    await second.say(beat={"unreachable": ["192.0.2.1"]})
+    assert {agent["host"] for agent in await cloud.admin.get("agents?alive=false")} == {"h1"}

@@ -12,8 +12,8 @@ from contextlib import suppress
 import trio
 
 from atoll.agent import liveness
-from atoll.bus import Body, CallTimeoutError, Message
-from atoll.failures import Failure
+from atoll.bus import Body, Message
+from atoll.failures import Failure, UnavailableError
 from atoll.log import get_logger
 from atoll.sql.transaction import SYSTEM
 from net.facade import Net
@@ -68,7 +68,7 @@ async def _responds(net: Net, host: str) -> bool:
     with suppress(Failure):
         try:
             await net.bus.call(f"net.{host}", _PROBE, deadline_s=liveness.HEARTBEAT_S)
-        except CallTimeoutError:
+        except UnavailableError:  # it timed out, or the bus refused it
             return False
     net.last_heard_s[host] = trio.current_time()
     return True
