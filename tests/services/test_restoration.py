@@ -33,6 +33,7 @@ from tests.identity.test_following import OtherMachine
 from tests.orchestration.heat_cloud import SERVICES, _image, heat_cloud
 from tests.volume.simulated_driver import SimulatedDriver as Disks
 from volume.agent.agent import Agent as DiskAgent
+from volume.service import backends, live_migration
 from volume.service import restoration as volume_restoration
 
 pytestmark = pytest.mark.slow
@@ -331,6 +332,44 @@ async def test_resources_are_reported_and_none_is_destroyed(tmp_path, monkeypatc
         for name in ("moved", "new server"):
             await site.change("compute", "DELETE", f"servers/{ids[name]}")
         assert (await site.reality())[0] == {}
+
+
+async def test_a_copy_from_amid_a_migration_leaves_the_disk_with_its_volume(tmp_path, monkeypatch):
+    async def stored_disks(_restoration):
+        return set(await site.disks.find())
+
+    async def copy_and_swap(*arguments):
+        copy(tmp_path, "old")
+        await swap(*arguments)
+
+    monkeypatch.setattr(volume_restoration, "stored_disks", stored_disks)
+    site, local = Site(tmp_path), Disks("local", is_shared=False)
+    async with site.running(), trio.open_nursery() as nursery:
+        volumes = site.cloud.apps["volume"].state
+        parts = site.compute.cloud, "one", local, volumes.bus, real_world().disk, tmp_path / "local"
+        nursery.start_soon(DiskAgent(*parts, store=accounts_of(site.cloud.engine)).run)
+        await volumes.until(lambda tx: len(backends.by_name(tx)) == 3)
+        for name in ("local", "store"):
+            body = {"volume_type": {"name": name, "extra_specs": {"volume_backend_name": name}}}
+            await site.call("volume", "POST", "types", body)
+        volume_id = await site.create("volume", "volume", size=1, volume_type="local")
+        action = f"volumes/{volume_id}/action"
+        await site.call("volume", "POST", action, {"os-set_bootable": {"bootable": True}})
+        root = {"source_type": "volume", "uuid": volume_id, "boot_index": 0}
+        await site.create(
+            "compute", "server", name="web", flavorRef="1", block_device_mapping_v2=[root]
+        )
+        swap, volumes.swap = volumes.swap, copy_and_swap
+        retype = {"new_type": "store", "migration_policy": "on-demand"}
+        await site.change("volume", "POST", action, {"os-retype": retype})
+        (disk_id,) = await site.disks.find()
+        nursery.cancel_scope.cancel()
+    await restore(tmp_path, "old")
+    async with site.running():
+        volumes = site.cloud.apps["volume"].state
+        await volumes.write(SYSTEM, lambda tx: live_migration.abort(tx, disk_id, "It expired."))
+        await site.idle()
+        assert set(await site.disks.find()) == {disk_id}
 
 
 async def check_views(site, ids):

@@ -19,6 +19,7 @@ from storage.volume.model import CINDER_POOL
 from volume import model
 from volume.protocol import Delete
 from volume.service import messages, tasks
+from volume.service.live_migration import TARGET
 from volume.service.transaction import Transaction
 
 LISTING_DEADLINE_S = 30.0
@@ -75,6 +76,7 @@ async def stored_disks(restoration: Restoration) -> set[str]:
 
 def _merge(merge: Merge, restoration: Restoration, stored: set[str]) -> list[Difference]:
     tx, in_use = merge.transaction(Transaction, client_deadline_ms=0), restoration.in_use
+    _drop_ended_targets(merge, tx)
     _keep_used(merge, tx, in_use)
     for table in _FOLLOW_HOSTS:
         merge.keep_rows(table)
@@ -93,15 +95,23 @@ def _merge(merge: Merge, restoration: Restoration, stored: set[str]) -> list[Dif
     return report + _created(merge, tx)
 
 
+def _drop_ended_targets(merge: Merge, tx: Transaction) -> None:
+    """Forget the migrations that have ended since. A target's disk may be its volume's by now."""
+    for volume in merge.deleted(model.volumes):
+        if volume["migration_status"] == TARGET:
+            tx.remove(model.volumes, volume["id"])
+
+
 def _keep_used(merge: Merge, tx: Transaction, in_use: Collection[str]) -> None:
     """Insert the newer volumes that guests use; nobody could close their exports otherwise."""
     attached = {row["volume_id"] for row in merge.newest_rows(model.attachments).values()}
     for volume in merge.created(model.volumes):
-        if volume["id"] in in_use or volume["id"] in attached:
+        is_used = volume["id"] in in_use or volume["migration_status"] == TARGET
+        if is_used or volume["id"] in attached:
             columns = {
                 "type_id": volume["type_id"] if tx.find(model.types, volume["type_id"]) else None,
                 "group_id": "",
-                "is_hidden": volume["is_hidden"] and volume["id"] in in_use,
+                "is_hidden": volume["is_hidden"] and is_used,
             }
             tx.insert(model.volumes, **volume | columns)
 
