@@ -417,6 +417,8 @@ class DiskGranter(Protocol):
     def grant_disks(self, guest: Guest) -> None:
         """Let a running guest reconnect to its disks, even if an earlier release started it.
 
+        The agent calls this on every pass, also for a guest that does not respond.
+
         Raises:
             DriverError: a grant cannot be stored.
         """

@@ -15,9 +15,13 @@ import pytest
 import trio
 
 from atoll.qmp import Monitor
+from atoll.world import real_world
+from compute.agent import watchdog
+from compute.agent.lease import Lease
 from compute.agent.plan import plan
 from compute.agent.steps import Steps
 from compute.driver.interface import DriverError, MirrorPhase
+from compute.driver.qemu.folder import GuestFolder
 from compute.protocol.desired_state import Disk, Guest, Power
 from tests.cloud.running_cloud import RunningCloud
 from tests.compute.exports import Export
@@ -166,6 +170,7 @@ async def reconcile(rig: QemuRig, desired: Guest, goal: MirrorPhase | None) -> N
                     while True:
                         observed = (await driver.find())[desired.id]
                         phases = [mirror.phase for mirror in observed.mirrors.values()]
+                        steps.sync_grants(desired, observed)
                         planned = plan(desired, observed, 0)
                         if not planned and phases == ([goal] if goal else []):
                             return
@@ -246,3 +251,32 @@ async def test_a_lost_target_fails_the_copy_and_a_larger_one_grows_the_disk(
         await driver.forget(idle.id)
     first.end()
     larger.end()
+
+
+async def test_the_watchdog_follows_a_root_disk_that_has_moved(
+    tmp_path: Path, tiny_image: Path
+) -> None:
+    rig, world = QemuRig(tmp_path, tiny_image), real_world()
+    old, new = (Export(tmp_path / "served", name, size_bytes=2**27) for name in ("old", "new"))
+    disk = Disk(id=new_id(), uri=old.uri)
+    idle = guest(disk, power=Power.PAUSED)
+    async with rig.open() as driver:
+        await driver.start(CLOUD, idle, {})
+    await reconcile(
+        rig, replace(idle, disks=(replace(disk, swap_uri=new.uri),)), MirrorPhase.SYNCED
+    )
+    old.end()  # control has committed the swap, and has not waited for the dead agent
+    (spec,) = tmp_path.rglob("spec.json")
+    folder, expired = GuestFolder(world.disk, spec.parent), Lease(tmp_path, world)
+    moved = replace(idle, disks=(replace(disk, uri=new.uri),))
+    try:
+        await watchdog._guard(folder, expired, world)
+        until(folder.is_frozen, 10, 0.02)
+        async with rig.open() as driver:
+            driver.grant_disks(moved)
+        await watchdog._guard(folder, expired, world)
+        until(lambda: not folder.is_frozen(), 5, 0.02)
+        await reconcile(rig, moved, None)
+    finally:
+        rig.close()
+        new.end()

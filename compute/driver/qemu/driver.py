@@ -196,6 +196,8 @@ class QemuDriver:
         with _driver_errors(guest.id):
             if folder.is_running() and (spec := folder.read()):
                 folder.grants.allow(self._users.uid(spec.user), guest.disks)
+                if (swapped := spec.with_swaps(guest)) != spec:
+                    folder.write(swapped)  # the watchdog would freeze it for its old root disk
 
     def revoke_disks(self, guest_id: str, keep: Collection[str]) -> None:
         """See `compute.driver.interface.Granting`."""

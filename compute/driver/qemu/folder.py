@@ -55,7 +55,7 @@ class Spec:
 
     Attributes:
         cloud: the id of the cloud that started it.
-        guest: the desired state at that time.
+        guest: the desired state at that time, except for the exports of swapped disks.
         machine: QEMU's versioned machine type, which saved state depends on.
         cpu: the CPU model that the guest sees.
         user: the index of its user in `GuestUsers`.
@@ -87,6 +87,14 @@ class Spec:
         """The guest's hardware, with the machine type, CPU and slots of its start."""
         desired = self.guest.hardware or Hardware()
         return replace(desired, machine=self.machine, cpu=self.cpu, slots=self.slots)
+
+    def with_swaps(self, desired: Guest) -> Spec:
+        """Return the spec with the exports that committed volume swaps have given its disks."""
+        if desired.starts != self.guest.starts or desired.migration:
+            return self  # those exports may be for another process
+        uris = {disk.id: disk.uri for disk in desired.disks}
+        disks = tuple(replace(disk, uri=uris.get(disk.id, disk.uri)) for disk in self.guest.disks)
+        return replace(self, guest=replace(self.guest, disks=disks))
 
     def found(self, phase: Phase, reason: str = "") -> Found:
         """Return a guest's observed state: a phase, with the cloud, start count and migration."""
