@@ -1,6 +1,9 @@
 """What agents rely on, whichever driver keeps the disks."""
 
+import os
+import signal
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -8,11 +11,12 @@ import trio
 
 from atoll.world import real_world
 from storage.volume.model import Limits, Rate
-from storage.volume.nbd.client import open_export
+from storage.volume.nbd.client import ExportError, open_export
 from tests.volume.disk_rigs import MIB, files_driver, new_id, qemu_io, read
 from tests.volume.simulated_driver import SimulatedDriver
 from tests.volume.volume_cloud import VolumeCloud
 from volume.driver.blocks import copy
+from volume.driver.files.export import Export
 from volume.driver.interface import Driver, DriverError
 from volume.driver.store import StoreDriver
 from volume.protocol import Open
@@ -115,6 +119,21 @@ async def test_a_disk_in_use_is_cloned_grown_and_taken_away(driver: Driver) -> N
     uri = await driver.export(Open(disk_id=disk, export_id=new_id(), is_read_only=True))
     assert not await qemu_io(uri, "write 0 4k")
     assert await qemu_io(uri, "read -P 98 0 2M")
+
+
+@pytest.mark.parametrize("driver", REAL[:2], indirect=True)
+async def test_a_killed_export_loses_no_unflushed_write(driver: Driver, tmp_path: Path) -> None:
+    await driver.create(disk := new_id(), MIB)
+    uri = await driver.export(task := Open(disk_id=disk, export_id=new_id()))
+    folder = tmp_path / "exports" / task.export_id
+    with suppress(ExportError), trio.fail_after(10):  # the client cannot disconnect in order
+        async with open_export(real_world().network, uri) as client:
+            await client.write(0, b"a" * 4096)
+            os.kill(int((folder / "pid").read_text()), signal.SIGKILL)
+    with trio.fail_after(10):
+        while Export(folder, real_world()).is_served():
+            await trio.sleep(0.01)
+    assert await read(driver, disk, 2) == b"aa"
 
 
 @served

@@ -149,14 +149,19 @@ class Export:
         socket = Path(os.path.relpath(self._socket, self._folder))  # a socket's path must be short
         file, task = f"file.driver=file,file.filename={_comma(disk)}", self.task()
         throttles, top = _throttles(task.limits)
-        writable = "off" if task.is_read_only else "on"
+        export = f"type=nbd,id=disk,node-name={top},name={self.id}"
+        export += f",writable={'off' if task.is_read_only else 'on'}"
+        if disk.suffix == ".qcow2":
+            # Its cluster tables are cached in the daemon. If that is killed, clients reconnect
+            # without learning that their unflushed writes are gone.
+            export += ",writethrough=on"
         return [
             *(PROGRAM, "--daemonize", "--pidfile", "pid"),
             *("--chardev", "socket,id=qmp,path=qmp,server=on,wait=off", "--monitor", "chardev=qmp"),
             *("--blockdev", f"driver={disk.suffix[1:]},node-name={_NODE},discard=unmap,{file}"),
             *throttles,
             *("--nbd-server", f"addr.type=unix,addr.path={socket},max-connections=0"),
-            *("--export", f"type=nbd,id=disk,node-name={top},name={self.id},writable={writable}"),
+            *("--export", export),
         ]
 
     async def _signal(self, number: signal.Signals) -> None:
