@@ -19,7 +19,7 @@ from tests.compute.nova import Nova, Project, nova
 from tests.compute.rigs import guest, new_id
 from tests.compute.simulated_driver import SimulatedDriver as Guests
 from tests.compute.test_server_moves import eventually
-from tests.volume.cinder import Cinder, cinder
+from tests.volume.cinder import Attachment, Cinder, cinder
 from tests.volume.simulated_driver import SimulatedDriver as Disks
 from volume import model
 from volume.service import live_migration
@@ -153,6 +153,15 @@ async def test_an_administrator_swaps_a_volume_for_a_larger_one(scene: Scene) ->
     await admin.act(scene.server_id, "reboot", {"type": "HARD"})
     await admin.becomes(scene.server_id, "ACTIVE")
     assert scene.guests.serials_of(scene.server_id) == [new["id"][:20], old["id"][:20]]
+
+
+async def test_a_swap_does_not_overwrite_a_volume_that_a_client_uses(scene: Scene) -> None:
+    await scene.cinder.admin.kind("shared", multiattach="<is> True")
+    shared = await scene.cinder.admin.make("volume", size=1, volume_type="shared")
+    await scene.cinder.volumes.attach(attachment := Attachment(shared["id"]))
+    await scene.cinder.volumes.complete(attachment.id)
+    body = {"volumeAttachment": {"volumeId": shared["id"]}}
+    assert "available" in await scene.admin.refused(400, "PUT", scene.path(scene.volume), body)
 
 
 @pytest.mark.parametrize("fault", ["back end", "mirror", "guest"])

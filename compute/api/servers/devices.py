@@ -126,7 +126,7 @@ async def update_volume(compute: Compute, call: Call[Any]) -> None:
         call.require("compute:swap_volume", *_ATTACH)
         project_id = (await server_of(compute, call))["project_id"]
         try:
-            new = await attach.disk_of_volume(compute, project_id, new_id)
+            new = await swap.new_disk(compute, project_id, new_id)
         except failures.NotFoundError as error:
             raise InvalidError(str(error)) from error
 

@@ -27,6 +27,16 @@ COPY_DEADLINE_S = STEP_DEADLINE_S - 60
 RELEASE_DEADLINE_S = 60.0
 
 
+async def new_disk(compute: Compute, project_id: str, volume_id: str) -> NewDisk:
+    """Return the disk for the volume that a swap overwrites; raises Failure unless it is unused."""
+    if (status := (await compute.clients.volumes.get(project_id, volume_id)).status) != "available":
+        raise InvalidError(
+            f"Invalid volume: volume {volume_id} status must be available. Current status is "
+            f"{status}."
+        )
+    return await attach.disk_of_volume(compute, project_id, volume_id)
+
+
 def start(tx: Transaction, server_id: str, volume_id: str, new: NewDisk) -> None:
     """Start to swap an attached volume for the volume of `new`.
 
