@@ -16,11 +16,8 @@ pytestmark = [pytest.mark.long, pytest.mark.sandbox]
 
 PACKAGES = ("cinder_tempest_plugin.api", "cinder_tempest_plugin.rbac")
 FEATURES = ("consistency_group", "volume_revert", "manage_snapshot")
-FAILING = ["test_volume_revert_to_snapshot_after_extended_negative"]
-"""It expects 400, but released versions revert a volume that was extended after its snapshot.
-
-It is not run, because its cleanup then races with the revert and may block for 90 s.
-"""
+UNTIDY = "test_volume_revert_to_snapshot_after_extended_negative"
+"""It fails, and its cleanup then races with the revert. So it runs alone, with a short timeout."""
 
 
 def test_api(tmp_path: Path) -> None:
@@ -33,8 +30,12 @@ def test_api(tmp_path: Path) -> None:
         settings["volume"] |= {"build_timeout": 90, "manage_snapshot_ref": "source-name,%s"}
         settings["volume-feature-enabled"] = dict.fromkeys(FEATURES, True)
         outcomes = run(
-            tmp_path, settings, *PACKAGES, left_out=FAILING, workers=2, programs=programs
+            tmp_path, settings, *PACKAGES, left_out=[UNTIDY], workers=2, programs=programs
         )
+        settings["volume"]["build_timeout"] = 15
+        (folder := tmp_path / "alone").mkdir()
+        alone = run(folder, settings, *PACKAGES, wanted=UNTIDY, programs=programs)
+        outcomes += [outcome for outcome in alone if UNTIDY in outcome["test"]]
     finally:
         end(cloud)
     plugins.check(outcomes, Path(__file__).with_name("cinder_plugin.toml"))

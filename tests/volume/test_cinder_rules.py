@@ -39,6 +39,7 @@ async def test_filters_depend_on_the_role_and_the_microversion(cloud: Cinder) ->
         assert len(unfiltered) == 3, query
     for path, expected in {
         "volumes?name=in:use": "in:use",
+        "volumes?name=far&name=copy&page_reverse=false": "far copy",
         "volumes?status=" + quote("['in-use', 'error']"): "in:use",
         "volumes?consumes_quota=false": "",
         "snapshots?availability_zone=nova": "monday",
@@ -67,10 +68,13 @@ async def test_members_see_and_filter_by_only_their_extra_specs(cloud: Cinder) -
     assert await member.get(f"{path}/extra_specs") == visible
     assert "secret" not in str(await member.get("types"))
     await member.refused(404, "GET", f"{path}/extra_specs/account")
-    await member.refused(403, "GET", f"{path}/encryption")
     by_account = "types?extra_specs=" + quote("{'account': 'secret'}")
     assert (await names(admin, by_account), await names(member, by_account)) == ("gold", "")
     assert await names(member, f"types?extra_specs={quote(str(visible))}") == "gold"
+    assert (await member.ask("GET", f"{path}/encryption")).json == {}
+    await admin.do("POST", f"{path}/encryption", {"encryption": {"provider": "luks"}})
+    await member.refused(403, "GET", f"{path}/encryption")
+    await member.refused(403, "GET", f"{path}/encryption/provider")
 
 
 async def test_a_backup_is_restoring_until_its_last_restore_ends(cloud: Cinder) -> None:
@@ -94,6 +98,13 @@ async def test_a_chain_of_backups_stays_within_its_project(cloud: Cinder) -> Non
     last = await admin.make("backup", **source, incremental=True)
     assert (await admin.get(f"backups/{full['id']}"))["has_dependent_backups"]
     assert not last["has_dependent_backups"]
+
+
+async def test_an_administrator_continues_the_backups_of_a_project(cloud: Cinder) -> None:
+    member = await cloud.member()
+    source = {"volume_id": (await member.make("volume", size=1))["id"]}
+    await member.make("backup", **source)  # where released versions put an administrator's too
+    await cloud.admin.make("backup", **source, incremental=True)
 
 
 async def test_an_image_chooses_the_type_and_replaces_the_content(cloud: Cinder) -> None:

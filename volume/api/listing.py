@@ -51,7 +51,7 @@ _COLUMNS = {
     "volume_type_id": "type_id",
 }
 """The column for each of Cinder's filter and sort keys that has another name here."""
-_PAGING = ("limit", "marker", "sort", "sort_key", "sort_dir")
+_PAGING = ("limit", "marker", "sort", "sort_key", "sort_dir", "page_reverse")
 _DICTIONARIES = ("metadata", "glance_metadata")
 _TEXTS = ("name", "description")
 _TIMES = ("created_at", "updated_at")
@@ -119,7 +119,8 @@ class Lister(Generic[RowT]):
         """Return the page, and a query with the conditions that a page cannot express."""
         names = (*self.filters, *(self.admin_filters if tx.caller.is_admin else ()))
         columns = self._columns(names)
-        query, params, texts, unknown = select(self.table), [], [], []
+        query, params, unknown = select(self.table), [], []
+        texts: dict[str, list[str]] = {}
         if "project_id" in self.table.c and not sees_all(tx, call):
             query = query.where(self.table.c.project_id == tx.caller.project_id)
         for name, value in call.query.multi_items():
@@ -135,14 +136,15 @@ class Lister(Generic[RowT]):
             elif column not in columns or name in self.conditions:
                 unknown.append(name)
             elif _column(name) in _TEXTS:  # a name such as "in:progress" is no comparison
-                texts.append(Filter(column, "eq", (value,)))
+                texts.setdefault(column, []).append(value)
             else:
                 params += _standard_syntax(name, value)
         if "size" in call.query:
             call.query.number("size")
         page = self._listing(columns).read(params)
         query = query.where(self._for_unknown(tx, call, unknown))
-        return query, replace(page, filters=(*page.filters, *texts))
+        equal = (Filter(column, "eq", tuple(values)) for column, values in texts.items())
+        return query, replace(page, filters=(*page.filters, *equal))
 
     def _columns(self, filters: tuple[str, ...]) -> tuple[str, ...]:
         """Return the columns to filter and sort by."""

@@ -56,8 +56,9 @@ def create(
         raise StateError("volume", "Backing up an in-use volume must use the force flag.")
     else:
         require("volume", volume, "back up", "available", "in-use")
-    earlier = {"volume_id": volume_id, "project_id": tx.caller.project_id}
-    if is_incremental and not tx.where(backups, backups.c.status.in_(COMPLETE), **earlier):
+    # Released versions put an administrator's backups into the volume's project.
+    earlier = tx.where(backups, backups.c.status.in_(COMPLETE), volume_id=volume_id)
+    if is_incremental and not any(map(tx.can_see, earlier)):
         raise StateError("backup", "No backups available to do an incremental backup.")
     usage.check(tx, backups=1, backup_gigabytes=source["size_gib"])
     id_, host = tx.new_id(), backends.live_member(tx, source["host"])

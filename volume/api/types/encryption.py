@@ -36,15 +36,23 @@ def _existing(tx: Transaction, call: Call[Any]) -> Json:
     return encryption
 
 
+def _authorize_reading(tx: Transaction, call: Call[Any]) -> None:
+    """Protect the settings. Whoever can see a type may learn that it has none."""
+    if _of(tx, call):
+        call.require("volume:get_type_encryption")
+
+
 @transaction
 def get_encryption(tx: Transaction, call: Call[None]) -> ResponseBody:
-    """Show the encryption of a type."""
+    """Show the encryption of a type. If it has any, this needs `volume:get_type_encryption`."""
+    _authorize_reading(tx, call)
     return _of(tx, call)
 
 
 @transaction
 def get_item(tx: Transaction, call: Call[None]) -> ResponseBody:
-    """Show one attribute of the encryption of a type."""
+    """Show one attribute of the encryption of a type. This needs `volume:get_type_encryption`."""
+    _authorize_reading(tx, call)
     encryption, key = _existing(tx, call), call.path["key"]
     if key not in encryption:
         raise NotFoundError("Encryption item", key)
@@ -86,9 +94,9 @@ def delete_encryption(tx: Transaction, call: Call[None]) -> None:
 _PATH, _PERMISSION = "types/{type_id}/encryption", "update_type"
 _BODY = enclosed("encryption", Encryption)
 ROUTES = (
-    operation(f"GET {_PATH}", get_encryption, "get_type_encryption"),
+    operation(f"GET {_PATH}", get_encryption, "get_type"),
     operation(f"POST {_PATH}", create_encryption, _PERMISSION, _BODY),
-    operation(f"GET {_PATH}/{{key}}", get_item, "get_type_encryption"),
+    operation(f"GET {_PATH}/{{key}}", get_item, "get_type"),
     operation(f"PUT {_PATH}/{{key}}", update_encryption, _PERMISSION, _BODY),
     operation(f"DELETE {_PATH}/{{key}}", delete_encryption, _PERMISSION, status=202),
 )
