@@ -8,10 +8,12 @@ from dataclasses import dataclass
 from ipaddress import ip_address, ip_network
 from pathlib import Path
 
+from atoll.bus.settings import BusSettings
 from atoll.config import Config
 from atoll.control.agents import host_name
 from atoll.guest_access import SERVICES_PORT, STORE, STORE_PORT, guest_url
 from atoll.registry import CONFIG_SECTIONS, load
+from atoll.sql import DatabaseSettings
 from net import model
 from net.protocol.upstreams import Upstreams, node_upstreams
 from net.protocol.values import Endpoint, Range
@@ -49,6 +51,8 @@ class CloudAccess:
         There they have an address of an external network or of a host. If the operator trusts
         such an address, guests must use the relay.
         """
+        if self.config[DatabaseSettings].url and self.config[BusSettings].url:
+            return []  # control processes answer in turn, and each would name its own address
         endpoints = []
         for upstream in node_upstreams(self.config, self.data, is_local=False).values():
             with suppress(ValueError):  # a host name

@@ -105,6 +105,7 @@ async def test_the_lan_range_comes_and_goes_and_reach_knows_who_has_a_route(clou
         ({"metrics.allowed_networks": ["172.24.9.7"]}, False),
         ({"control.trusted_proxies": ["172.16.0.0/12"]}, False),
         ({"swift.operator_networks": ["0.0.0.0/0"]}, False),
+        ({"database.url": "postgresql://db/atoll", "bus.url": "amqp://broker/atoll"}, False),
     ],
 )
 async def test_guests_connect_directly_unless_they_would_be_trusted(
