@@ -19,12 +19,15 @@ def list_connections(count_max: int) -> list[Flow]:
     Raises:
         OSError: the kernel refuses.
     """
-    from pyroute2 import Conntrack  # slow to import, and often not needed
+    from pyroute2 import Conntrack, NetlinkError  # slow to import, and often not needed
 
     flows: list[Flow] = []
     for family in (AF_INET, AF_INET6) if 0 < _count() <= count_max else ():
         with Conntrack(nfgen_family=family) as table:
-            flows += map(_flow, table.dump_entries())
+            try:
+                flows += map(_flow, table.dump_entries())
+            except NetlinkError as error:
+                raise OSError(error.code, "cannot list the conntrack entries") from error
     return flows
 
 
