@@ -29,14 +29,14 @@ NEED_VLANS = "test_live_migration_with_trunk"
 """Tests that are not run on a kernel without `8021q`, where no subport becomes active."""
 SKIPPED = {
     "Skipped until bug": "tempest has switched it off",
-    "range[1.29": "there is no Placement API",
+    "range[1.29": "it needs Placement 1.29, and Atoll has 1.22",
     "out of the configuration range": "it needs a later microversion, of compute or of volumes",
     "Neutron allows": "it is for nova-network",
     "Neutron does not check": "it is for nova-network",
     "nova-network is not available": "it is for nova-network",
     "no known-for-sure existing network": "each project makes its own",
-    "Swapping volumes": "volumes are not swapped",
-    "multi-backend": "moving an attached volume is a swap",
+    "Swapping volumes": "tempest has switched its tests off; test_cloud_swap.py swaps volumes",
+    "multi-backend": "this run names no second back end; test_cloud_swap.py moves attached volumes",
     "manager role": "migrations are for administrators",
     "Serial console": "the test adds bytes to text, and passes on no cloud",
     "Change password": "the small image has no guest agent",
