@@ -81,7 +81,7 @@ def fsck(data: Path, as_json: bool, no_payloads: bool, read_only: bool) -> None:
         trio.from_thread.run(trio.sleep, PAUSE_S)
 
     async def count(opened: Opened, bar: Progress) -> Findings:
-        async with reach_others(world, opened) as others:
+        async with reach_others(world, data, opened) as others:
             counter = Fsck(
                 opened.placement,
                 PathHasher(bytes.fromhex(opened.cluster.hash_salt)),
@@ -120,7 +120,7 @@ async def read_stock(world: World, data: Path, opened: Opened) -> Stock:
     from storage.ledger.ledger import Ledger
     from storage.ledger.opened import reach_others
 
-    async with reach_others(world, opened):
+    async with reach_others(world, data, opened):
         stock = await Ledger(opened.placement, opened.replicas).read()
         await _count_open(world, data, opened, stock, reads_blocks=False)
     return stock

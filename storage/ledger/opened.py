@@ -16,6 +16,7 @@ from atoll.cluster import FILE_NAME as CLUSTER_FILE
 from atoll.cluster import Cluster, read_cluster
 from atoll.data_folder import DataFolder
 from atoll.errors import RefusedError
+from atoll.node_tls import NodesSettings, with_node_certificate
 from atoll.supervisor.lock import holder
 from atoll.supervisor.nodes import read_nodes
 from atoll.world import World
@@ -24,6 +25,7 @@ from storage.device.folder import DeviceFolder
 from storage.ledger.fsck import OpenDevice
 from storage.model.index import IndexFailedError
 from storage.node.peers import Peers
+from storage.node.running import read_config
 from storage.placement.epochs import Epochs
 from storage.placement.node_file import ALONE, NodeIdentity, read_node
 from storage.placement.rings import Rings, read_rings
@@ -112,7 +114,9 @@ def open_below(world: World, data: Path) -> Iterator[Opened]:
 
 
 @asynccontextmanager
-async def reach_others(world: World, opened: Opened) -> AsyncIterator[dict[int, Replica]]:
+async def reach_others(
+    world: World, data: Path, opened: Opened
+) -> AsyncIterator[dict[int, Replica]]:
     """Connect to the devices of other nodes, with the identity of a node that is running here.
 
     Yields:
@@ -123,8 +127,9 @@ async def reach_others(world: World, opened: Opened) -> AsyncIterator[dict[int, 
         return
     epochs = Epochs()
     epochs.enter(opened.rings.file.epoch, opened.rings.file.floor)
-    settings = RpcSettings()
-    peers = Peers(world, opened.cluster, opened.node, opened.replicas, settings, epochs)
+    root = nodes_below(DataFolder(data))[0].root
+    tls = with_node_certificate(read_config(root), root, world)[NodesSettings].client(world.clock)
+    peers = Peers(world, opened.cluster, opened.node, opened.replicas, RpcSettings(), epochs, tls)
     peers.follow(opened.rings)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(peers.run)

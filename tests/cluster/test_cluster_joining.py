@@ -92,6 +92,10 @@ def test_three_machines_become_one_cluster(nodes: list[RunningCloud], tmp_path: 
             joining.result().start(*FLAGS)
 
     wait_for(lambda: is_whole(nodes[-1]), PATIENCE_S)
+    for command in ("durability", "fsck"):  # they connect to the other nodes themselves
+        done = first.atoll(command)
+        assert done.returncode == 0, done.stdout
+    assert "WRONG_VERSION_NUMBER" not in others[0].errors
     first.kill_supervisor()  # two of three copies are left, and they are enough
     with SwiftClient(others[0], login) as client:
         wait_for(lambda: client.get("/early/bird").body == b"worm", PATIENCE_S)
