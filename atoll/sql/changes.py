@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import closing
+from contextlib import closing, contextmanager
 from itertools import groupby
 from pathlib import Path
 from typing import NamedTuple
@@ -57,7 +57,9 @@ class RowRecorder:
         triggers = [(name, sql) for kind, name, sql in schema if kind == "trigger"]
         self._first = [SqlStatement(f"DROP TRIGGER {_quoted(name)}") for name, _ in triggers]
         self._last = [SqlStatement(sql) for _, sql in triggers]
-        self._has_deferred_keys = any("DEFERRED" in (sql or "").upper() for _, _, sql in schema)
+        self._has_deferred_keys = any(
+            "INITIALLY DEFERRED" in (sql or "").upper() for _, _, sql in schema
+        )
         width = max((len(kind.values) for kind in self._kinds), default=1)
         driver.execute("PRAGMA temp_store=MEMORY")
         driver.execute("PRAGMA recursive_triggers=ON")  # or REPLACE deletes rows unnoticed
@@ -144,6 +146,27 @@ def store_position(driver: sqlite3.Connection, position: LogPosition) -> None:
     driver.execute(f"REPLACE INTO {POSITION_TABLE} VALUES (1, ?, ?)", position)  # noqa: S608
 
 
+def read_position(file: Path) -> LogPosition | None:
+    """Return the entry that last changed a file, if one has. Blocks.
+
+    Raises:
+        DatabaseError: the file is missing, or cannot be read.
+    """
+    uri = f"{file.absolute().as_uri()}?mode=rw"
+    with (
+        translated_errors(),
+        closing(sqlite3.connect(uri, timeout=LOCK_S_MAX, uri=True)) as driver,
+    ):
+        if not driver.execute("SELECT 1 FROM pragma_table_info(?)", (POSITION_TABLE,)).fetchall():
+            return None
+        return _position(driver)
+
+
+def _position(driver: sqlite3.Connection) -> LogPosition | None:
+    rows = driver.execute(f"SELECT history, sequence FROM {POSITION_TABLE}").fetchall()  # noqa: S608
+    return LogPosition(*rows[0]) if rows else None
+
+
 def apply_changes(
     file: Path, changes: Iterable[tuple[LogPosition, Sequence[SqlStatement]]]
 ) -> None:
@@ -154,6 +177,31 @@ def apply_changes(
     Raises:
         DatabaseError: the file cannot be written, or is not the one that the changes apply to.
     """
+    with _transaction(file) as driver:
+        create_position_table(driver)
+        last = _position(driver)
+        for position, statements in changes:
+            if (
+                last is None
+                or last.history != position.history
+                or last.sequence < position.sequence
+            ):
+                for statement in statements:
+                    _execute(driver, statement)
+                store_position(driver, position)
+        driver.execute("COMMIT")
+
+
+def check_changes(file: Path, statements: Sequence[SqlStatement]) -> None:
+    """Raise DatabaseError if `apply_changes` would; change nothing. Blocks."""
+    with _transaction(file) as driver:
+        for statement in statements:
+            _execute(driver, statement)
+
+
+@contextmanager
+def _transaction(file: Path) -> Iterator[sqlite3.Connection]:
+    """Start a writing transaction, which is rolled back unless the block commits it."""
     with (
         translated_errors(),
         closing(sqlite3.connect(file, timeout=LOCK_S_MAX, isolation_level=None)) as driver,
@@ -161,15 +209,7 @@ def apply_changes(
         for pragma in ("journal_mode=WAL", "synchronous=FULL", "case_sensitive_like=ON"):
             driver.execute(f"PRAGMA {pragma}")
         driver.execute("BEGIN IMMEDIATE")
-        create_position_table(driver)
-        query = f"SELECT history, sequence FROM {POSITION_TABLE}"  # noqa: S608
-        applied = dict(driver.execute(query).fetchall())
-        for position, statements in changes:
-            if position.sequence > applied.get(position.history, 0):
-                for statement in statements:
-                    _execute(driver, statement)
-                store_position(driver, position)
-        driver.execute("COMMIT")
+        yield driver
 
 
 def _execute(driver: sqlite3.Connection, statement: SqlStatement) -> None:

@@ -132,7 +132,8 @@ async def serve_command(
             ),
         ):
             version, name = await messages.receive()
-            if version != VERSION or name not in world.disk.entries(folder):
+            is_database = name in world.disk.entries(folder) and name.endswith(".sqlite")
+            if version != VERSION or not is_database:
                 await messages.send("the services run another version of Atoll; restart them")
                 return
             async with journal.turn(folder / name):

@@ -7,21 +7,22 @@ through the log.
 from __future__ import annotations
 
 import json
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
-from typing import Protocol, TypeVar
+from typing import NamedTuple, Protocol, TypeVar
 
 import trio
 from sqlalchemy import Connection
 
 from atoll.errors import RefusedError
-from atoll.sql.changes import LogPosition, SqlStatement, apply_changes
+from atoll.sql.changes import LogPosition, SqlStatement, apply_changes, check_changes, read_position
+from atoll.sql.errors import DatabaseError
 from atoll.world import Disk, FileTooLargeError, Threads, read_file
 
 MARK_NAME = "commit-log.json"
 MARK_VERSION = 1
-MARK_SIZE_BYTES_MAX = 4096
+MARK_SIZE_BYTES_MAX = 65_536
 
 T = TypeVar("T")
 
@@ -69,12 +70,25 @@ async def commit_statements(
     journal: Journal, threads: Threads, file: Path, statements: Sequence[SqlStatement]
 ) -> None:
     """Append changes that were recorded and rolled back, and apply them. The turn must be taken."""
+    await threads.run(check_changes, file, statements)  # no node gets past an entry that fails
     async with journal.append(file, statements) as position:
         await threads.run(apply_changes, file, [(position, statements)])
 
 
-def read_mark(disk: Disk, folder: Path) -> LogPosition | None:
-    """Return the entry up to which all files of a folder are complete; None if it has no mark.
+class Mark(NamedTuple):
+    """What a folder of files contains.
+
+    Attributes:
+        position: the entry up to which all files are complete.
+        files: name → the number of the entry that last changed the file by then, or 0.
+    """
+
+    position: LogPosition
+    files: Mapping[str, int]
+
+
+def read_mark(disk: Disk, folder: Path) -> Mark | None:
+    """Return a folder's mark, if it has one.
 
     Raises:
         RefusedError: the mark is damaged, or a newer version wrote it.
@@ -82,8 +96,11 @@ def read_mark(disk: Disk, folder: Path) -> LogPosition | None:
     path = folder / MARK_NAME
     try:
         match json.loads(read_file(disk, path, MARK_SIZE_BYTES_MAX)):
-            case {"version": 1, "history": str(history), "sequence": int(sequence)} if sequence > 0:
-                return LogPosition(history, sequence)
+            case {"version": 1, "history": str(history), "sequence": int(sequence), **others}:
+                files = others.get("files", {})
+                is_valid = isinstance(files, dict) and {*map(type, files.values())} <= {int}
+                if is_valid and sequence > 0:
+                    return Mark(LogPosition(history, sequence), files)
         raise ValueError(f"it is not a mark of version {MARK_VERSION}")
     except FileNotFoundError:
         return None
@@ -93,10 +110,34 @@ def read_mark(disk: Disk, folder: Path) -> LogPosition | None:
         ) from error
 
 
-def write_mark(disk: Disk, folder: Path, position: LogPosition) -> None:
-    """Record that all files of a folder are complete up to an entry. Blocks."""
-    text = json.dumps({"version": MARK_VERSION, **position._asdict()})
+def write_mark(
+    disk: Disk, folder: Path, position: LogPosition, changed: Mapping[str, int] | None = None
+) -> None:
+    """Record that all files of a folder are complete up to an entry. Blocks.
+
+    Args:
+        changed: what has changed in `Mark.files`. A folder's first mark takes that from the files.
+    """
+    if (mark := read_mark(disk, folder)) is not None:
+        files = {**mark.files, **(changed or {})}
+    else:
+        positions = {file.name: read_position(file) for file in folder.glob("*.sqlite")}
+        files = {name: last.sequence if last else 0 for name, last in positions.items()}
+    text = json.dumps({"version": MARK_VERSION, **position._asdict(), "files": files})
     disk.replace(folder / MARK_NAME, text.encode() + b"\n")
+
+
+def find_incomplete_file(folder: Path, mark: Mark) -> str | None:
+    """Return the name of a file that is missing, unreadable or older than the mark says. Blocks."""
+    for name, sequence in mark.files.items():
+        try:
+            last = read_position(folder / name)
+        except DatabaseError:
+            return name
+        is_later = last and last.history == mark.position.history and last.sequence > sequence
+        if not is_later and (last.sequence if last else 0) != sequence:
+            return name
+    return None
 
 
 def remove_mark(disk: Disk, folder: Path) -> None:

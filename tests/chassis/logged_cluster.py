@@ -88,7 +88,12 @@ class Node:
         self.data.mkdir()
         write_cluster(self.world.disk, self.data, cluster.identity)
         self.store = NodeStore(cluster)
-        self.log = CommitLog(self.store, Config(), self.data, self.world, slots=cluster.slots)
+        self.restart()
+
+    def restart(self):
+        """Forget what the process has in memory."""
+        slots = self.store.cluster.slots
+        self.log = CommitLog(self.store, Config(), self.data, self.world, slots=slots)
 
     def open(self, name, log=None):
         schema = SAGAS if name == SAGAS.name else replace(SCHEMA, name=name)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sqlite3
 from collections import defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, ExitStack, asynccontextmanager
@@ -15,13 +16,14 @@ from atoll.control.backups.snapshot import copy_files, freeze_files, staging
 from atoll.control.commit_log.entry import LogCheckpoint, pack_statements
 from atoll.control.commit_log.errors import FencedError
 from atoll.control.commit_log.writer import LogWriter
+from atoll.failures import Failure
 from atoll.log import get_logger
 from atoll.reconciler import Report
 from atoll.sql import ClosedError, DatabaseError, DatabaseSettings
 from atoll.sql.changes import LogPosition, SqlStatement, apply_changes
 from atoll.sql.commands import serve_command, socket_of
 from atoll.sql.journal import write_mark
-from atoll.world import World
+from atoll.world import DiskError, World
 
 ACCEPT_RETRY_S = 0.5
 READY_S_MAX = 10.0
@@ -70,6 +72,8 @@ class ActiveLog:
             self._nursery = nursery
             try:
                 self._switch_on(writer)
+                if writer is not None and writer.backlog >= writer.slots.count * 3 // 4:
+                    await self._free_slots()
                 yield self
             finally:
                 self._nursery = None
@@ -131,7 +135,7 @@ class ActiveLog:
             if self._writer is None:
                 await self._try_to_start()
             if (writer := self._writer) is not None:
-                await self._store_mark(writer.head.position)
+                await self._store_mark(writer)
                 if self._is_checkpoint_due(writer):
                     async with self.copying:
                         await self.checkpoint()
@@ -174,6 +178,14 @@ class ActiveLog:
         sizes = (size for sequence, size in writer.large.items() if sequence > checkpoint.sequence)
         return sum(sizes) >= BACKLOG_BYTES_MAX
 
+    async def _free_slots(self) -> None:
+        """Take a checkpoint first, because the services write before any of their duties runs."""
+        try:
+            async with self.copying:
+                await self.checkpoint()
+        except (DiskError, Failure, sqlite3.Error) as error:
+            log.error("the commit log is nearly full, and the checkpoint failed", error)
+
     async def _try_to_start(self) -> None:
         try:
             self._switch_on(await self._start())
@@ -187,9 +199,10 @@ class ActiveLog:
             self.start_soon(writer.run)
             self.start_soon(self._serve_commands)
 
-    async def _store_mark(self, position: LogPosition) -> None:
-        if position != self._mark:
-            await self._world.threads.run(write_mark, self._world.disk, self._folder, position)
+    async def _store_mark(self, writer: LogWriter) -> None:
+        if (position := writer.head.position) != self._mark:
+            world, changed = self._world, dict(writer.changed)
+            await world.threads.run(write_mark, world.disk, self._folder, position, changed)
             self._mark = position
 
     async def _drain(self, writer: LogWriter) -> None:
@@ -197,7 +210,7 @@ class ActiveLog:
 
         Each transaction checks for the log after it has locked its file. Commands check the mark.
         """
-        await self._store_mark(writer.head.position)
+        await self._store_mark(writer)
         for file in self._files():
             async with self.turn(file):
                 await self._world.threads.run(apply_changes, file, ())

@@ -22,7 +22,7 @@ from atoll.log import get_logger
 from atoll.sealer import UnsealError
 from atoll.sql import DatabaseError
 from atoll.sql.changes import LogPosition, SqlStatement, apply_changes
-from atoll.sql.journal import read_mark, write_mark
+from atoll.sql.journal import find_incomplete_file, read_mark, write_mark
 from atoll.together import together
 from atoll.world import World
 
@@ -51,6 +51,8 @@ class LogFollower:
 
     async def catch_up(self) -> LogEntry:
         """Apply all entries, starting from the checkpoint if necessary; return the last one."""
+        if self._last is None:
+            await self._replace_incomplete_files()
         for _ in range(CHECKPOINT_ATTEMPTS_MAX):
             if (mark := self._mark()) is not None:
                 try:
@@ -74,7 +76,17 @@ class LogFollower:
         raise UnavailableError("Another process keeps writing the commit log.")
 
     def _mark(self) -> LogPosition | None:
-        return read_mark(self._world.disk, self._folder)
+        mark = read_mark(self._world.disk, self._folder)
+        return mark.position if mark else None
+
+    async def _replace_incomplete_files(self) -> None:
+        """Undo the loss of a file, which the next checkpoint would spread to all nodes."""
+        mark = read_mark(self._world.disk, self._folder)
+        if mark and (
+            name := await self._world.threads.run(find_incomplete_file, self._folder, mark)
+        ):
+            log.warning("a file lacks commits, so the tables are rebuilt from the store", file=name)
+            await self._install_checkpoint(None)
 
     async def _has_later_checkpoint(self) -> bool:
         head, mark = await self._slots.last(), self._mark()
@@ -127,7 +139,8 @@ class LogFollower:
                 by_file[name].append((entry.position, unpack_statements(data)))
         for name, changes in by_file.items():
             apply_changes(self._folder / name, changes)
-        write_mark(self._world.disk, self._folder, entries[-1].position)
+        changed = {name: changes[-1][0].sequence for name, changes in by_file.items()}
+        write_mark(self._world.disk, self._folder, entries[-1].position, changed)
 
     async def _install_checkpoint(self, old: LogPosition | None) -> None:
         head = await self._slots.last()

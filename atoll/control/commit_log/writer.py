@@ -35,14 +35,14 @@ class LogWriter:
     Attributes:
         head: the newest entry that is both in the store and committed to the files.
         pause: while somebody holds it, the files stay exactly at `head`.
-        changed_at: the number of the last entry that may have changed a file.
+        changed: file name → the number of the last entry of this term that changed it.
         large: sequence number → size in bytes, of large entries that are not truncated.
     """
 
     def __init__(self, slots: LogSlots, fence: LogEntry) -> None:
         self.head = fence
         self.pause = trio.Lock()
-        self.changed_at = fence.sequence
+        self.changed: dict[str, int] = {}
         self.large: dict[int, int] = {}
         self.slots = slots
         self._checkpoint: LogCheckpoint | None = None
@@ -55,6 +55,11 @@ class LogWriter:
         """The number of entries after the checkpoint; 0 without one."""
         checkpoint = self.head.checkpoint
         return self.head.sequence - checkpoint.sequence if checkpoint else 0
+
+    @property
+    def changed_at(self) -> int:
+        """The number of the last entry that may have changed a file."""
+        return max(self.changed.values(), default=self.head.term)
 
     @asynccontextmanager
     async def append(self, name: str, data: bytes) -> AsyncIterator[LogPosition]:
@@ -125,8 +130,7 @@ class LogWriter:
                 await trio.lowlevel.checkpoint_if_cancelled()
                 raise DatabaseError(f"{append.name} did not commit entry {entry.sequence}")
         self.head = entry
-        if changes:
-            self.changed_at = entry.sequence
+        self.changed |= dict.fromkeys(changes, entry.sequence)
         if size_bytes > LARGE_ENTRY_BYTES:
             self.large[entry.sequence] = size_bytes
         for append in group:
