@@ -80,9 +80,12 @@ def renew(data: Path) -> None:
 
     from atoll.config import load_config
     from atoll.control.epoch import renew
+    from atoll.control.location import uses_lease
     from atoll.data_folder import DataFolder
     from atoll.errors import OperatorError
     from atoll.sql import DatabaseError, DatabaseSettings
+    from atoll.sql.journal import MARK_NAME
+    from atoll.sql.opening import FOLDER
     from atoll.supervisor.lock import holder
     from atoll.world import real_world
 
@@ -90,7 +93,14 @@ def renew(data: Path) -> None:
     config = load_config(folder.config_file if folder.config_file.exists() else None)
     if holder(folder.lock) is not None:
         raise OperatorError(f"a cloud runs on {folder.root}; stop all that share its tables")
-    words = (config[DatabaseSettings], folder.root, real_world(), "restored by the operator")
+    world = real_world()
+    if uses_lease(config, world.disk, folder.root) and (folder.root / FOLDER / MARK_NAME).exists():
+        # They would replace all later commits whenever this node takes over, perhaps weeks later.
+        raise OperatorError(
+            f"the tables in {folder.root} follow the cluster's commit log; "
+            "to go back to a copy, start the node and run: atoll control restore --at TIME"
+        )
+    words = (config[DatabaseSettings], folder.root, world, "restored by the operator")
     try:
         epoch = trio.run(renew, *words)
     except DatabaseError as error:

@@ -5,16 +5,21 @@ from types import SimpleNamespace
 
 import pytest
 import trio
+from click.testing import CliRunner
 
 from atoll.config import Config
 from atoll.control.agents import runs_agent
 from atoll.control.bootstrap import plan
+from atoll.control.cli import renew
 from atoll.control.failover.candidacy import Candidacy
 from atoll.control.failover.lease import Lease
 from atoll.control.location import read_member, read_node, settle
-from atoll.errors import RefusedError
+from atoll.errors import OperatorError, RefusedError
 from atoll.registry import SERVICES
 from atoll.roles import RoleContext
+from atoll.sql import DatabaseError
+from atoll.sql.changes import LogPosition
+from atoll.sql.journal import read_mark, write_mark
 from atoll.world import real_world
 from storage.placement.node_file import NodeIdentity, write_node
 
@@ -94,3 +99,27 @@ async def test_a_standby_does_not_take_over_tables_that_it_does_not_know(tmp_pat
     assert "upgrade this node" in candidacy.obstacle(replace(older, version=2))
     assert candidacy.lease_after(newer).revisions["compute"] == "0003"
     assert "database.url" in candidacy.obstacle(replace(older, is_shared=True))
+
+
+@pytest.mark.parametrize("error", [DatabaseError("disk is full"), RefusedError("newer format")])
+async def test_a_standby_that_cannot_apply_the_log_keeps_running(tmp_path, error):
+    async def follow():
+        raise error
+
+    context = RoleContext(config=Config(), data=tmp_path, world=WORLD, name="control")
+    candidacy = Candidacy(
+        context, SimpleNamespace(service=str), NODE, Lease(holder="2", name="two"), []
+    )
+    candidacy.log = SimpleNamespace(follow=follow)
+    with trio.move_on_after(0.01):
+        await candidacy.follow()
+    assert str(error) in candidacy.obstacle(Lease(holder="1", name="one", tables_on="1"))
+
+
+def test_renew_does_not_let_a_standbys_old_tables_outrank_the_log(tmp_path):
+    write_node(WORLD.disk, tmp_path, NODE)
+    (tmp_path / "sql").mkdir()
+    write_mark(WORLD.disk, tmp_path / "sql", LogPosition("h", 1))
+    with pytest.raises(OperatorError, match="atoll control restore"):
+        CliRunner().invoke(renew, ["--data", str(tmp_path)], catch_exceptions=False)
+    assert read_mark(WORLD.disk, tmp_path / "sql")

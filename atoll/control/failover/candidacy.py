@@ -10,15 +10,16 @@ import trio
 
 from atoll.cluster import secret_of
 from atoll.control.backups.repository import Repository
-from atoll.control.commit_log import CommitLog, DamagedLogError
+from atoll.control.commit_log import CommitLog
 from atoll.control.commit_log.lineage import read_lineage
 from atoll.control.failover.lease import VERSION, Lease, Watch
 from atoll.control.location import HERE, SERVICE, LocationRecords, Node, read_home
+from atoll.errors import OperatorError
 from atoll.failures import Failure
 from atoll.object_store import ObjectStore
 from atoll.roles import RoleContext
 from atoll.saga.model import SCHEMA
-from atoll.sql import Schema
+from atoll.sql import DatabaseError, Schema
 from atoll.sql.opening import FOLDER
 from atoll.world import DiskError
 
@@ -91,7 +92,7 @@ class Candidacy:
             try:
                 is_ready = await self.log.follow()
                 self._log_problem = "" if is_ready else "the store has no commit log"
-            except (DamagedLogError, DiskError) as error:
+            except (DatabaseError, DiskError, OperatorError) as error:  # it must keep forwarding
                 self._log_problem = f"it cannot follow the commit log: {error}"
             except Failure:
                 pass  # the store is away, and the lease with it
