@@ -14,6 +14,7 @@ from atoll.sql.documents import Documents
 from atoll.web import Call, Service, ServiceContext
 from compute.autoscaling import attachments, configurations, groups, instances, policies, tags
 from compute.autoscaling.model import SCHEMA, TABLE, Records
+from compute.autoscaling.restoration import after_restore
 from compute.autoscaling.scaler import INTERVAL_S, scale_groups
 from compute.autoscaling.service import DUTY, NAME, AutoScaling
 from compute.ec2.account import Ec2
@@ -91,5 +92,6 @@ SERVICE: Final[Service[AutoScaling]] = Service(
     dialect=MemberDialect("http://autoscaling.amazonaws.com/doc/2011-01-01/"),
     accesses=accesses,
     schema=SCHEMA,
+    after_restore=after_restore,
     purge=purge,
 )

@@ -59,6 +59,9 @@ def _merge(merge: Merge, revives_access: bool) -> list[Difference]:
     report = []
     for kind, (fate, advice) in _CREATED.items():
         report += differences(kind, merge.created(_NAMED[kind]), fate, advice)
+    # Earlier versions kept the driver kvs in LMDB, so their copies have none of its users.
+    if not revives_access or not merge.restored_rows(people.directory_entries):
+        merge.keep_rows(people.directory_entries)
     return report if revives_access else report + _keep_revocations(merge)
 
 
@@ -72,6 +75,7 @@ def _keep_revocations(merge: Merge) -> list[Difference]:
         report += differences(kind, rows, Fate.REVOKED, "It was deleted since, and stays deleted.")
     for table in _LINKS:
         merge.keep_deletions(table)
+    merge.keep_rows(people.domain_options)  # an LDAP filter or address also decides who logs in
     for table, names in _COLUMNS.items():
         merge.keep_columns(table, *names)
     for kind in ("user", "project"):

@@ -10,6 +10,8 @@ from atoll.control.backups.newest import fetch_newest
 from atoll.control.backups.repository import Repository
 from atoll.control.backups.snapshot import take_snapshot
 from atoll.control.commit_log import DamagedLogError
+from atoll.errors import OperatorError
+from atoll.sql import DatabaseError
 from atoll.world import real_world
 from tests.chassis.test_copies import SECRET, MemoryAccount, fill, make_files, newest
 
@@ -17,14 +19,14 @@ pytestmark = pytest.mark.slow
 
 
 class DamagedLog:
-    def __init__(self, exists):
-        self.exists = exists
+    def __init__(self, error):
+        self.exists, self.error = error is not None, error
 
     async def is_ready(self):
         return self.exists
 
     async def rebuild(self, _folder):
-        raise DamagedLogError("a test")
+        raise self.error("a test")
 
 
 def overwrite_a_page(file):
@@ -41,6 +43,7 @@ def start_anew(file):
 DAMAGE = {
     "none": lambda _file: None,
     "log": lambda _file: None,
+    "full disk": lambda _file: None,
     "page": overwrite_a_page,
     "file": lambda file: file.unlink(),
     "folder": lambda file: shutil.rmtree(file.parent),
@@ -61,10 +64,10 @@ async def test_a_copy_is_the_last_resort(tmp_path, damage):
     await repository.put(tmp_path / "copy", 7, 30)
     fill(file, 3)
     DAMAGE[damage](file)
-    log = DamagedLog(exists=damage == "log")
+    log = DamagedLog({"log": DamagedLogError, "full disk": DatabaseError}.get(damage))
     arguments = world, log, repository, local, tmp_path / "newest", warnings.append
     if log.exists:
-        with pytest.raises(DamagedLogError):
+        with pytest.raises(OperatorError, match="a test"):
             await fetch_newest(*arguments, skips_damaged_log=False)
     await fetch_newest(*arguments, skips_damaged_log=True)
     result = newest(tmp_path / "newest" / file.name), len(warnings)

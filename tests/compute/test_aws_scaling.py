@@ -18,6 +18,7 @@ from net.service.balancers.desired_state import balancer_of
 from tests.botocore_model import differences
 from tests.compute.aws import PATIENCE_S
 from tests.compute.aws_iam import allow, key_of, open_site
+from tests.services.test_restoration import copy, restore
 
 pytestmark = pytest.mark.slow
 SERVICES = {"load-balancer": OCTAVIA, "elasticloadbalancing": ELB, "autoscaling": SCALING}
@@ -277,3 +278,20 @@ async def test_a_group_deletes_an_instance_whose_build_failed(tmp_path):
         await serving(site, scaling, 1, without=failed["InstanceId"])
         states = select(SERVERS.c.vm_state).where(SERVERS.c.deleted_at == "")
         assert await nova.read(SYSTEM, lambda tx: tx.column(states)) == ["active"]
+
+
+@pytest.mark.long
+async def test_a_restored_group_that_changed_since_is_suspended(tmp_path):
+    async with open_site(tmp_path, **SERVICES) as site:
+        scaling = site.client("autoscaling", *site.key)
+        params = await template(site) | {"AvailabilityZones": ["us-east-1a"], "MinSize": 0}
+        await scaling.do("create_auto_scaling_group", **params | {"AutoScalingGroupName": "idle"})
+        await scaling.do("create_auto_scaling_group", **params)
+        copy(tmp_path, "old")
+        await scaling.do("update_auto_scaling_group", **WEB, MaxSize=2)
+    assert [arn.rpartition("/")[2] for arn in await restore(tmp_path, "old")] == ["web"]
+    async with open_site(tmp_path, **SERVICES) as site:
+        scaling = site.client("autoscaling", *site.key)
+        idle, web = (await scaling.do("describe_auto_scaling_groups"))["AutoScalingGroups"]
+    assert (idle["SuspendedProcesses"], web["MaxSize"]) == ([], 3)
+    assert {"Launch", "Terminate"} <= {it["ProcessName"] for it in web["SuspendedProcesses"]}

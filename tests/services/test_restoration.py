@@ -1,5 +1,6 @@
 """Restoring older tables revives no revoked access, destroys nothing, and reports what differs."""
 
+import os
 import re
 import shutil
 import sqlite3
@@ -21,6 +22,7 @@ from atoll.sql import DatabaseSettings
 from atoll.sql.transaction import SYSTEM
 from atoll.times import parse_datetime
 from atoll.world import real_world
+from atoll.world.ownership import FALLBACK_ID, take_over
 from compute.agent.agent import Agent as GuestAgent
 from compute.agent.listener import HostListener
 from compute.agent.sync import DesiredState
@@ -172,6 +174,38 @@ async def test_revoked_access_stays_revoked(tmp_path):
         revived = await access.working(other.cloud, other.cloud.workers)
         assert everything - revived == {"token revoked", "store token revoked"}
     other.roster.close()
+
+
+@pytest.mark.sample(is_older_than_the_driver=[True])
+@pytest.mark.parametrize("is_older_than_the_driver", [False, True])
+async def test_users_of_the_driver_kvs_stay_revoked(tmp_path, is_older_than_the_driver):
+    async def working():
+        async with open_cloud(tmp_path) as cloud:
+            users = ({"id": id_, "password": "old"} for id_ in ids)
+            return [(await cloud.log_in(password={"user": user})).status == 201 for user in users]
+
+    async with open_cloud(tmp_path) as cloud:
+        admin, ids = cloud.admin, []
+        domain_id = (await admin.make("/v3/domains", "domain", name="firm"))["id"]
+        copy(tmp_path, "first")
+        config = {"config": {"identity": {"driver": "kvs"}}}
+        await admin.do("PUT", f"/v3/domains/{domain_id}/config", config, 201)
+        for name in ("kept", "deleted", "disabled", "changed"):
+            fields = {"name": name, "password": "old", "domain_id": domain_id}
+            ids.append((await admin.make("/v3/users", "user", **fields))["id"])
+        copy(tmp_path, "second")
+        await admin.do("DELETE", f"/v3/users/{ids[1]}")
+        await admin.do("PATCH", f"/v3/users/{ids[2]}", {"user": {"enabled": False}}, 200)
+        await admin.do("PATCH", f"/v3/users/{ids[3]}", {"user": {"password": "new"}}, 200)
+        later = (await admin.make("/v3/domains", "domain", name="later"))["id"]
+        await admin.do("PUT", f"/v3/domains/{later}/config", config, 201)
+        fields = {"name": "orphan", "password": "old", "domain_id": later}
+        ids.append((await admin.make("/v3/users", "user", **fields))["id"])
+    await restore(tmp_path, "first" if is_older_than_the_driver else "second")
+    assert await working() == [True, False, False, False, False]
+    if not is_older_than_the_driver:
+        await restore(tmp_path, "second", revives_access=True)
+        assert await working() == [True, True, True, True, False]
 
 
 class Site:
@@ -452,3 +486,19 @@ async def test_the_command_restores_and_can_be_undone(tmp_path, monkeypatch, is_
         assert not [line for line in lines if "warning" in line]
         (undo,) = re.findall(r"--at (\S+) --revive", (tmp_path / command.REPORT).read_text())
         assert await run(undo, revives_access=True) == {"late"}
+
+
+@pytest.mark.root
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+async def test_tables_that_root_restores_belong_to_the_clouds_user(tmp_path, monkeypatch):
+    async def has_several_nodes(_store):
+        return False
+
+    async with open_cloud(tmp_path):
+        take_over(tmp_path, FALLBACK_ID, FALLBACK_ID)
+    monkeypatch.setattr(command, "_suspended", lambda _site: nullcontext())
+    async with engine_in_memory() as engine:
+        store = accounts_of(engine)
+        monkeypatch.setattr(type(store), "has_several_nodes", has_several_nodes)
+        await command.restore(command.Site(real_world(), tmp_path, Config(), store), None, print)
+    assert {file.stat().st_uid for file in (tmp_path / "sql").iterdir()} == {FALLBACK_ID}

@@ -45,8 +45,13 @@ async def fetch_newest(
     async def from_log() -> bool:
         if not await log.is_ready():
             return await from_node()
-        await log.rebuild(folder)
-        return True
+        try:
+            await log.rebuild(folder)
+            if await is_sound():
+                return True
+        except (DatabaseError, sqlite3.Error) as error:
+            raise DamagedLogError(f"this node cannot rebuild its tables: {error}") from error
+        raise DamagedLogError("SQLite finds damage in its tables")
 
     async def from_node() -> bool:
         lineage = await world.threads.run(read_lineage, local)
@@ -54,16 +59,19 @@ async def fetch_newest(
             return False
         expected = (await repository.read(names[0])).files if names else {}
         await world.threads.run(take_snapshot, _files(local), folder)
-        return expected.keys() <= set(world.disk.entries(folder))
+        return expected.keys() <= set(world.disk.entries(folder)) and await is_sound()
 
     async def from_copy(name: str) -> bool:
         await repository.bring(await repository.read(name), folder)
-        return True
+        return await is_sound()
+
+    async def is_sound() -> bool:
+        return await world.threads.run(are_sound, _files(folder))
 
     async def is_usable(source: Callable[[], Awaitable[bool]]) -> bool:
         clear(world.disk, folder)
         try:
-            return await source() and await world.threads.run(are_sound, _files(folder))
+            return await source()
         except DamagedLogError:
             if not skips_damaged_log:
                 raise

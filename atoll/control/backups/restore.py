@@ -51,6 +51,7 @@ from atoll.supervisor.answer import ask
 from atoll.supervisor.policy import Phase
 from atoll.times import format_time
 from atoll.world import World
+from atoll.world.ownership import share
 
 START_S_MAX = 60.0
 LOOK_INTERVAL_S = 0.1
@@ -182,6 +183,8 @@ async def _replace_tables(
 def _install(site: Site) -> None:
     """Make the staged tables this node's, and keep the present ones beside them."""
     disk, data = site.world.disk, site.data
+    for name in disk.entries(site.staged / FOLDER):
+        share(site.staged / FOLDER / name)  # the services cannot write what SQLite creates for root
     disk.sync_folder(site.staged / FOLDER)
     clear(disk, data / BEFORE)
     if disk.entries(data / FOLDER):
