@@ -1,7 +1,7 @@
 """``atoll identity``: commands that need no token, whether or not the cloud is running.
 
 They change the tables directly. Storage workers see the changes within a second, or at the next
-start.
+start. In a cluster of several machines, those that write need the node that runs the services.
 """
 
 from __future__ import annotations

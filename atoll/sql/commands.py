@@ -2,12 +2,15 @@
 
 Only the process of the services writes the log. A command takes that process's turn on the file,
 runs its transaction, rolls it back, and sends the changed rows over a Unix socket.
+
+The nodes of `atoll up --nodes` share one folder of tables. So while they are stopped, a command
+commits there, and the next start publishes the folder.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from contextlib import aclosing, suppress
+from contextlib import aclosing, closing, suppress
 from pathlib import Path
 from typing import Any, TypeVar, cast
 
@@ -19,7 +22,8 @@ from atoll.data_folder import DataFolder
 from atoll.sql.changes import SqlStatement
 from atoll.sql.errors import ClosedError, DatabaseError
 from atoll.sql.group_commit import RecordedTransaction
-from atoll.sql.journal import MARK_NAME, Journal, commit_statements
+from atoll.sql.journal import AHEAD_NAME, MARK_NAME, Journal, commit_statements
+from atoll.supervisor.lock import holder
 from atoll.world import Stream, World
 
 VERSION = 1
@@ -86,14 +90,8 @@ class CommandCommitter:
         """Run a transaction. One that changes nothing does not need the services."""
         try:
             stream = await self._world.network.connect(socket_of(self._file.parent))
-        except ConnectionError as error:
-            result, statements = await self._world.threads.run(self._rehearse, function)
-            if statements:
-                raise ClosedError(
-                    "the cluster's services do not run on this node; "
-                    "run the command on the node that `atoll status` shows as active"
-                ) from error
-            return cast(T, result)
+        except ConnectionError:
+            return await self._world.threads.run(self._write_without_services, function)
         try:
             with trio.fail_after(3 * self._deadline_s):  # for the turn, the function, the commit
                 async with aclosing(_Messages(stream)) as messages:
@@ -107,6 +105,28 @@ class CommandCommitter:
             raise DatabaseError(
                 "the services did not confirm the commit; it may still take effect"
             ) from error
+        return cast(T, result)
+
+    def _write_without_services(self, function: Callable[[Connection], T]) -> T:
+        tables, data = self._file.parent, DataFolder(self._file.parent.parent)
+        with closing(RecordedTransaction(self._engine)) as tx:
+            result, error = tx.run(function)
+            if error is not None:
+                raise error
+            if tx.statements:
+                if not data.nodes.exists():
+                    raise ClosedError(
+                        "the cluster's services do not run on this node; start the cluster, and "
+                        "run the command on the node that `atoll status` shows as active"
+                    )
+                # A cloud that starts after the check sees this file, and waits for our lock.
+                self._world.disk.replace(tables / AHEAD_NAME, b"")
+                if holder(data.lock) is not None:
+                    raise ClosedError(
+                        "the cloud runs, but its services do not; try again when they do, "
+                        "or after `atoll down`"
+                    )
+                tx.commit(None)
         return cast(T, result)
 
     def _rehearse(self, function: Callable[[Connection], T]) -> tuple[T | None, list[SqlStatement]]:

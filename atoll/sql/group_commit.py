@@ -75,13 +75,14 @@ class RecordedTransaction:
                 return None, error
             return result, None
 
-    def commit(self, position: LogPosition) -> None:
-        """Commit and close."""
+    def commit(self, position: LogPosition | None) -> None:
+        """Commit and close. Without a position, the changes are not in the log."""
         connection = cast(Connection, self._connection)
         with translated_errors():
             driver = _driver(connection)
             driver.set_progress_handler(None, 0)  # the log may have taken longer than its deadline
-            store_position(driver, position)
+            if position is not None:
+                store_position(driver, position)
             connection.commit()
         self.statements = []
         self.close()

@@ -1,7 +1,7 @@
 """The databases' side of the commit log (`atoll.control.commit_log`; docs/design/failover.md).
 
 A folder of SQLite files that follows the log has a *mark*. Nothing may change such files except
-through the log.
+through the log, unless it first creates the file `AHEAD_NAME`; the next writer then publishes them.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from atoll.sql.errors import DatabaseError
 from atoll.world import Disk, FileTooLargeError, Threads, read_file
 
 MARK_NAME = "commit-log.json"
+AHEAD_NAME = "commit-log.ahead"
 MARK_VERSION = 1
 MARK_SIZE_BYTES_MAX = 65_536
 
@@ -144,4 +145,5 @@ def remove_mark(disk: Disk, folder: Path) -> None:
     """Detach a folder from the log. Blocks."""
     if MARK_NAME in disk.entries(folder):
         disk.unlink(folder / MARK_NAME)
+        disk.unlink(folder / AHEAD_NAME)
         disk.sync_folder(folder)

@@ -5,10 +5,10 @@ import shutil
 import pytest
 import trio
 
-from atoll.sql import DatabaseError
+from atoll.sql import ClosedError, DatabaseError
 from atoll.sql.changes import SqlStatement
 from atoll.sql.journal import commit_statements
-from tests.chassis.logged_cluster import logged_cluster
+from tests.chassis.logged_cluster import add_shelf, logged_cluster
 from tests.chassis.test_commit_log import real_migrations  # noqa: F401
 
 pytestmark = pytest.mark.slow
@@ -68,3 +68,24 @@ async def test_statements_that_cannot_be_applied_never_enter_the_log(tmp_path, a
             await services.add("later")
         await two.log.take_over()
         assert two.shelves() == {"later"}
+
+
+async def test_a_command_changes_a_stopped_cloud_of_one_machine(
+    tmp_path, autojump_clock, monkeypatch
+):
+    async with logged_cluster(tmp_path) as cluster:
+        one, cold = cluster.node("one"), cluster.node("cold")
+        (one.data / "nodes.json").touch()
+        async with one.serve(["a"]) as services:
+            await services.add("service")
+        async with one.open("a") as command:
+            await command.write(add_shelf, "command")
+            monkeypatch.setattr("atoll.sql.commands.holder", lambda _lock: 1)
+            with pytest.raises(ClosedError, match="try again"):
+                await command.write(add_shelf, "while starting")
+        one.restart()
+        async with one.serve(["a"]) as services:
+            await services.add("later")
+        await cold.log.take_over()
+        assert cold.shelves() == one.shelves() == {"service", "command", "later"}
+        assert not (one.data / "sql.before").exists()

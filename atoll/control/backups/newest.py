@@ -14,6 +14,7 @@ from atoll.control.commit_log import CommitLog, DamagedLogError
 from atoll.control.commit_log.lineage import read_lineage
 from atoll.errors import OperatorError
 from atoll.sql import DatabaseError
+from atoll.sql.journal import AHEAD_NAME
 from atoll.times import format_time_ms
 from atoll.world import Disk, World
 
@@ -43,7 +44,7 @@ async def fetch_newest(
     """
 
     async def from_log() -> bool:
-        if not await log.is_ready():
+        if AHEAD_NAME in world.disk.entries(local) or not await log.is_ready():
             return await from_node()
         try:
             await log.rebuild(folder)

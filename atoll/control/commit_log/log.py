@@ -27,7 +27,7 @@ from atoll.failures import UnavailableError
 from atoll.log import get_logger
 from atoll.object_store import ObjectStore
 from atoll.sql import DatabaseSettings
-from atoll.sql.journal import read_mark, remove_mark, write_mark
+from atoll.sql.journal import AHEAD_NAME, find_incomplete_file, read_mark, remove_mark, write_mark
 from atoll.sql.opening import FOLDER
 from atoll.world import World
 
@@ -111,6 +111,8 @@ class CommitLog:
             if epoch := await self._newer_epoch(head):
                 entry = await self._publish(self._folder, epoch)
                 write_mark(self._world.disk, self._folder, entry.position)
+        elif AHEAD_NAME in self._world.disk.entries(self._folder):
+            await self._publish_offline_changes()
         self._fence = await self._follower.fence()
         return self._fence.term
 
@@ -191,6 +193,17 @@ class CommitLog:
         except FencedError as error:
             raise UnavailableError("Another node is writing the services' commit log.") from error
         return entry
+
+    async def _publish_offline_changes(self) -> None:
+        """Publish what commands committed while the cloud was stopped; see `atoll.sql.commands`."""
+        disk, folder = self._world.disk, self._folder
+        head, mark = await self._slots.last(), read_mark(disk, folder)
+        if head is None or mark is None or head.history != mark.position.history:
+            return  # they were published before a crash, or other tables have replaced them
+        if await self._world.threads.run(find_incomplete_file, folder, mark) is None:
+            entry = await self._publish(folder, head.epoch)
+            remove_mark(disk, folder)
+            write_mark(disk, folder, entry.position)
 
     async def _start(self) -> LogWriter | None:
         """Start a history from the running services' tables, if the cluster needs a log now."""
