@@ -98,9 +98,6 @@ def test_services_move_to_another_node(nodes: list[RunningCloud]) -> None:
     wait_for(lambda: third.role("follower")["status"]["revision"] > revision)
 
     first.start(*FLAGS, *COPYING)  # it comes back, and believes that it has the services
-    wait_for(lambda: roles(first) & {"control", "follower"} == {"follower"}, PATIENCE_S)
-
-
-def roles(node: RunningCloud) -> set[str]:
-    """Return what runs on a node."""
-    return {role["name"] for role in node.status()["roles"]}
+    wait_for(lambda: first.role("control")["status"].get("failover", {}).get("active"), PATIENCE_S)
+    assert not first.role("control")["status"]["failover"]["is_active"]
+    assert "newer" in projects(first, url(first))
