@@ -99,8 +99,7 @@ def read_mark(disk: Disk, folder: Path) -> Mark | None:
         match json.loads(read_file(disk, path, MARK_SIZE_BYTES_MAX)):
             case {"version": 1, "history": str(history), "sequence": int(sequence), **others}:
                 files = others.get("files", {})
-                is_valid = isinstance(files, dict) and {*map(type, files.values())} <= {int}
-                if is_valid and sequence > 0:
+                if sequence > 0 and type(files) is dict and {*map(type, files.values())} <= {int}:
                     return Mark(LogPosition(history, sequence), files)
         raise ValueError(f"it is not a mark of version {MARK_VERSION}")
     except FileNotFoundError:
