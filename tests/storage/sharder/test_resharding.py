@@ -30,6 +30,7 @@ from storage.model.version_rows import VersionQuery
 from storage.placement.epochs import Epochs
 from storage.proxy.engine import Versioning
 from storage.proxy.registers.routing import Router
+from storage.proxy.store import Store
 from storage.reaper.due import settle_due
 from storage.reaper.reaper import reap
 from storage.salvage.repairs import match_listings
@@ -117,6 +118,22 @@ async def test_records_from_before_a_split_still_write_and_read(memory):
             assert await names_in(store, root) == NAMES[4:]
             assert (await store.counters(root)).objects == 20
         await run_sharder(memory)
+
+
+@pytest.mark.parametrize("is_leased_during_copy", [False, True])
+async def test_a_lease_of_another_process_does_not_hide_a_split(four, is_leased_during_copy):
+    settings = four.store.records.context.settings
+    other = Store(four.world, four.clock, four.hasher, four.placement, four.voters, settings)
+    leased = await current(other)
+    if is_leased_during_copy:
+        root = await start(four.store, b"m")
+        await copy(four.store, root)
+        leased = await current(other)
+        await finish(four.store, root)
+    else:
+        await split(four.store, b"m")
+    await put(four.store, await current(four.store), "a")
+    assert await names_in(other, leased) == ["a"]
 
 
 async def test_writes_behind_the_copier_reach_the_new_shards(memory):
