@@ -29,6 +29,7 @@ from storage.model.shards import ShardMap, shard_map, shard_name, shard_record, 
 from storage.model.version_rows import VersionQuery
 from storage.placement.epochs import Epochs
 from storage.proxy.engine import Versioning
+from storage.proxy.listings import containers
 from storage.proxy.registers.routing import Router
 from storage.proxy.store import Store
 from storage.reaper.due import settle_due
@@ -301,16 +302,19 @@ async def test_a_write_and_a_deletion_cannot_both_succeed(memory, monkeypatch, i
     """The write arrives after the deletion has found its shard empty."""
     store = memory.store
     root = await split(store)
-    check_empty = store.containers._check_empty
+    count, counts = containers.exact_counters, []
 
-    async def check_then_write(*arguments):
-        await check_empty(*arguments)
+    async def count_then_write(*arguments):
+        counts.append(await count(*arguments))
+        if len(counts) == 1:  # of the objects; those of the versions follow
+            return counts[0]
         monkeypatch.undo()
         if is_abandoned:
             raise ZeroDivisionError
         await put(store, root, "z")
+        return counts[1]
 
-    monkeypatch.setattr(store.containers, "_check_empty", check_then_write)
+    monkeypatch.setattr(containers, "exact_counters", count_then_write)
     with pytest.raises(ZeroDivisionError if is_abandoned else ContainerNotEmptyError):
         await store.delete_container("a", "c")
     await put(store, root, "z")
