@@ -163,6 +163,7 @@ async def test_revoked_access_stays_revoked(tmp_path):
     assert {report[id_] for id_ in revoked} == {Fate.REVOKED}
     assert report[late["id"]] == Fate.LOST
     async with open_cloud(tmp_path) as other.cloud:
+        other.cloud.clock.ahead_s = cloud.clock.ahead_s  # or the new password is in the future
         await other.follow()
         assert not other.knows(late["id"])
         assert await access.working(other.cloud, other.cloud.workers) == expected
