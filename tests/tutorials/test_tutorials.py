@@ -51,8 +51,12 @@ def follow(page: Path, folder: Path, up_flags: str = "") -> None:
     *outputs, rest = done.stdout.split(f"{SEPARATOR}\n")
     assert done.returncode == 0, (steps[len(outputs) :][:1], rest)
     for (command, expected), output in zip(steps, outputs, strict=True):
-        pattern = ".*".join(map(re.escape, expected.strip().replace("\n…", "…").split("…")))
-        assert re.fullmatch(pattern, output.strip(), re.DOTALL), (command, output)
+        assert matches(expected, output), (command, output)
+
+
+def matches(expected: str, output: str) -> bool:
+    pattern = ".*".join(map(re.escape, expected.strip().replace("\n…", "…").split("…")))
+    return bool(re.fullmatch(pattern, output.strip(), re.DOTALL))
 
 
 def test_first_bucket(tmp_path: Path) -> None:
