@@ -88,7 +88,9 @@ class Metering(TransactionRunner[Transaction]):
         super().__init__(context.database)
         self.sources = sources
         self.settings = context.config[MeteringSettings]
-        self.targets = Targets(self.settings.alarm_hosts, _orchestration_url(context))
+        self.targets = Targets(
+            self.settings.alarm_hosts, _orchestration_url(context), context.has_moving_url
+        )
         self.dispatcher = Dispatcher(context, self.targets)
         self._context = context
         self._signer = signer

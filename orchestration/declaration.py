@@ -130,6 +130,7 @@ def stacks_of(context: ServiceContext) -> Orchestration:
             store_url=context.urls["storage"],
             region=region(context.config),
             guest_url="" if public_url else _guest_url(context),
+            has_moving_url=context.has_moving_url,
         ),
         context.world,
         context.config,

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import hmac
-from collections.abc import Callable
+import re
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Concatenate, Final, ParamSpec, TypeVar
 from weakref import WeakValueDictionary
@@ -25,6 +26,9 @@ from orchestration.service.transaction import SEALED_CONTEXT, Transaction
 from orchestration.template.values import derived
 
 _SIGNAL_CONTEXT: Final = "atoll 2026 addresses at which stacks take signals"
+_SIGNAL_URL: Final = re.compile(
+    r"https?://[\w.:\[\]-]+/orchestration(/v1/signals/([\w-]+)/([0-9a-f]+))", re.ASCII
+)
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -37,6 +41,7 @@ class Clients:
     Attributes:
         operations: calls the services' APIs within this process.
         guest_url: the URL at which guests reach this service; empty if they use the public one.
+        has_moving_url: see `atoll.web.ServiceContext`.
     """
 
     identity: Identity
@@ -44,6 +49,7 @@ class Clients:
     store_url: str
     region: str
     guest_url: str = ""
+    has_moving_url: bool = False
 
 
 class _Runner(TransactionRunner[Transaction]):
@@ -139,9 +145,17 @@ class Orchestration:
         stale, self._stale, self._wake_up = self._stale, set(), trio.Event()
         return stale
 
-    def signal_url(self, resource_id: str) -> str:
-        """Return the signed URL that signals a resource without a token."""
-        return f"{self.url}/v1/signals/{resource_id}/{self._code(resource_id)}"
+    def signal_url(self, resource_id: str, attributes: Iterable[object] = ()) -> str:
+        """Return the signed URL that signals a resource without a token.
+
+        After a takeover it stays as in the resource's `attributes`. Otherwise the next update
+        would replace the servers that have it in their user data.
+        """
+        path = f"/v1/signals/{resource_id}/{self._code(resource_id)}"
+        for value in attributes if self.clients.has_moving_url else ():
+            if (stored := _SIGNAL_URL.fullmatch(str(value))) and stored[1] == path:
+                return stored[0]
+        return f"{self.url}{path}"
 
     def for_guests(self, text: str) -> str:
         """Return a text whose signal URLs lead to the address that guests can reach.
@@ -150,8 +164,12 @@ class Orchestration:
         """
         if not self.clients.guest_url:
             return text
-        public, guest = (f"{url}/v1/signals/" for url in (self.url, self.clients.guest_url))
-        return derived(text.replace(public, guest), text)
+
+        def translate(url: re.Match[str]) -> str:  # it may name any node
+            is_own = self.is_signal_code(url[2], url[3])
+            return f"{self.clients.guest_url}{url[1]}" if is_own else url[0]
+
+        return derived(_SIGNAL_URL.sub(translate, text), text)
 
     def is_signal_code(self, resource_id: str, code: str) -> bool:
         """Return whether the signature in a signal URL is valid for the resource."""

@@ -130,6 +130,11 @@ def uses_lease(config: Config, disk: Disk, data: Path) -> bool:
     return not config[DatabaseSettings].url and read_node(disk, data) is not None
 
 
+def has_moving_url(config: Config, disk: Disk, data: Path) -> bool:
+    """Return whether the services' URL is that of whichever node runs them."""
+    return not config[ControlSettings].public_url and read_node(disk, data) is not None
+
+
 def bus_address(config: Config, node: Node) -> str:
     """Return the address at which a node listens for agents and for other nodes' forwarders.
 

@@ -20,6 +20,7 @@ from atoll.control.addresses import (
     url_of_services,
 )
 from atoll.control.chassis import Chassis
+from atoll.control.location import has_moving_url
 from atoll.control.settings import ControlSettings
 from atoll.data_folder import DataFolder
 from atoll.failures import UnauthenticatedError
@@ -96,6 +97,7 @@ async def open_services(
                 locks=chassis.locks.family,
                 excused_ms=chassis.contact.excused_ms,
                 node_urls=chassis.node_urls,
+                has_moving_url=has_moving_url(config, world.disk, context.data),
             )
             if tables is not None:
                 counted.append((tables, service.counts))

@@ -61,6 +61,7 @@ class ServiceContext:
         locks: returns a family of locks that exclude all control processes, given its name.
         excused_ms: returns how much of an agent's silence is due to the broker or the database.
         node_urls: `Host` header → addresses of each other node that forwards to this one; it grows.
+        has_moving_url: whether URLs that were stored earlier may name another node than `urls`.
     """
 
     config: Config
@@ -84,6 +85,7 @@ class ServiceContext:
     locks: Callable[[str], NamedLocks] = _local_locks
     excused_ms: Callable[[], int] = int
     node_urls: Mapping[str, NodeUrls] = field(default_factory=dict)
+    has_moving_url: bool = False
 
     @property
     def database(self) -> Database:

@@ -13,6 +13,7 @@ from atoll.failures import InvalidError
 TRUST: Final = "trust+"
 ACTIONS_MAX: Final = 10
 URL_LENGTH_MAX: Final = 2048
+_ANY_NODE: Final = re.compile(r"https?://([\w.-]+|\[[\w:.]+\]):\d+/orchestration", re.ASCII)
 _SIGNED: Final = re.compile(r"/v1/signals/[\w-]+/[0-9a-f]+", re.ASCII)
 _UNSIGNED: Final = re.compile(
     r"/v1(/[\w-]+)?/stacks/\w[\w.-]*/[\w-]+/resources/\w[\w.-]*/signal", re.ASCII
@@ -26,14 +27,19 @@ class Targets:
     Attributes:
         hosts: the hosts that the operator allows.
         orchestration_url: the base of the cloud's own signal URLs; empty if there are none.
+        has_moving_url: whether they may also name another node, even one that no longer runs.
     """
 
     hosts: Sequence[str] = ()
     orchestration_url: str = ""
+    has_moving_url: bool = False
 
     def signal_path(self, url: str) -> str:
         """Return the path of one of the cloud's own signal URLs, or else an empty string."""
         plain, base = url.removeprefix(TRUST), self.orchestration_url
+        node = _ANY_NODE.match(plain) if base and self.has_moving_url else None
+        if node and node[1].strip("[]").lower() not in self.hosts:  # that may be another cloud
+            base = node[0]
         if not base or not plain.startswith(base):
             return ""
         path = plain.removeprefix(base)

@@ -29,6 +29,7 @@ class ResourceJob:
 
     Attributes:
         client: calls services with the rights of the stack's user.
+        attributes: as they were last stored.
         begun_ms: when the current operation on the resource started.
     """
 
@@ -51,6 +52,7 @@ class ResourceJob:
     row_id: str
     stack: StackRow
     stack_inputs: StackInputs
+    attributes: Mapping[str, Any]
     begun_ms: int
 
     def __getitem__(self, name: str) -> Any:
@@ -151,7 +153,7 @@ class ResourceJob:
 
     def signal_url(self) -> str:
         """Return the signed URL that signals the resource without a token."""
-        return self.orchestration.signal_url(self.row_id)
+        return self.orchestration.signal_url(self.row_id, self.attributes.values())
 
     def for_guests(self, text: str) -> str:
         """Return a text whose signal URLs lead to the address that guests can reach."""
@@ -188,5 +190,6 @@ def job_for(
         row_id=row.id,
         stack=stack,
         stack_inputs=inputs,
+        attributes=row.state.attributes,
         begun_ms=row.begun_ms,
     )
