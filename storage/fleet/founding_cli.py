@@ -134,6 +134,7 @@ def join(
     from atoll.world import real_world
     from storage.data_folder import StorageFolder
     from storage.device.space import measure_new_folder
+    from storage.node.endpoints import check_own
     from storage.node.founding import read_seed, read_token, refuse_used_folder, settle_in
     from storage.node.joining import ask_to_join
     from storage.node.roster import check_name
@@ -153,6 +154,8 @@ def join(
     cluster, seed = read_token(token), target if is_store_only else read_seed(token)
     config = read_config(folder.root)
     node = _new_node(config, [folder.devices] * options["devices"], options, seed)
+    if not is_store_only:
+        check_own(node.address, seed)
     space = measure_new_folder(world, folder.root) if weight is None else None
     node = node if weight is None else replace(node, weight=weight)
     tls = newcomer_tls(config[NodesSettings], cluster, world)

@@ -7,7 +7,7 @@ from ipaddress import ip_address
 
 from atoll.config.settings import address_error
 from atoll.errors import OperatorError
-from atoll.world.own_address import main_addresses, resolve, source_towards
+from atoll.world.own_address import is_own, main_addresses, resolve, source_towards
 
 NODE_PORT = 6201
 FRONT_PORT = 8080
@@ -42,6 +42,24 @@ def node_address(text: str, seed: str = "") -> str:
             "machine, or choose another address with --address"
         )
     return address
+
+
+def check_own(address: str, seed: str) -> None:
+    """Check that a joining node can listen at an address, and be reached there by the seed.
+
+    The rings would otherwise wait for a node that never starts.
+
+    Raises:
+        OperatorError: it cannot.
+    """
+    ips, seed_ips = (
+        [*map(ip_address, resolve(host_of(one).strip("[]")))] for one in (address, seed)
+    )
+    usable = [ip for ip in ips if ip.is_loopback or is_own(ip)]
+    if not usable:
+        raise OperatorError(f"--address {address} is not an address of this machine")
+    if all(ip.is_loopback for ip in usable) and not all(ip.is_loopback for ip in seed_ips):
+        raise OperatorError(f"--address {address}: other machines cannot reach a loopback address")
 
 
 def front_address(text: str, address: str) -> str:

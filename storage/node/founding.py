@@ -18,8 +18,8 @@ from storage.model.policies import first_policies, write_policies
 from storage.placement.device_classes import admits, shortage
 from storage.placement.first_rings import RingPlace, make_ring, weigh
 from storage.placement.node_file import NodeIdentity, write_node
-from storage.placement.rings import ACCOUNTS, CONTAINERS, read_rings, write_rings
-from storage.placement.rings_file import RingsFile
+from storage.placement.rings import ACCOUNTS, CONTAINERS, open_rings, read_rings, write_rings
+from storage.placement.rings_file import RingsFile, Stage
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -123,9 +123,15 @@ def settle_in(
     users: bytes,
     devices: list[int],
 ) -> None:
-    """Create the folder of a node that a cluster has accepted; safe to repeat."""
+    """Create the folder of a node that a cluster has accepted; safe to repeat.
+
+    A machine that was erased and joins at its old address gets its old devices. These have lost
+    acknowledged writes, so they must not vote before they are filled.
+    """
+    voters = {one.id for one in open_rings(rings, "the new rings").by_name[ACCOUNTS].devices if one}
+    are_new = rings.stage is Stage.FILLING and voters.isdisjoint(devices)
     make_folder(world, folder, config, cluster, identity)
-    format_devices(world, folder, config, cluster, devices)
+    format_devices(world, folder, config, cluster, devices, is_filled=are_new)
     if users:
         world.disk.replace(folder.users, users)
     write_rings(world.disk, folder.rings, rings)
@@ -142,14 +148,20 @@ def make_folder(
 
 
 def format_devices(
-    world: World, folder: StorageFolder, config: Config, cluster: Cluster, numbers: list[int]
+    world: World,
+    folder: StorageFolder,
+    config: Config,
+    cluster: Cluster,
+    numbers: list[int],
+    *,
+    is_filled: bool = True,
 ) -> None:
     """Create those devices of a node that do not exist yet."""
     for number in numbers:
         device = DeviceFolder(world.disk, folder.device(number))
         if device.read() is None:
             map_size_bytes = config[DeviceSettings].map_size_bytes
-            device.format(world, cluster.cluster_id, number, map_size_bytes)
+            device.format(world, cluster.cluster_id, number, map_size_bytes, is_filled=is_filled)
 
 
 def _node_id(world: World) -> str:

@@ -89,8 +89,12 @@ async def take_in(
         reports: those of all nodes.
 
     Raises:
-        RingInputError: the rings cannot take them now.
+        RingInputError: the rings cannot take them now, or a node runs at that address.
     """
+    if reports.get(node.address):
+        raise RingInputError(
+            f"a node of this cluster runs at {node.address} already; check --data and --address"
+        )
     owned = [one for one, device in rings.devices.items() if rpc_address(device) == node.address]
     if node.address in rings.file.nodes:
         return rings.file.nodes[node.address], sorted(owned), rings.file

@@ -1,6 +1,7 @@
 """Nodes with folders, addresses and supervisors of their own that join each other."""
 
 import os
+import shutil
 import socket
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor, as_completed
@@ -14,6 +15,8 @@ from atoll.cluster import create_cluster
 from atoll.control.location import Member, read_member
 from atoll.version import full_version
 from atoll.world import real_world
+from storage.data_folder import StorageFolder
+from storage.device.folder import DeviceFolder
 from storage.node.founding import join_token
 from tests.cloud.running_cloud import RunningCloud, wait_for
 from tests.cloud.swift_client import SwiftClient, log_in
@@ -139,6 +142,37 @@ def test_nodes_join_with_a_token_before_either_starts(nodes: list[RunningCloud])
         wait_for(lambda: client.get("/early/bird").body == b"worm")
         assert client.put("/early/late", b"x").status == 201
     assert "the certificate was renewed" in others[0].errors
+
+
+@pytest.mark.long
+def test_an_erased_node_is_filled_again(nodes, tmp_path):
+    first, second, third = nodes
+    token = first.atoll("cluster", "init", "--address", free_address()).stdout.split()[-1]
+    first.start(*FLAGS)
+    join = ("node", "join", token, "--address", free_address())
+    assert second.atoll("node", "join", token, "--address", free_address()).returncode == 0
+    assert third.atoll(*join).returncode == 0
+    for node in (second, third):
+        node.start(*FLAGS)
+    wait_for(lambda: is_whole(first), PATIENCE_S)
+    login = log_in(first)
+    with SwiftClient(first, login) as client:
+        assert client.put("/early").status == 201
+        assert client.put("/early/bird", b"worm").status == 201
+
+    refused = RunningCloud(tmp_path / "twin").atoll(*join)
+    assert (refused.returncode, "already" in refused.stderr) == (2, True)
+
+    assert third.stop() == 0
+    shutil.rmtree(third.folder.root)
+    assert third.atoll(*join).returncode == 0
+    device = DeviceFolder(real_world().disk, StorageFolder(third.folder.root).device(2))
+    assert not device.read().is_filled
+    third.start(*FLAGS)
+    wait_for(device.is_filled, PATIENCE_S)
+    first.kill_supervisor()
+    with SwiftClient(third, login) as client:
+        wait_for(lambda: client.get("/early/bird").body == b"worm")
 
 
 @pytest.mark.sample(uses_tls=[True])
