@@ -21,6 +21,9 @@ if TYPE_CHECKING:  # imported when a command runs, so that `atoll --help` is fas
 
 F = TypeVar("F", bound=Callable[..., None])
 
+LISTEN = "0.0.0.0:8080"
+"""Where a node serves S3 and Swift if it has no address of its own for that."""
+
 _NODE_OPTIONS = (
     click.option(
         "--address",
@@ -90,8 +93,11 @@ def init(data: Path, name: str, policies: tuple[str, ...], no_tls: bool, **optio
     cluster = found_cluster(world, folder, config, node, policies, name, uses_tls=not no_tls)
     member = Member(name or os.uname().nodename, is_host=not options["no_compute"])
     write_member(world.disk, folder.root, member)
+    word = join_token(cluster, node.address)
     click.echo(f"start it  {_start_command(data)}")
-    click.echo(f"others    atoll node join {join_token(cluster, node.address)}")
+    click.echo(f"others    atoll node join {word}")
+    if options["address"] == node.address:  # the released form, whose callers may look for --token
+        click.echo(f"or, for storage only  atoll node join {node.address} --token {word}")
 
 
 @click.command()
@@ -174,7 +180,8 @@ def join(
     settle_in(world, folder, config, cluster, identity, rings, users, numbers)
     shown = identity.number if is_store_only else f"{identity.name} ({identity.address})"
     click.echo(f"node {shown} has joined; its devices are filled once it runs")
-    click.echo(f"start it  {_start_command(data)}" + f" --listen {node.listen}" * is_store_only)
+    flags = f"--listen {options['listen'] or LISTEN}" if is_store_only else "--detach"
+    click.echo(f"start it  {_start_command(data, flags)}")
 
 
 def _new_node(
@@ -195,5 +202,5 @@ def _new_node(
     )
 
 
-def _start_command(data: Path) -> str:
-    return f"atoll up --data {shlex.quote(str(data))} --detach"
+def _start_command(data: Path, flags: str = "--detach") -> str:
+    return f"atoll up --data {shlex.quote(str(data))} {flags}"

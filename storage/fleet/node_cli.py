@@ -9,13 +9,11 @@ from pathlib import Path
 import click
 
 from atoll.commands import data_option
-from storage.fleet.founding_cli import init, join, token
+from storage.fleet.founding_cli import LISTEN, init, join, token
 from storage.fleet.host_cli import host
 from storage.fleet.keys_cli import backup_keys, restore_keys
 from storage.fleet.membership_cli import address as change_address
 from storage.fleet.membership_cli import leave, maintenance, remove, rename
-
-LISTEN = "0.0.0.0:8080"
 
 
 @click.group("cluster")

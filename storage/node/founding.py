@@ -72,7 +72,7 @@ def found_cluster(
     policies: tuple[str, ...],
     name: str = "",
     *,
-    uses_tls: bool = True,
+    uses_tls: bool = False,
 ) -> Cluster:
     """Create the first node of a cluster.
 

@@ -82,6 +82,11 @@ def test_init_prints_the_join_line(run, tmp_path):
     assert default_settings(WORLD.disk, data)["server.listen"] == "127.0.0.8:8080"
 
 
+def test_the_released_init_still_prints_the_released_join_line(run):
+    output = run(cluster_group, "init", "--address", "127.0.0.1:6201")
+    assert output.endswith(f"atoll node join 127.0.0.1:6201 --token {run(cluster_group, 'token')}")
+
+
 def test_flags_take_tls_and_roles_away(run, tmp_path):
     flags = ("--name", "one", "--no-tls", "--no-compute")
     output = run(cluster_group, "init", "--address", "127.0.0.1", *flags)

@@ -99,7 +99,7 @@ def test_a_backup_that_does_not_match_the_devices_is_refused(data, tmp_path):
 def test_a_node_of_a_cluster_does_not_come_back_as_a_standalone_one(tmp_path, monkeypatch):
     monkeypatch.setattr(key_backup, "COST_LOG2", 4)
     data, node = tmp_path / "data", NewNode(address="127.0.0.1:7000", listen="127.0.0.1:8080")
-    found_cluster(WORLD, StorageFolder(data), read_config(data), node, ("3",))
+    found_cluster(WORLD, StorageFolder(data), read_config(data), node, ("3",), uses_tls=True)
     back_up(WORLD, data, tmp_path / "keys", "secret")
     lose_keys(data)
     restore(WORLD, data, tmp_path / "keys", "secret")
