@@ -25,7 +25,9 @@ resources:
       scaling_adjustment: 1
   alarm:
     type: OS::Aodh::EventAlarm
-    properties: {event_type: never, alarm_actions: [{get_attr: [grow, signal_url]}]}
+    properties:
+      event_type: orchestration.stack.delete.end
+      alarm_actions: [{get_attr: [grow, signal_url]}]
   handle: {type: OS::Heat::WaitConditionHandle}
   secret:
     type: OS::Heat::RandomString
@@ -50,15 +52,16 @@ async def test_signal_urls_of_an_earlier_node_stay_valid_and_replace_nothing(tmp
         before = await heat.tenant.outputs(path)
 
     async with cloud_on("127.0.0.3", tmp_path) as heat:
-        tenant, user = heat.tenant, heat.tenant.at("metering")
+        tenant = heat.tenant
         await tenant.do("POST", f"{path}/actions", {"check": None}, 204)
         await tenant.becomes(path, "CHECK_COMPLETE")
         await tenant.update(path, TEMPLATE)
         await tenant.becomes(path, "UPDATE_COMPLETE")
         assert await tenant.outputs(path) == before
 
-        (alarm,) = await user.get("/v2/alarms")
-        await user.do("PUT", f"/v2/alarms/{alarm['alarm_id']}/state", b'"alarm"', 200)
+        other = await tenant.create("other", {"heat_template_version": "rocky"})
+        await tenant.becomes(other, "CREATE_COMPLETE")
+        await tenant.do("DELETE", other, None, 204)
         with trio.fail_after(PATIENCE_S):
             while (await tenant.outputs(path))["size"] != 2:
                 await trio.sleep(0.05)
