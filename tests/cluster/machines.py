@@ -7,6 +7,7 @@ import json
 import os
 import signal
 import subprocess
+import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
@@ -109,14 +110,14 @@ class Machine:
         if self._init is None:
             return
 
-        def is_dark() -> bool:
-            return not self._signal(signal.SIGKILL, self.processes(namespace))
-
-        _run(f"ip link delete {self._cable}")
+        _run(f"ip link set {self._cable} nomaster")
         self.freeze()  # or they would see each other die
-        with open(f"/proc/{self._init.pid}/ns/mnt", "rb") as file:  # keeps its number in use
-            namespace = os.readlink(f"/proc/self/fd/{file.fileno()}")
-            wait_for(is_dark)
+        others = [pid for pid in self._frozen if pid != self._init.pid]
+        while self._signal(signal.SIGKILL, others):
+            time.sleep(0.05)
+            others = [pid for pid in self.processes() if pid != self._init.pid]
+        _run(f"ip link delete {self._cable}")
+        self._init.kill()
         self._init.communicate()
         self._init = None
 
@@ -133,13 +134,17 @@ class Machine:
     def reconnect(self) -> None:
         _run(f"ip link set {self._cable} master switch")
 
-    def processes(self, namespace: str = "") -> list[int]:
-        """Return the processes on the machine."""
-        namespace, pids = namespace or os.readlink(f"/proc/{self._init.pid}/ns/mnt"), []
-        for path in Path("/proc").glob("[0-9]*"):
+    def processes(self) -> list[int]:
+        """Return the machine's processes. Some have left its mounts, and others its network."""
+
+        def namespaces(pid: int) -> set[str]:
+            return {os.readlink(f"/proc/{pid}/ns/{kind}") for kind in ("mnt", "net")}
+
+        own, pids = namespaces(self._init.pid), []
+        for pid in (int(path.name) for path in Path("/proc").glob("[0-9]*")):
             with suppress(OSError):
-                if os.readlink(path / "ns" / "mnt") == namespace and not is_over(int(path.name)):
-                    pids.append(int(path.name))
+                if namespaces(pid) & own and not is_over(pid):
+                    pids.append(pid)
         return pids
 
     def _signal(self, number: int, pids: list[int]) -> list[int]:

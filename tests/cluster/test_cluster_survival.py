@@ -3,6 +3,7 @@
 import logging
 import os
 from contextlib import suppress
+from functools import partial
 from itertools import groupby
 
 import pytest
@@ -15,7 +16,7 @@ from tests.compute.real_user import until
 pytestmark = [pytest.mark.sandbox, pytest.mark.guest, pytest.mark.long]
 log = logging.getLogger(__name__)
 
-ROUNDS = os.environ.get("FAULTS", "kill kill kill freeze freeze freeze cut cut cut kill").split()
+ROUNDS = os.environ.get("FAULTS", "freeze freeze freeze cut cut cut kill kill kill kill").split()
 TOKEN_S_MAX, GUEST_S_MAX = 30, 90
 PAUSES_S = {"user": 1.5, "port": 1.0, "volume": 3.0, "server": 20.0}
 
@@ -28,7 +29,9 @@ def test_the_cloud_equals_the_record_after_each_host_has_failed_in_each_way(tmp_
             for fault in ROUNDS:
                 active = active_of(machines)
                 spared = [one for one in (active, *machines) if one not in struck[fault]]
-                victim = spared[0] if spared else active
+                host = until(partial(trial.host_of_guest, active))
+                # The guest's host comes last, or the guest would flee into each fault.
+                victim = min(spared, key=lambda one: one.name == host, default=active)
                 struck[fault].add(victim)
                 log.info("%s %s; %s is active", fault, victim.name, active.name)
                 times.append(trial.strike(victim, fault))
