@@ -15,8 +15,8 @@ from typing import Any, NamedTuple
 from identity.roster.folder import IdentityFolder
 from tests.cluster.machines import Machine
 
-PREFIX = "recorded-"
 PASSWORD = "a password of a recorded user"
+_CLIENTS = count()
 _DOMAIN = {"domain": {"id": "default"}}
 
 
@@ -87,7 +87,7 @@ class RecordingClient:
         self.longest_s = 0.0
         self._machines, self._kinds = machines, kinds
         self._token = log_in(machines[0]).token
-        self._numbers = count()
+        self._prefix, self._numbers = f"client-{next(_CLIENTS)}-", count()
 
     @contextmanager
     def running(self, pauses_s: dict[str, float], timeout_s: float = 10) -> Iterator[None]:
@@ -116,7 +116,7 @@ class RecordingClient:
             detailed = path + "/detail" * (kind in ("volume", "server"))
             listing = request(machine.address, "GET", detailed, token=self._token)
             assert listing.status == 200, listing
-            rows = [row for row in listing.body[f"{kind}s"] if row["name"].startswith(PREFIX)]
+            rows = [row for row in listing.body[f"{kind}s"] if row["name"].startswith(self._prefix)]
             listed = Counter(row["name"] for row in rows)
             for name in {*listed, *(name for name, one in self.record.items() if one.kind == kind)}:
                 exists = self.record[name].exists if name in self.record else False
@@ -144,7 +144,7 @@ class RecordingClient:
             if not 400 <= status < 500 or status == 404:
                 entry.exists = False if 200 <= status < 300 or status == 404 else None
         else:
-            name, method = f"{PREFIX}{kind}-{next(self._numbers)}", "POST"
+            name, method = f"{self._prefix}{kind}-{next(self._numbers)}", "POST"
             entry = self.record[name] = Entry(kind)
             body = {kind: {"name": name, **fields}}
             status, answer, _ = request(address, method, path, body, self._token, timeout_s)

@@ -1,17 +1,20 @@
 """The services of a real cluster move to another node, on request and after failures."""
 
 import os
+import re
 import signal
 import socket
 import time
 from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPConnection
+from urllib.parse import urlsplit
 
 import pytest
 
 from tests.cloud.running_cloud import wait_for
 from tests.cluster.machines import CLIENT, active_of, three_machines
 from tests.cluster.recording_client import RecordingClient, log_in, request
+from tests.compute.real_user import NOVA, User
 
 pytestmark = [pytest.mark.sandbox, pytest.mark.long]
 
@@ -139,6 +142,35 @@ def test_down_and_standby_off_hand_over(machines):
     active.atoll("control", "standby", "on")
     assert active_of(machines) is not active
     assert client.differences(standby) == []
+
+
+@pytest.mark.guest
+def test_consoles_and_metadata_follow_the_services(machines):
+    user = User(machines[0].folder.root)
+    server_id = user.create()
+    user.becomes(server_id)
+    user.first_boot(server_id)
+    machines[0].atoll("control", "move")
+    _, standby = standby_of(machines)
+    assert server_id in user.inside("wget -qO- 169.254.169.254/openstack/latest/meta_data.json")
+    assert '"version"' in user.inside("wget -qO- 169.254.169.254:5000/identity/v3")
+
+    body = {"remote_console": {"protocol": "serial", "type": "serial"}}
+    path = f"{NOVA}/servers/{server_id}/remote-consoles"
+    url = urlsplit(user.ask("POST", path, body, "2.8")["remote_console"]["url"])
+    with socket.create_connection((standby.address, 5000), timeout=60) as sock:
+        sock.sendall(
+            f"GET {url.path}?{url.query} HTTP/1.1\r\nhost: {standby.address}:5000\r\n"
+            "connection: upgrade\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\n"
+            f"sec-websocket-key: {'A' * 22}==\r\n\r\n".encode()
+        )
+        assert sock.recv(4096).startswith(b"HTTP/1.1 101")
+        keys, screen = b"echo $((111 * 7))\n", b""
+        sock.sendall(bytes((0x82, 0x80 | len(keys), 0, 0, 0, 0)) + keys)  # masked with zeros
+        while b"777" not in re.sub(rb"\x82.", b"", screen, flags=re.DOTALL):
+            data = sock.recv(4096)
+            assert data, screen
+            screen += data
 
 
 def _pids(machines):
