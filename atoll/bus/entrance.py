@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 from collections.abc import Awaitable, Callable, Collection
+from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import partial
 
@@ -31,12 +32,14 @@ class BusPeer:
     Attributes:
         stream: carries the wire.
         raw: the same stream, or the one below its TLS.
+        stop_counting: exempts the connection from `CONNECTIONS_MAX`, if another limit applies.
     """
 
     credential: Credential
     wire: Wire
     stream: Stream
     raw: Stream
+    stop_counting: Callable[[], None]
 
 
 class Entrance:
@@ -58,7 +61,7 @@ class Entrance:
         self._secret = secret
         self._roles = roles
         self._handler = handler
-        self._capacity = trio.CapacityLimiter(CONNECTIONS_MAX)
+        self._capacity = trio.Semaphore(CONNECTIONS_MAX)
 
     async def serve(
         self,
@@ -96,10 +99,12 @@ class Entrance:
         """Serve one connection until it ends."""
         stream = raw
         try:
-            if self._capacity.available_tokens < 1:
+            if not self._capacity.value:
                 log.warning("an agent was refused", reason=f"{CONNECTIONS_MAX} are connected")
                 return
-            async with self._capacity:
+            with ExitStack() as counting:
+                self._capacity.acquire_nowait()
+                counting.callback(self._capacity.release)
                 uid = peer_uid(stream)
                 find = partial(self._find, "" if uids is None or uid in uids else f"user {uid}")
                 with trio.move_on_after(HANDSHAKE_S) as patience:
@@ -109,7 +114,7 @@ class Entrance:
                     credential = await authenticate(wire, find, self._world.random)
                 if patience.cancelled_caught:
                     raise TimeoutError(f"no handshake within {HANDSHAKE_S:g} s")
-                await self._handler(BusPeer(credential, wire, stream, raw))
+                await self._handler(BusPeer(credential, wire, stream, raw, counting.close))
         except OSError as error:
             log.warning("an agent was refused", reason=str(error) or type(error).__name__)
         finally:

@@ -104,9 +104,6 @@ class Front:
         self.node_urls: dict[str, NodeUrls] = {}
         self._context = context
         self._uplink = uplink
-        self._capacity = trio.Semaphore(
-            min(context.config[Limits].connections_max, CONNECTIONS_MAX)
-        )
         self._waits_until_s = trio.current_time() + START_WAIT_S
         self._server = context.sockets[0].getsockname()[:2]
 
@@ -144,27 +141,37 @@ class Front:
     async def _accept(
         self, listener: socket.socket, is_administrator: bool, clients: trio.Nursery
     ) -> None:
+        """Accept clients. Each door has its own limit, so a crowd keeps no administrator out."""
+        capacity = trio.Semaphore(
+            min(self._context.config[Limits].connections_max, CONNECTIONS_MAX)
+        )
+
+        async def serve(sock: socket.socket, address: Any) -> None:
+            try:
+                await self._serve_client(sock, address, is_administrator)
+            finally:
+                capacity.release()
+
         while True:
             await trio.lowlevel.wait_readable(listener)
-            await self._capacity.acquire()
+            await capacity.acquire()
             try:
                 sock, address = listener.accept()
             except OSError as error:
-                self._capacity.release()
+                capacity.release()
                 if error.errno in LISTENER_SHUT:
                     raise
                 if not isinstance(error, (BlockingIOError, ConnectionAbortedError)):
                     log.warning("no client can be accepted", reason=str(error))
                     await trio.sleep(ACCEPT_BACK_OFF_S)
             else:
-                clients.start_soon(self._serve_client, sock, address, is_administrator)
+                clients.start_soon(serve, sock, address)
 
     async def _serve_client(
         self, sock: socket.socket, address: Any, is_administrator: bool
     ) -> None:
         config, tls_version = self._context.config, 0
         with suppress(OSError, trio.TooSlowError), ExitStack() as stack:
-            stack.callback(self._capacity.release)
             stack.enter_context(sock)
             if config[ServerSettings].tls_certificate:
                 with sock as encrypted, trio.fail_after(config[Limits].tls_handshake_timeout_s):
@@ -238,9 +245,10 @@ class Front:
 
     async def _serve_forwarded(self, peer: BusPeer, client: Client) -> None:
         """Relay through a pair of sockets, so that the server can lend the connection."""
+        peer.stop_counting()  # the other node limits its clients; they must not keep agents out
         ours, theirs = socket.socketpair()
         async with aclosing(SocketStream(ours)) as stream:
-            with theirs:
+            with theirs, trio.fail_after(HANDSHAKE_S):
                 if not await self._hand_in(theirs, client):
                     return
             await send_step(peer.wire, "ok")
