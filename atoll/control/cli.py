@@ -138,9 +138,10 @@ def standby(mode: str, data: Path) -> None:
 
     If it is the active node, "off" stops the services there, and a standby takes over.
     """
-    from atoll.control.failover.handover import set_standby
+    from atoll.control.failover.handover import check_standby, set_standby
 
     async def run(site: Site) -> None:
+        await check_standby(site.world, site.data, site.store, is_standby=mode == "on")
         await set_standby(site.world, site.data, site.config, is_standby=mode == "on")
         click.echo(f"this node {'may' if mode == 'on' else 'does not'} run the services")
 

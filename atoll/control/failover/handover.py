@@ -53,9 +53,7 @@ async def move_services(world: World, data: Path, store: ObjectStore, name: str 
         OperatorError: there is no such standby, or it does not take over in time.
     """
     _node(world, data)
-    election = Election(store.service(SERVICE))
-    if not await election.read():
-        raise OperatorError(f"the lease of the services cannot be read: {election.problem}")
+    election = await _read_lease(store)
     lease = election.lease
     if lease is None or lease.is_released:
         raise OperatorError("no node holds the lease of the services; see atoll status")
@@ -73,6 +71,24 @@ async def move_services(world: World, data: Path, store: ObjectStore, name: str 
         if view is None or view["term"] == current.term:
             return current.name
     raise OperatorError(f"{lease.standbys[successor]} did not start the services; see its log")
+
+
+async def check_standby(world: World, data: Path, store: ObjectStore, *, is_standby: bool) -> None:
+    """Raise OperatorError if `set_standby` would leave this node or all without services."""
+    node, lease = _node(world, data), (await _read_lease(store)).lease
+    if lease is None and read_member(world.disk, data) is None:
+        roles = (await ask(world.network, DataFolder(data).socket, "status"))["roles"]
+        if any(role["role"] == "forwarder" for role in roles):
+            raise OperatorError(
+                "the node that runs the services has an older version; upgrade that node first, "
+                "or if it is lost, run: atoll control restore"
+            )
+    is_needed = lease and lease.holder == node.node_id and not (lease.standbys or lease.is_shared)
+    if is_needed and not is_standby:
+        raise OperatorError(
+            "no standby could take over the services; first run this on another node: "
+            "atoll control standby on"
+        )
 
 
 async def set_standby(world: World, data: Path, config: Config, *, is_standby: bool) -> None:
@@ -139,6 +155,13 @@ async def suspend_services(
         await _wait_for(world, data, lambda view: _is_served(view, tenure.claimed.term + 1))
         return
     raise OperatorError(f"the services did not start within {DEADLINE_S:g} s; see the log")
+
+
+async def _read_lease(store: ObjectStore) -> Election:
+    election = Election(store.service(SERVICE))
+    if not await election.read():
+        raise OperatorError(f"the lease of the services cannot be read: {election.problem}")
+    return election
 
 
 async def _take_lease(election: Election, holder: str, node_name: str) -> Tenure:
