@@ -34,6 +34,7 @@ from atoll.supervisor.channel import DESCRIPTORS, Channel, encode_message
 from atoll.supervisor.lock import HeldError, Lock
 from atoll.supervisor.log_file import adopt_log_files
 from atoll.ticking import rest, share_ticks
+from atoll.together import first_error
 from atoll.world import DiskError, World, real_world
 
 EXIT_CRASHED = 1
@@ -169,7 +170,7 @@ class RoleProcess:
                     with self._run_scope:
                         await role_main(self._context)
                 except* RefusedError as refusal:
-                    reason = str(_first(refusal))
+                    reason = str(first_error(refusal))
                     log.error("role refuses to serve", reason=reason)
                     await channel.send({"refused": reason})
                     exit_code = EXIT_REFUSED
@@ -271,14 +272,6 @@ class RoleProcess:
             except OSError as error:  # out of descriptors; this passes
                 log.warning("metrics are late", reason=str(error))
             await rest(settings.publish_interval_s)
-
-
-def _first(group: BaseExceptionGroup[RefusedError]) -> BaseException:
-    """Return the first error in a nested exception group."""
-    error: BaseException = group
-    while isinstance(error, BaseExceptionGroup):
-        error = error.exceptions[0]
-    return error
 
 
 def _resident_bytes() -> int:

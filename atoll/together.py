@@ -15,7 +15,12 @@ async def together() -> AsyncIterator[trio.Nursery]:
         async with trio.open_nursery() as nursery:
             yield nursery
     except ExceptionGroup as group:
-        first: Exception = group
-        while isinstance(first, ExceptionGroup):
-            first = first.exceptions[0]
+        first = first_error(group)
         raise first from first.__cause__
+
+
+def first_error(error: BaseException) -> BaseException:
+    """Return the first error in nested exception groups."""
+    while isinstance(error, BaseExceptionGroup):
+        error = error.exceptions[0]
+    return error

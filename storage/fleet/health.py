@@ -131,7 +131,7 @@ def check_failover(roles: Iterable[Mapping[str, Any]], nodes: int) -> Iterator[R
     elif view["active"] and nodes > 1 and not (view["standbys"] or view["is_shared"]):
         message = f"no standby can take over the services if {view['active']} fails"
         yield _warning("no_standby", message)
-    if view.get("obstacle") and (view["active"] or not view["problem"]):
+    if view.get("obstacle"):
         yield _warning("not_standby", f"this node cannot take over: {view['obstacle']}")
 
 

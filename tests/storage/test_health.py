@@ -116,6 +116,7 @@ def test_failover():
     assert check(standbys=[]) == (WARNING, ["no_standby"])
     assert check(obstacle="it is too old") == (WARNING, ["not_standby"])
     assert check(active="", problem="no quorum") == (Severity.CRITICAL, ["services_down"])
+    assert "not_standby" in check(active="", problem="one is dead", obstacle="it is too old")[1]
 
 
 def test_a_cloud_that_cannot_be_examined_is_critical(tmp_path, monkeypatch):

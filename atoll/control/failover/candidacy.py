@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final
@@ -24,6 +25,8 @@ from atoll.sql.opening import FOLDER
 from atoll.world import DiskError
 
 FOLLOW_S: Final = 1.0
+FAILURE_PAUSE_S: Final = 10.0
+"""A node that could not open the services lets the others try for this long."""
 
 
 class Candidacy:
@@ -32,6 +35,9 @@ class Candidacy:
     Args:
         template: this node's lease, without a term and revisions.
         schemas: the tables of the services that it would run.
+
+    Attributes:
+        failure: why the services did not open at the last attempt; empty if they did.
     """
 
     def __init__(
@@ -49,6 +55,12 @@ class Candidacy:
         self._template = template
         self._revisions = {one.name: one.revisions for one in (SCHEMA, *schemas)}
         self._log_problem = "it has not read the commit log yet"
+        self.failure = ""
+        self._failed_s = -math.inf
+
+    def record_failure(self, error: BaseException) -> None:
+        """Record that the services could not run here."""
+        self.failure, self._failed_s = f"its last attempt failed: {error}", trio.current_time()
 
     def lease_after(self, previous: Lease | None) -> Lease:
         """Return the lease to claim. It names the revisions before any table is migrated."""
@@ -75,7 +87,9 @@ class Candidacy:
 
     async def may_claim(self, watch: Watch) -> bool:
         """Return whether this node should try to claim the lease as last read."""
-        if not watch.is_free_for(self._node.node_id):
+        is_chosen = watch.lease and watch.lease.successor == self._node.node_id
+        is_pausing = not is_chosen and trio.current_time() - self._failed_s < FAILURE_PAUSE_S
+        if is_pausing or not watch.is_free_for(self._node.node_id):
             return False
         if watch.lease and watch.lease.tables_on:
             return not self.obstacle(watch.lease)

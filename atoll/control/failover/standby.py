@@ -25,6 +25,7 @@ from atoll.control.failover.node import ClusterNode, open_node
 from atoll.control.location import SERVICE, Home, LocationRecords, bus_address
 from atoll.control.observer import Observer, clear_duties
 from atoll.control.serving import Running, load_services, open_running
+from atoll.errors import OperatorError
 from atoll.failures import Failure
 from atoll.http import App, Arrival, Receive, Scope, Send
 from atoll.log import get_logger
@@ -32,6 +33,7 @@ from atoll.registry import AGENTS, load, load_registry
 from atoll.roles import ReadAgain, RoleContext
 from atoll.sql import DatabaseSettings
 from atoll.status import FAILOVER, NOTES
+from atoll.together import first_error
 from atoll.world.own_address import reachable
 
 DRAIN_S: Final = 1.5
@@ -92,9 +94,13 @@ class _Candidate:
                 await self._serve(tenure)
         except* FencedError:
             log.warning("another process has taken over the commit log")
-        except* NotReadyError as errors:
+        except* OperatorError as errors:
+            # Once it is up, this node's agents and clients depend on its forwarding.
+            error = first_error(errors)
+            if not (self._context.is_ready.is_set() or isinstance(error, NotReadyError)):
+                raise
             log.error("this node cannot run the services", errors)
-            await _first(self._context.stopping, limit_s=RETRY_S)
+            self._candidacy.record_failure(error)
 
     async def _start_without_services(self) -> None:
         """Let `atoll up` return on the first node of a cold start, which has no quorum yet."""
@@ -139,6 +145,7 @@ class _Candidate:
                 open_running(context, self._node.port, standby) as self._running,
                 trio.open_nursery() as connections,
             ):
+                self._candidacy.failure = ""
                 opened_s = round(trio.current_time() - started_s, 3)
                 log.info("this node runs the services", opened_s=opened_s)
                 if tenure:
@@ -208,7 +215,9 @@ class _Candidate:
     def _status(self) -> Mapping[str, object]:
         node, view = self._node, self._node.status()
         if not view["is_active"] and node.election.watch.has_read:
-            view["obstacle"] = self._candidacy.obstacle(node.election.lease)
+            view["obstacle"] = (
+                self._candidacy.obstacle(node.election.lease) or self._candidacy.failure
+            )
         status = {**self._observer.status(), FAILOVER: view}
         if not view["active"] and not node.front.is_opening:
             reason = view["problem"] or view.get("obstacle") or "a standby is about to take over"
