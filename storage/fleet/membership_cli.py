@@ -26,9 +26,13 @@ ROSTER_DEADLINE_S = 60.0
 @timeout_option
 def leave(data: Path, timeout_s: float) -> None:
     """Move servers and data off the node in DIR, and report when it can be switched off."""
+    from storage.fleet.removal import devices_of, plan_removal
     from storage.node.running import run_on_cloud
 
     async def run(running: Running) -> None:
+        address, _ = await _find(running, None)
+        if numbers := devices_of(running, address):  # a node that cannot leave stays a standby
+            await plan_removal(running, numbers, click.echo, is_preview=True)
         await _stop_being_standby(running)
         await _remove(running, None)
         click.echo("this node can be switched off, and its folder removed")
