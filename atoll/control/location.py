@@ -13,9 +13,11 @@ from __future__ import annotations
 import json
 import os
 from collections.abc import AsyncIterator
+from contextlib import suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Protocol, TypeVar
+from urllib.parse import urlsplit
 
 from atoll.bus.settings import BusSettings
 from atoll.config import Config
@@ -26,6 +28,7 @@ from atoll.errors import RefusedError
 from atoll.object_store import Account
 from atoll.registry import CONFIG_SECTIONS, HOME_SETTINGS, NODE, load
 from atoll.world import Disk, read_file
+from atoll.world.own_address import is_loopback
 
 FILE_NAME, HOST_FILE_NAME, MEMBER_FILE_NAME = "control.json", "host.json", "member.json"
 NODE_FILE_NAME = "node.json"
@@ -138,10 +141,11 @@ def has_moving_url(config: Config, disk: Disk, data: Path) -> bool:
 def bus_address(config: Config, node: Node) -> str:
     """Return the address at which a node listens for agents and for other nodes' forwarders.
 
-    A node on an unusual port may share its machine with others, so it takes a free port.
+    A node on loopback or on an unusual port may share its machine, so it takes a free port.
     """
     host, _, port = node.address.rpartition(":")
-    return config[BusSettings].listen or f"{host}:{BUS_PORT if int(port) == NODE_PORT else 0}"
+    is_alone = int(port) == NODE_PORT and not is_loopback(host)
+    return config[BusSettings].listen or f"{host}:{BUS_PORT if is_alone else 0}"
 
 
 def write_member(disk: Disk, data: Path, member: Member) -> None:
@@ -208,7 +212,18 @@ def settle(config: Config, disk: Disk, data: Path) -> Config:
             return config if member.is_standby else _forwarding(config, data)
     elif node and host and is_here:
         config = _with_bus(config, data / HOST_FILE_NAME, node, host.name)
-    return config if home is None else _at_home(config, data, home)
+    config = config if home is None else _at_home(config, data, home)
+    if node and not member and _is_beside_services(config):
+        return config.replace("this machine", {"control.listen": "127.0.0.1:0"})
+    return config
+
+
+def _is_beside_services(config: Config) -> bool:
+    """Return whether this node's forwarder could take the port of another node's services."""
+    with suppress(ValueError):
+        host = urlsplit(config.value("identity.home")).hostname or ""
+        return is_loopback(host) and not config[ControlSettings].listen
+    return False
 
 
 def _is_store_only(config: Config) -> bool:

@@ -21,6 +21,14 @@ def resolve(host: str) -> list[str]:
     return [str(address[0]) for *_, address in found]
 
 
+def is_loopback(host: str) -> bool:
+    """Return whether only this machine can reach a host, without asking DNS."""
+    try:
+        return ip_address(host.strip("[]")).is_loopback
+    except ValueError:
+        return host == "localhost"
+
+
 def reachable(address: str) -> str:
     """Return the "host:port" to announce to clients for a listening address.
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from contextlib import suppress
-from ipaddress import ip_address
 from pathlib import Path
 from typing import TypeAlias, TypedDict
 
@@ -20,7 +19,7 @@ from atoll.guest_access import SERVICES_PORT, STORE_PORT
 from atoll.registry import SERVICES
 from atoll.supervisor.nodes import read_nodes
 from atoll.text_files import decode_text
-from atoll.world.own_address import reachable
+from atoll.world.own_address import is_loopback, reachable
 
 _CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----")
 
@@ -62,7 +61,7 @@ def node_upstreams(config: Config, data: Path, *, is_local: bool) -> Upstreams:
         host = host.strip("[]")
         if is_local and ":" in host:
             continue  # IPv6 has no second loopback address by which to recognize guests
-        if is_local or not _is_loopback(host):
+        if is_local or not is_loopback(host):
             upstreams[str(guest_port)] = Upstream(
                 host="127.0.0.1" if host == "0.0.0.0" else host,  # noqa: S104 - only compared
                 port=int(port),
@@ -70,13 +69,6 @@ def node_upstreams(config: Config, data: Path, *, is_local: bool) -> Upstreams:
                 certificate=certificate,
             )
     return upstreams
-
-
-def _is_loopback(host: str) -> bool:
-    try:
-        return ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost"
 
 
 def _read_certificate(path: Path) -> str:

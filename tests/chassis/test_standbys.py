@@ -64,6 +64,17 @@ def test_the_files_of_a_node_decide_its_processes(tmp_path, files, settings, pro
     assert runs_agent(config, "compute") == is_host
 
 
+def test_nodes_on_one_machine_do_not_take_each_other_s_ports(tmp_path):
+    def listening(address, settings):
+        write_node(WORLD.disk, tmp_path, replace(NODE, address=address))
+        config = settle(Config().replace("the test", settings), WORLD.disk, tmp_path)
+        return plan(config, SERVICES, read_node(WORLD.disk, tmp_path)).instances[0].listen
+
+    assert listening("127.0.0.1:6201", {}) == ("127.0.0.1:5000", "127.0.0.1:0")
+    second = STORE_ONLY | {"identity.home": "http://127.0.0.1:5000/identity"}
+    assert listening("127.0.0.1:6202", second) == ("127.0.0.1:0",)
+
+
 def test_a_lone_node_has_one_process_and_one_port(tmp_path):
     (control,) = plan(Config(), SERVICES, read_node(WORLD.disk, tmp_path)).instances
     assert (control.role, len(control.listen)) == ("control", 1)
