@@ -107,6 +107,20 @@ async def test_the_holder_hands_over_to_the_named_successor_at_once(autojump_clo
             assert await cluster.holder(other_than=first) == successor
 
 
+async def test_a_holder_that_cannot_close_the_services_stops_renewing(autojump_clock):
+    store = []
+    holder, command = Election(Link(store)), Election(Link(store))
+    await holder.read()
+    async with holder.hold(await holder.claim(Lease(holder="a", name="")), handover_s=5):
+        with trio.CancelScope(shield=True):  # as if a thread waited for a disk
+            await command.read()
+            await command.write(command.lease, replace(command.lease, successor="b"))
+            for _ in range(30):
+                await trio.sleep(1)
+                await command.read()
+    assert command.watch.is_free_for("b")
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 async def test_no_two_nodes_hold_the_lease_under_random_faults(seed, autojump_clock):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
@@ -138,19 +139,24 @@ class Election:
 
     @asynccontextmanager
     async def hold(
-        self, tenure: Tenure, describe: Callable[[Lease], Lease] = replace
+        self,
+        tenure: Tenure,
+        describe: Callable[[Lease], Lease] = replace,
+        *,
+        handover_s: float = math.inf,
     ) -> AsyncIterator[None]:
         """Renew the lease during the block, which is cancelled if the lease is lost.
 
         A lease that is still valid is released afterwards, also after an error: a node on which
-        the services cannot start must not keep the others from running them.
+        the services cannot start must not keep the others from running them. Renewals stop
+        `handover_s` after a successor was named, even if the block cannot end.
         """
         self._is_holding = True
         is_lost = False
         try:
             with tenure.scope:
                 async with trio.open_nursery() as nursery:
-                    nursery.start_soon(self._renew, tenure, describe)
+                    nursery.start_soon(self._renew, tenure, describe, handover_s)
                     yield
                     nursery.cancel_scope.cancel()
             is_lost = tenure.scope.cancelled_caught
@@ -163,11 +169,14 @@ class Election:
             self._is_holding = False
             self.hurry()
 
-    async def _renew(self, tenure: Tenure, describe: Callable[[Lease], Lease]) -> None:
+    async def _renew(
+        self, tenure: Tenure, describe: Callable[[Lease], Lease], handover_s: float
+    ) -> None:
         await trio.sleep(RENEW_S)
-        while lease := self._current(tenure.claimed):
+        until_s = math.inf
+        while (lease := self._current(tenure.claimed)) and trio.current_time() < until_s:
             if lease.successor and not tenure.must_hand_over.is_set():
-                tenure.successor = lease.successor
+                tenure.successor, until_s = lease.successor, trio.current_time() + handover_s
                 tenure.must_hand_over.set()
             sent_s = trio.current_time()
             renewed = replace(describe(lease), renewal=lease.renewal + 1)

@@ -38,6 +38,8 @@ from atoll.world.own_address import reachable
 
 DRAIN_S: Final = 1.5
 """During a move, requests in progress get this long, because new ones wait meanwhile."""
+HANDOVER_S: Final = 30.0
+"""Services that have not closed this long after a request to move lose the lease."""
 RETRY_S: Final = 2.0
 
 log = get_logger(part="failover")
@@ -90,7 +92,7 @@ class _Candidate:
 
     async def _be_active(self, tenure: Tenure) -> None:
         try:
-            async with self._node.election.hold(tenure, self._node.describe):
+            async with self._node.election.hold(tenure, self._node.describe, handover_s=HANDOVER_S):
                 await self._serve(tenure)
         except* FencedError:
             log.warning("another process has taken over the commit log")
