@@ -6,6 +6,7 @@ from typing import NamedTuple, Protocol
 
 from storage.auth.authenticator import Identity
 from storage.model.container import ContainerRecord
+from storage.model.reserved import is_reserved
 from storage.proxy.engine import Engine
 from storage.swift.access.acl import parse_account_acl, parse_container_acl
 from storage.swift.access.authorization import (
@@ -116,6 +117,7 @@ class Gate:
         return (
             len(target.container.encode()) <= self._container_bytes_max
             and len(target.account.encode()) <= self._account_bytes_max
+            and not is_reserved(target.container)
         )
 
     async def _standing_by_rules(

@@ -67,6 +67,8 @@ def check_manifest(headers: RequestHeaders) -> None:
     container, _, prefix = value.partition(b"/")
     if not container or not prefix or prefix.startswith(b"/") or b"?" in value or b"&" in value:
         raise SwiftError(400, "X-Object-Manifest must be in the format container/prefix")
+    if b"%00" in value:
+        raise SwiftError(400, "X-Object-Manifest must not contain NULL")
 
 
 class _Segment(NamedTuple):

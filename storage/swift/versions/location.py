@@ -24,6 +24,7 @@ from storage.model.errors import ObjectMissingError, StoreError, UnavailableErro
 from storage.model.header_text import decode, is_utf8
 from storage.model.listing import Entry, Query
 from storage.model.object import ObjectRecord
+from storage.model.reserved import is_reserved
 from storage.model.swift_times import decimal
 from storage.proxy.engine import (
     Attributes,
@@ -95,7 +96,7 @@ def location_changes(headers: Mapping[bytes, bytes], held: Mapping[str, str]) ->
         if held.get(VERSIONING) == ON:
             text = "Cannot use the legacy versioned writes feature on a container that has object "
             raise SwiftError(400, text + "versioning enabled.")
-        if not is_utf8(value):
+        if not is_utf8(value) or b"%00" in value:
             raise SwiftError(412, "Invalid UTF8 or contains NULL")
         if b"/" in value:
             raise SwiftError(412, "Container name cannot contain slashes")
@@ -214,6 +215,13 @@ class ArchivingWrites(Writes):
             )
         return current
 
+    async def _find_archive(
+        self, container: ContainerRecord, location: Location
+    ) -> ContainerRecord | None:
+        if is_reserved(location.archive):  # earlier releases accepted and stored such a name
+            return None
+        return await self._engine.container(container.account, location.archive)
+
     async def _archive(
         self,
         container: ContainerRecord,
@@ -226,7 +234,7 @@ class ArchivingWrites(Writes):
         Raises:
             SwiftError: 412, it cannot be archived.
         """
-        archive = await self._engine.container(container.account, location.archive)
+        archive = await self._find_archive(container, location)
         if archive is None or len(name.encode()) > self._name_bytes_max:
             raise SwiftError(412)
         try:
@@ -256,7 +264,7 @@ class ArchivingWrites(Writes):
         current = await self._engine.object(container, name)
         if condition is not None:
             condition(current)
-        archive = await self._engine.container(container.account, location.archive)
+        archive = await self._find_archive(container, location)
         if archive is not None:
             pile = _Pile(self._engine, archive, _archive_prefix(name))
             while (entry := await pile.pop()) is not None:
