@@ -82,14 +82,16 @@ def repair_versions(view: Snapshot) -> Iterator[Change]:
 def match_listings(view: Snapshot, hasher: PathHasher, lost: Note) -> Iterator[Change]:
     """Unlist lost objects, and drop the records that they had replaced.
 
-    Only for a device that holds all objects of its containers.
+    Only for a device that holds all objects of its containers. A container that is moving to
+    another policy is skipped. After a move, its rows still name the old policy.
     """
     for container in _containers(view):
-        if is_retired(container):
-            continue
         place = container.account, root_name(container.name)
+        root = read_container(view, hasher(*place))
+        if root is None or root.move is not None or is_retired(container):
+            continue
         for name, row in scan_rows(view, container.id, b""):
-            prefix = object_prefix(row.policy, hasher(*place, name.decode()))
+            prefix = object_prefix(root.policy, hasher(*place, name.decode()))
             head = newest(view, prefix)
             if head is not None:
                 is_other = row.deleted or row.etag != head.etag
@@ -103,7 +105,7 @@ def match_listings(view: Snapshot, hasher: PathHasher, lost: Note) -> Iterator[C
         owner_id = versions_id(container.id)
         for name, row in scan_rows(view, owner_id, b""):
             text, created = read_version_row_name(name)
-            key = version_key(object_prefix(row.policy, hasher(*place, text)), created)
+            key = version_key(object_prefix(root.policy, hasher(*place, text)), created)
             if not row.deleted and view.get(TABLE, key) is None:
                 lost("/".join((*place, text)) + f" (the version created at {created.hex()})")
                 yield ROWS, row_key(owner_id, name), None

@@ -19,8 +19,9 @@ from storage.model.version_rows import VersionQuery
 from storage.proxy.engine import Attributes, Versioning
 from storage.proxy.multipart.completion import CompletedPart
 from storage.proxy.multipart.multipart import Multipart, MultipartSettings
-from tests.storage.memory_store import BytesBody
-from tests.storage.proxy.moving_env import ACCOUNT, BIG, CONTAINER, PLAIN, moving
+from storage.salvage.repairs import match_listings
+from tests.storage.memory_store import BytesBody, memory_store
+from tests.storage.proxy.moving_env import ACCOUNT, BIG, CONTAINER, PLAIN, Moving, moving
 
 KEPT = (
     "write_id",
@@ -256,3 +257,21 @@ async def test_a_device_that_is_away_holds_up_the_end_and_nothing_else() -> None
         await env.mover().run_once()
         assert await find_order(env.store, ACCOUNT, CONTAINER) is None
         assert env.left_in("three") == []
+
+
+async def test_salvage_keeps_the_names_of_a_moved_container(autojump_clock) -> None:
+    """Their rows still name the old policy."""
+    async with memory_store(policies=("old=1,default", "new=1")) as memory:
+        await memory.store.create_container(ACCOUNT, CONTAINER, {})
+        env = Moving(memory)
+        await env.put("plain", b"1")
+        await env.put("versioned", b"2", Versioning.ENABLED)
+
+        async def check(_=None) -> None:
+            lost = []
+            with memory.devices[0].index.snapshot() as snapshot:
+                assert list(match_listings(snapshot, memory.hasher, lost.append)) == lost == []
+
+        env.at = check
+        await env.move("new")
+        await check()
