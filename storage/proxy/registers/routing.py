@@ -50,11 +50,14 @@ class Route(NamedTuple):
         root: the record whose map says so.
         name: the object's name.
         locations: the active shard, and the target that is about to replace it, if any.
+        is_repair: the rows are those of existing records, so they are valid whether or not
+            versioning is switched meanwhile.
     """
 
     root: ContainerRecord
     name: str
     locations: tuple[Location, ...]
+    is_repair: bool = False
 
     def address(self, row: PutRow, location: Location) -> PutRow:
         """Return a row of the root as a row of a shard."""
@@ -109,15 +112,17 @@ class Router:
         """Return where the shards that readers use are."""
         return [self.location(root, shard.number) for shard in shard_map(root).active]
 
-    def route(self, root: ContainerRecord, name: str) -> Route:
+    def route(self, root: ContainerRecord, name: str, *, is_repair: bool = False) -> Route:
         """Return where the rows of a name must be written."""
         numbers = shard_map(root).numbers_for(name.encode())
-        return Route(root, name, tuple(self.location(root, number) for number in numbers))
+        return Route(
+            root, name, tuple(self.location(root, number) for number in numbers), is_repair
+        )
 
     async def find_route(
         self, account: str, container: str, container_id: bytes, name: str
     ) -> Route | None:
-        """Return the route of a name; None if its container was deleted.
+        """Return the route for a repair of a name's rows; None if its container was deleted.
 
         Raises:
             UnavailableError: too few replicas of the container answer.
@@ -126,7 +131,9 @@ class Router:
         root = await self.leases.record(name_hash)
         if root is not None and root.id != container_id:
             root = await self._living(name_hash)
-        return self.route(root, name) if root is not None and root.id == container_id else None
+        if root is None or root.id != container_id:
+            return None
+        return self.route(root, name, is_repair=True)
 
     async def refresh(self, route: Route, votes: Votes) -> Route:
         """Return the current route after a refusal, and update the records of its shards.
@@ -143,9 +150,9 @@ class Router:
         root = await self._living(name_hash)
         if root is None or root.id != route.root.id:
             raise ContainerMissingError("deleted meanwhile")
-        if root.versioned_since > route.root.latest:
+        if root.versioned_since > route.root.latest and not route.is_repair:
             raise UnavailableError("versions of its container were switched meanwhile")
-        route = self.route(root, route.name)
+        route = self.route(root, route.name, is_repair=route.is_repair)
         if not is_plain(root):
             for location in route.locations:
                 await self.publish(root, location.name)

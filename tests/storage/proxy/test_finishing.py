@@ -6,8 +6,9 @@ from collections.abc import AsyncIterator, Sequence
 from typing import Any
 
 import pytest
+import trio
 
-from storage.model.container import ContainerRecord
+from storage.model.container import VERSIONING, ContainerRecord
 from storage.model.errors import UnavailableError
 from storage.model.listing import Query
 from storage.model.mutation import AmendObject, Mutation, Outcome, PutObject, WithdrawObject
@@ -176,3 +177,28 @@ async def test_a_write_that_counted_is_not_forgotten_for_a_new_timestamp(
         monkeypatch.setattr(device.replica, "commit", note)
     assert (await read(env))[0] == NEW
     assert withdrawn == []
+
+
+@pytest.mark.parametrize("devices", [3, 8])
+async def test_a_switch_of_versioning_does_not_fail_a_repair(devices, autojump_clock) -> None:
+    """The reader's lease on the container has not expired yet."""
+    async with memory_store(devices=devices, replicas=3) as env:
+        await env.store.create_container("a", "c", {})
+        container = await container_of(env)
+        writes = env.store.records.writes
+        target = min(
+            (writes.target(container, f"o{number}") for number in range(20)),
+            key=lambda one: len({*one.name.voters} & {*one.container_voters}),
+        )
+        record = await env.store.put_object(container, target.object_name, PLAIN, BytesBody(SMALL))
+        await env.store.update_container("a", "c", {VERSIONING: "Enabled"})
+        switched = await container_of(env)
+        changed = record._replace(changed=env.clock.now(), content_type="text/new")
+        first, _, last = target.name.voters
+        amend = AmendObject(0, target.name.hash, changed, record.changed)
+        await env.devices[first].replica.take([amend], 5.0)
+        env.devices[last].replica.failed = "away"
+        env.store.records.router.leases.grant(target.container_hash, container, trio.current_time())
+        assert (await env.store.object(switched, target.object_name)).content_type == "text/new"
+        (entry,) = await env.store.list_objects(switched, Query())
+        assert entry.row.content_type == "text/new"
