@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 
 import trio
 
@@ -276,12 +277,7 @@ class Containers:
             held: ContainerRecord | None, now: Timestamp, voters: Sequence[int]
         ) -> ContainerRecord:
             root = _deletable(held, container)
-
-            async def check(location: Location) -> None:
-                barred = await self._bar(location, now) if is_shard(location.name) else voters
-                await self._check_empty(root, location, barred)
-
-            await for_each(self.locations(root), check)
+            await for_each(self.locations(root), partial(self._check_empty, root, now, voters))
             return root._replace(deleted=now, metadata=merge(root.metadata, {DELETION: ("", now)}))
 
         async with self._key_locks.of(name_hash):
@@ -311,8 +307,11 @@ class Containers:
         raise UnavailableError("too few devices of a shard answered")
 
     async def _check_empty(
-        self, root: ContainerRecord, location: Location, barred: Sequence[int]
+        self, root: ContainerRecord, ballot: Timestamp, barred: Sequence[int], location: Location
     ) -> None:
+        """Count rows on devices that refuse new ones; `barred` are those of the root."""
+        if is_shard(location.name):
+            barred = await self._bar(location, ballot)
         needed = majority(len(location.voters))
         for owner_id in (location.id, versions_id(location.id)):
             owner = Owner(self._hasher(root.account), location.name_hash, owner_id)
