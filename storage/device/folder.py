@@ -58,6 +58,11 @@ class DeviceDescription:
     is_filled: bool = True
     format_version: int = FORMAT_VERSION
 
+    @property
+    def has_shards(self) -> bool:
+        """Whether the device has ever stored a shard or a shard map."""
+        return self.format_version >= SHARDED_FORMAT_VERSION
+
 
 @lru_cache(maxsize=64)
 def _parse(text: bytes) -> DeviceDescription:
@@ -208,7 +213,7 @@ class DeviceFolder:
     def allow_shards(self) -> None:
         """Raise the device's format version to the one that may have shards; idempotent."""
         description = self.read()
-        if description is not None and description.format_version < SHARDED_FORMAT_VERSION:
+        if description is not None and not description.has_shards:
             self._describe(replace(description, format_version=SHARDED_FORMAT_VERSION))
 
     def renew(self, world: World, *, is_filled: bool) -> None:
@@ -259,9 +264,11 @@ class FolderWatch:
 
     Args:
         device_id: the id that the device had when it was opened.
+        has_shards: whether its format allowed shards then; `look` keeps that attribute current.
     """
 
-    def __init__(self, folder: DeviceFolder, device_id: str) -> None:
+    def __init__(self, folder: DeviceFolder, device_id: str, *, has_shards: bool = False) -> None:
+        self.has_shards = has_shards
         self._folder = folder
         self._device_id = device_id
         self._looks_failed = 0
@@ -282,6 +289,7 @@ class FolderWatch:
             return f"it was failed: {reason}"
         if description is None or description.device_id != self._device_id:
             return "it was taken away"
+        self.has_shards |= description.has_shards
         return None
 
     def is_back(self) -> bool:

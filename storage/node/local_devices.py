@@ -103,6 +103,10 @@ class LocalDevices:
         """The devices that were left out at the start, and whose disks have not answered since."""
         return self._hanging.copy()
 
+    def has_shards(self) -> bool:
+        """Return whether a device has ever stored a shard or a shard map; reads no disk."""
+        return any(device.watch.has_shards for device in self.by_number.values())
+
     async def _look_for_hang(self, number: int, hang_s_max: float, threads: Threads) -> None:
         """Find out whether a disk answers; the kernel blocks a process that uses a hanging one."""
         self._hanging.add(number)
@@ -302,7 +306,7 @@ class LocalDevices:
         )
         replica.is_filled = description.is_filled
         device_id = description.device_id
-        watch = FolderWatch(folder, device_id)
+        watch = FolderWatch(folder, device_id, has_shards=description.has_shards)
         return LocalDevice(folder, device_id, index, replica, highest, client, watch)
 
 

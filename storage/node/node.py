@@ -198,7 +198,16 @@ async def open_node(
         tls = with_node_certificate(config, data, world)[NodesSettings].client(world.clock)
         rpc = rpc or RpcSettings()
         peers = Peers(
-            world, cluster, identity, replicas, rpc, epochs, tls, past, look_back=local.look_back
+            world,
+            cluster,
+            identity,
+            replicas,
+            rpc,
+            epochs,
+            tls,
+            past,
+            local.look_back,
+            local.has_shards,
         )
         peers.follow(rings)
         followers = local.follow, peers.follow

@@ -16,8 +16,13 @@ from blake3 import blake3
 
 from storage.rpc.errors import ProtocolError
 
-VERSIONS = (2,)
+VERSIONS = (3, 2)
 """The protocol versions that this program supports, the preferred one first."""
+SHARDED_VERSIONS = (3,)
+"""Those that a node with shards offers. 3 has the messages of 2, and means that shards are known.
+
+A program that knows only 2 would take a container with shards for an empty one.
+"""
 NONCE_SIZE_BYTES = 32
 PROOF_SIZE_BYTES = 32
 CALLER = b"caller"

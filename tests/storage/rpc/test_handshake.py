@@ -63,7 +63,7 @@ WRONG = {
     ),
     "version": (
         identity(HELLO._replace(versions=(7, 8))),
-        "protocol version is 7 or 8, it should be 2",
+        "protocol version is 7 or 8, it should be 3 or 2",
     ),
     "lineage": (
         identity(HELLO._replace(rings={"objects-0": ("ff" * 16, 3)})),
