@@ -422,6 +422,8 @@ class Keeper:
 
         async def once() -> None:
             with duty.round():
+                if not (rows_max or node.local.has_shards()):
+                    return  # a round would read the records of all containers for nothing
                 report = await sharder.run_once()
             self._count("shards_replaced", report.replaced)
             self._count("shards_purged", report.purged)
