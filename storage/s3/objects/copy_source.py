@@ -46,6 +46,8 @@ def parse_copy_source(value: bytes) -> CopySource:
     if not bucket or not key or bucket.startswith("arn:"):
         text = "Copy Source must mention the source bucket and key: sourcebucket/sourcekey"
         raise _invalid(text, value)
+    if "\0" in bucket:
+        raise _invalid("Invalid copy source bucket name", value)
     check_key(key)
     if found and not version:
         raise _invalid("Version id cannot be the empty string", value)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import asynccontextmanager
 from types import SimpleNamespace
 
 import trio
@@ -12,6 +13,7 @@ from storage.model.row import TABLE
 from storage.model.shards import shard_map
 from storage.placement.epochs import Epochs
 from storage.proxy.engine import Attributes
+from storage.sharder.copier import ShardCopier
 from storage.sharder.resharding import Resharding
 from storage.sharder.sharder import Sharder
 from tests.storage.memory_store import BytesBody
@@ -47,18 +49,36 @@ async def current(store):
     return await store.container("a", "c")
 
 
-async def start(store, *boundaries):
-    """Start replacing all shards of the container; return its record."""
-    root = await current(store)
+async def start(store, *boundaries, place=("a", "c")):
+    """Start replacing all shards of a container; return its record."""
+    root = await store.container(*place)
     count = len(shard_map(root).active)
     await resharding(store).replace(root, range(count), [b"", *boundaries], [1] * count)
-    return await current(store)
+    return await store.container(*place)
 
 
-async def split(store, *boundaries):
-    await start(store, *boundaries)
-    assert await resharding(store).run_once("a", "c")
-    return await current(store)
+async def split(store, *boundaries, place=("a", "c")):
+    await start(store, *boundaries, place=place)
+    assert await resharding(store).run_once(*place)
+    return await store.container(*place)
+
+
+@asynccontextmanager
+async def replacing(store, *places):
+    """Run a block between the copy and the end of a replacement of shards.
+
+    The new shards then depend on the block's own writers. The old ones meet at "m", the new at "c".
+    """
+    roots = []
+    for place in places:
+        await split(store, b"m", place=place)
+        roots.append(root := await start(store, b"c", place=place))
+        await ShardCopier(store, root, Epochs(), free_duty(store.world.clock)).run(root)
+    yield
+    for root in roots:
+        await store.containers.replace_map(root, shard_map(root).finished())
+        finished = await store.container(root.account, root.name)
+        assert shard_map(finished).active == shard_map(root).targets
 
 
 async def put(store, container, *names, **options):
