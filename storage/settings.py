@@ -42,7 +42,8 @@ class StorageSettings:
     shard_rows_max: int = setting(
         0,
         "A container's listing, or a shard of it, is split once it has more objects and versions "
-        "than this. 0 starts no splits or merges.",
+        "than this. 0 starts no splits or merges. Experimental: tested with up to 60,000 names. "
+        "After the first split, nodes of releases without sharding are refused for good.",
         low=0,
         high=10**12,
     )
