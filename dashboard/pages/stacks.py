@@ -162,7 +162,7 @@ async def show_stack(context: PageContext) -> View:
     return View(
         "stacks/stack.html",
         stack=await context.get_one(*path),
-        events=(await context.all(*path, "events"))[::-1],
+        events=await context.all(*path, "events", sort_dir="desc", limit="20"),
         pages=PLACES,
         resources=await context.all(*path, "resources"),
     )

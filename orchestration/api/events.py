@@ -33,12 +33,13 @@ _LISTING: Final = HeatListing(
     columns={**_COLUMNS, "event_time": "number"},  # several events happen within a second
     repeats_direction=True,
     then_by=("number",),
+    default_direction="asc",  # unlike Heat's: released versions document this order
 )
 _DEPTH_MAX: Final = 5
 
 
 async def list_events(state: Orchestration, call: Call[None]) -> ResponseBody:
-    """List a stack's events, by default newest first."""
+    """List a stack's events, by default oldest first."""
     stack = await find_stack(state, call)
     return {"events": await state.read(_listed, call, stack, [])}
 

@@ -229,6 +229,7 @@ async def test_keys_and_stacks(cloud: DashboardCloud) -> None:
     page = await (await page.press("Create stack", **{"parameter:size": "3"})).becomes(
         "site Created"
     )
+    assert page.text.index("site: created") < page.text.index("data: created")  # newest first
     (await page.follow("data")).says("3 GB")
     await (await (await get("search?q=delete+stack")).delete()).becomes("No stacks yet")
 

@@ -62,9 +62,7 @@ class Stack:
         assert await self.events() == before
 
     async def events(self):
-        return (await self.tenant.do("GET", f"{self.path}/events?nested_depth=2&sort_dir=asc"))[
-            "events"
-        ]
+        return (await self.tenant.do("GET", f"{self.path}/events?nested_depth=2"))["events"]
 
     async def ids(self):
         """Return name → physical id, including the resources of nested stacks."""

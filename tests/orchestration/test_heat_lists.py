@@ -61,8 +61,10 @@ async def test_events_and_resources(heat):
 
     oldest_first = await events("sort_dir=asc")
     assert oldest_first[0]["resource_status"] == "CREATE_IN_PROGRESS"
-    assert await events("") == oldest_first[::-1]
-    assert await events(f"sort_dir=asc&marker={oldest_first[1]['id']}") == oldest_first[2:]
+    assert await events("sort_dir=desc") == oldest_first[::-1]
+    # Released versions document this order, so programs poll with a marker and no direction.
+    assert await events("") == oldest_first
+    assert await events(f"marker={oldest_first[1]['id']}") == oldest_first[2:]
     by_type = await events("sort_keys=resource_type")
     assert by_type == sorted(oldest_first, key=lambda event: event["resource_name"])
     (resource,) = (await tenant.do("GET", f"{path}/resources?with_detail=true"))["resources"]
