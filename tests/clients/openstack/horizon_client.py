@@ -57,6 +57,11 @@ class HorizonSite:
             self.problems.append("\n    ".join(dict.fromkeys((subject, *errors, *lines))))
             logging.getLogger(__name__).error(self.problems[-1])
 
+    def take_problems(self):
+        """Return the problems since the last call."""
+        problems, self.problems = self.problems, []
+        return problems
+
 
 @contextmanager
 def horizon_site(auth_url, folder):
@@ -91,6 +96,7 @@ class HorizonUser:
     def get(self, path):
         headers = AJAX if "tab=" in path or ONLY_DIALOGS.search(path) else {}
         response = self.session.get(self.site.url + path, headers=headers, timeout=TIMEOUT_S)
+        logging.getLogger(__name__).debug("GET %s took %s", path, response.elapsed)
         self.site.check(f"GET {path}", errors_in(response))
         return response
 
@@ -110,10 +116,7 @@ class HorizonUser:
         url = urljoin(self.site.url + path, form.action or "")
         response = self.session.post(url, data, allow_redirects=False, timeout=TIMEOUT_S)
         errors = errors_in(response)
-        if response.is_redirect:  # the next page shows the messages
-            target = urljoin(url, response.headers["location"])
-            errors = errors_in(self.session.get(target, timeout=TIMEOUT_S))
-        elif not SECRETS.search(response.text):
+        if not response.is_redirect and not SECRETS.search(response.text):
             fields = lxml.html.fromstring(response.text).find_class("has-error")
             errors += ["not accepted", *(" ".join(f.text_content().split())[:200] for f in fields)]
         self.site.check(f"POST {path}", errors)
@@ -121,7 +124,7 @@ class HorizonUser:
     def try_filters(self, path):
         """Use each filter that a panel passes to the API, and return their number."""
         page, count = lxml.html.fromstring(self.get(path).text), 0
-        for choice in page.xpath("//select[contains(@name, '__filter__q_field')]"):
+        for choice in page.xpath("//select[contains(@name, '__q_field')]"):
             token = page.xpath("//input[@name='csrfmiddlewaretoken']/@value")[0]
             for name in choice.value_options:
                 if name == "id" and path.startswith("/identity/"):

@@ -3,7 +3,8 @@
     horizon_site.py compile          compiles the static files
     horizon_site.py AUTH_URL FD      serves on a listening socket
 
-It prints a line for each error that Horizon logs, and for each request that the cloud refuses.
+It prints a line for each error that Horizon logs or shows to its user, and for each request that
+the cloud refuses.
 """
 
 import logging
@@ -73,6 +74,20 @@ def report_refusals():
     requests.Session.send = reporting_send
 
 
+def report_error_messages():
+    """Report messages at once, so that the test need not load the page that shows them."""
+    from horizon import messages
+
+    add_message = messages.add_message
+
+    def reporting_add_message(request, level, message, *arguments, **options):
+        if level >= messages.constants.ERROR:
+            report("log: message:", message)
+        return add_message(request, level, message, *arguments, **options)
+
+    messages.add_message = reporting_add_message
+
+
 class QuietHandler(WSGIRequestHandler):
     def log_message(self, *arguments):
         pass
@@ -93,6 +108,7 @@ def serve(listener):
     application = CompiledFiles(get_wsgi_application())
     logging.getLogger().addHandler(ErrorReporter())
     report_refusals()
+    report_error_messages()
     server = ThreadingServer(listener.getsockname(), QuietHandler, bind_and_activate=False)
     server.socket = listener
     server.server_name, server.server_port = listener.getsockname()

@@ -1,15 +1,19 @@
-"""OpenStack's dashboard, Horizon, works with Atoll: its panels load and its forms succeed."""
+"""OpenStack's dashboard, Horizon, works with Atoll: its panels load and its forms succeed.
+
+The tests share a cloud, and each can run alone.
+"""
 
 import json
 import logging
 import tomllib
+from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from playwright.sync_api import Error as BrowserError
 
 from identity.roster.folder import IdentityFolder
-from tests.clients.openstack.horizon_client import PYTHON, HorizonUser, horizon_site, unexpected
+from tests.clients.openstack.horizon_browser import launch_server, open_page
+from tests.clients.openstack.horizon_client import PYTHON, HorizonSite, HorizonUser, horizon_site
 from tests.compute.real_user import GLANCE, NEUTRON, NOVA, User, until
 from tests.compute.simulated_hosts import simulated_cloud
 from tests.dashboard.walking import chromium
@@ -22,7 +26,7 @@ SCRIPTED_PANELS = (
     "containers",
 )
 """The project's panels whose scripts load their content."""
-PANELS_MIN, FILTERS_MIN = 40, 50
+PANELS_MIN, FILTERS_MIN = 46, 50
 log = logging.getLogger(__name__)
 
 
@@ -64,89 +68,117 @@ class ResourceIds(dict):
         )
 
 
-def submit_all(user, ids, forms):
-    for path, values in forms.items():
-        try:
-            filled = {
-                name: ... if value == "..." else value.format_map(ids)
-                for name, value in values.items()
-            }
-            user.submit(path.format_map(ids), filled)
-        except Exception as error:  # such as a missing resource; the other forms still run
-            user.site.check(path, [repr(error)])
-        until(ids.is_idle, 60, 0.1)
+@dataclass
+class Horizon:
+    site: HorizonSite
+    member: HorizonUser
+    admin: HorizonUser
+    api: User
+    ids: ResourceIds
+
+    def submit_all(self, user, forms):
+        for path, values in forms.items():
+            try:
+                filled = {
+                    name: ... if value == "..." else value.format_map(self.ids)
+                    for name, value in values.items()
+                }
+                user.submit(path.format_map(self.ids), filled)
+            except Exception as error:  # such as a missing resource; the other forms still run
+                self.site.check(path, [repr(error)])
+            until(self.ids.is_idle, 60, 0.1)
 
 
-def launch(page):
-    """Launch a server with the wizard's defaults, which boot it from a new volume."""
-    page.click("#instances__action_launch-ng")
-    page.fill(".ng-wizard #name", "webserver")
-    for step, name in (("Source", "tiny"), ("Flavor", "m1.nano"), ("Networks", "lan")):
-        page.locator(".wizard-nav").get_by_text(step, exact=True).click()
-        if step == "Source":
-            page.select_option("#boot-source-type", label="Image")
-        row = page.locator(".step:visible .transfer-available tr").filter(
-            has=page.get_by_text(name, exact=True)
-        )
-        row.locator(".fa-arrow-up").first.dispatch_event("click")  # a message may cover it
-    with page.expect_response(
-        lambda response: response.request.method == "POST" and response.url.endswith("/servers/")
-    ):
-        page.click(".ng-wizard .finish")
-
-
-def use_browser(user, folder):
-    site, failures = user.site, []
-
-    def check_response(response):
-        if response.status >= 400 and "/api/" in response.url:
-            failures.extend(unexpected([f"{response.status} {response.url}"]))
-
-    with chromium() as browser:
-        context = browser.new_context()
-        context.set_default_timeout(40_000)
-        cookies = user.session.cookies.items()
-        context.add_cookies([{"name": k, "value": v, "url": site.url} for k, v in cookies])
-        page = context.new_page()
-        page.on("response", check_response)
-        for panel in (*SCRIPTED_PANELS, "instances"):
-            page.goto(f"{site.url}/project/{panel}/", wait_until="networkidle")
-            site.check(f"the panel {panel}", failures)
-            failures.clear()
-        try:
-            launch(page)
-        except BrowserError as error:
-            page.screenshot(path=folder / "wizard.png")
-            failures.append(str(error))
-        site.check("the launch wizard", failures)
-
-
-def test_panels_load_and_forms_succeed(tmp_path):
+@pytest.fixture(scope="module")
+def horizon(tmp_path_factory):
     if not PYTHON.exists():
         pytest.skip("Horizon is not installed: run tools/long/horizon.sh")
-    with simulated_cloud(tmp_path / "data") as cloud:
+    folder = tmp_path_factory.mktemp("horizon")
+    with simulated_cloud(folder / "data") as cloud:
         clouds = json.loads(IdentityFolder(cloud.folder.root).clouds.read_text())["clouds"]
         logins = [clouds[name]["auth"] for name in ("atoll-demo", "atoll")]
-        ids = ResourceIds(User(cloud.folder.root))
-        ids.admin.named(f"{GLANCE}/images?status=active", "tiny")
-        with horizon_site(logins[0]["auth_url"], tmp_path) as site:
+        api = User(cloud.folder.root)
+        with horizon_site(logins[0]["auth_url"], folder) as site:
+            api.named(f"{GLANCE}/images?status=active", "tiny")
             member, admin = (HorizonUser(site, a["username"], a["password"]) for a in logins)
-            submit_all(member, ids, FORMS["before_launch"])
-            use_browser(member, tmp_path)
-            until(ids.is_idle, 60)
-            submit_all(member, ids, FORMS["after_launch"])
-            submit_all(admin, ids, FORMS["admin"])
-            submit_all(member, ids, FORMS["last"])
-            panels = admin.panels("project", "admin", "identity", "settings")
-            # A router's gateway links to its subnet, which only administrators can see.
-            hidden = ids.admin.named(f"{NEUTRON}/networks", "public")["subnets"]
-            pages = member.crawl("project", skip=hidden) + admin.crawl("admin", "identity")
-            filters = sum(map(admin.try_filters, panels))
-        log.info("%d panels, %d pages, %d filters", len(panels), pages, filters)
-        assert len(site.problems) == 0, "see the captured log"
-        assert len(panels) >= PANELS_MIN
-        assert filters >= FILTERS_MIN
-        server = ids.admin.show(ids["webserver"])
-        assert (server["image"], list(server["addresses"])) == ("", ["lan"])
-        assert server["status"] == "VERIFY_RESIZE"
+            yield Horizon(site, member, admin, api, ResourceIds(api))
     assert cloud.surprises() == []
+
+
+@pytest.fixture(scope="module")
+def browser_context():
+    with chromium() as browser:
+        yield browser.new_context()
+
+
+@pytest.fixture(scope="module")
+def network_and_volume(horizon):
+    horizon.submit_all(horizon.member, FORMS["for_wizard"])
+    assert horizon.site.take_problems() == []
+
+
+@pytest.fixture(scope="module")
+def form_problems(horizon):
+    """Submit the forms, which leaves a resource of each kind, and return what failed."""
+    ids = horizon.ids
+    horizon.submit_all(horizon.member, FORMS["without_server"])
+    server = {"imageRef": ids["tiny"], "flavorRef": ids["m1.nano"], "name": "webserver"}
+    server["networks"] = [{"uuid": ids["lan"]}]
+    created = horizon.api.ask("POST", f"{NOVA}/servers", {"server": server})
+    horizon.api.becomes(created["server"]["id"])
+    horizon.submit_all(horizon.member, FORMS["with_server"])
+    horizon.submit_all(horizon.admin, FORMS["admin"])
+    horizon.submit_all(horizon.member, FORMS["last"])
+    return horizon.site.take_problems()
+
+
+@pytest.mark.usefixtures("network_and_volume")
+@pytest.mark.parametrize(("source_type", "source"), [("Image", "tiny"), ("Volume", "system")])
+def test_the_wizard_boots_a_server_from_a_volume(
+    horizon, browser_context, tmp_path, source_type, source
+):
+    """The wizard's default is to copy an image to a new volume."""
+    name = f"from-{source}"
+    with open_page(browser_context, horizon.member, "/project/instances/", tmp_path) as page:
+        launch_server(page, name, source_type, source, flavor="m1.nano", network="office")
+    assert horizon.site.take_problems() == []
+    horizon.api.becomes(horizon.ids[name])
+    server = horizon.api.show(horizon.ids[name])
+    assert (server["image"], list(server["addresses"])) == ("", ["office"])
+    (volume,) = server["os-extended-volumes:volumes_attached"]
+    assert (volume["id"] == horizon.ids["system"]) == (source_type == "Volume")
+
+
+def test_forms_succeed(horizon, form_problems):
+    assert form_problems == []
+    assert horizon.api.show(horizon.ids["webserver"])["status"] == "VERIFY_RESIZE"
+
+
+@pytest.mark.usefixtures("form_problems")
+def test_panels_and_the_pages_that_they_link_to_load(horizon):
+    # As in Neutron without the extension subnet-external-network, a member cannot read the
+    # subnet that a router's gateway links to.
+    hidden = horizon.api.named(f"{NEUTRON}/networks", "public")["subnets"]
+    dashboards = "admin", "identity"
+    panels = horizon.admin.panels("project", *dashboards)
+    pages = horizon.member.crawl("project", skip=hidden) + horizon.admin.crawl(*dashboards)
+    for path in ("/settings/", "/settings/password/"):  # not in the sidebar
+        horizon.member.get(path)
+    log.info("%d panels, %d pages", len(panels), pages)
+    assert horizon.site.take_problems() == []
+    assert len(panels) >= PANELS_MIN
+
+
+def test_scripted_panels_load(horizon, browser_context, tmp_path):
+    for panel in SCRIPTED_PANELS:
+        with open_page(browser_context, horizon.member, f"/project/{panel}/", tmp_path):
+            pass
+    assert horizon.site.take_problems() == []
+
+
+def test_filters_are_accepted(horizon):
+    panels = horizon.admin.panels("project", "admin", "identity")
+    filters = sum(map(horizon.admin.try_filters, panels))
+    log.info("%d filters", filters)
+    assert horizon.site.take_problems() == []
+    assert filters >= FILTERS_MIN
