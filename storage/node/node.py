@@ -196,18 +196,9 @@ async def open_node(
     try:
         await local.open_all(rings, config[SupervisorSettings].hang_s_max)
         tls = with_node_certificate(config, data, world)[NodesSettings].client(world.clock)
-        rpc = rpc or RpcSettings()
+        rpc, has_shards = rpc or RpcSettings(), local.has_shards
         peers = Peers(
-            world,
-            cluster,
-            identity,
-            replicas,
-            rpc,
-            epochs,
-            tls,
-            past,
-            local.look_back,
-            local.has_shards,
+            world, cluster, identity, replicas, rpc, epochs, tls, past, local.look_back, has_shards
         )
         peers.follow(rings)
         followers = local.follow, peers.follow
