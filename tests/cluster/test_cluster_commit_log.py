@@ -63,7 +63,7 @@ def test_acknowledged_changes_survive_the_loss_of_the_files(cloud):
     with closing(HTTPConnection("127.0.0.1", port, timeout=60)) as connection:
         client = ServicesClient(connection, cloud.credentials()["OS_PASSWORD"])
         assert names() - {"unknown"} == {"by-command", "minority-frozen", "last"}
-    assert cloud.atoll("down").returncode == 0
+    assert cloud.stop() == 0
     assert cloud.atoll("identity", "project", "create", "while-stopped").returncode == 0
     cloud.start(*FLAGS)
     wait_for(lambda: cloud.role("control")["status"].get("port"))
