@@ -90,13 +90,17 @@ def init(data: Path, name: str, policies: tuple[str, ...], no_tls: bool, **optio
     config = read_config(folder.root)
     options["devices"] = max(1, options["devices"])
     node = _new_node(config, [folder.device(one) for one in range(options["devices"])], options)
-    cluster = found_cluster(world, folder, config, node, policies, name, uses_tls=not no_tls)
+    # Scripts written for releases pass HOST:PORT, and rely on the defaults and output of those.
+    is_released_form = options["address"] == node.address
+    choices = {"uses_tls": not no_tls, "saves_listen": not is_released_form}
+    cluster = found_cluster(world, folder, config, node, policies, name, **choices)
     member = Member(name or os.uname().nodename, is_host=not options["no_compute"])
     write_member(world.disk, folder.root, member)
     word = join_token(cluster, node.address)
-    click.echo(f"start it  {_start_command(data)}")
+    flags = f"--listen {options['listen'] or LISTEN}" if is_released_form else "--detach"
+    click.echo(f"start it  {_start_command(data, flags)}")
     click.echo(f"others    atoll node join {word}")
-    if options["address"] == node.address:  # the released form, whose callers may look for --token
+    if is_released_form:
         click.echo(f"or, for storage only  atoll node join {node.address} --token {word}")
 
 
@@ -202,5 +206,5 @@ def _new_node(
     )
 
 
-def _start_command(data: Path, flags: str = "--detach") -> str:
+def _start_command(data: Path, flags: str) -> str:
     return f"atoll up --data {shlex.quote(str(data))} {flags}"

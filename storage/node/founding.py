@@ -73,11 +73,12 @@ def found_cluster(
     name: str = "",
     *,
     uses_tls: bool = False,
+    saves_listen: bool = False,
 ) -> Cluster:
     """Create the first node of a cluster.
 
     A storage policy gets only as many copies as there are devices for. It gets the others when more
-    devices have joined.
+    devices have joined. With `saves_listen`, `node.listen` is the default of `server.listen`.
 
     Raises:
         OperatorError: there is a node already, or there are too few devices.
@@ -97,7 +98,8 @@ def found_cluster(
             )
         widths[policy.ring_name] = min(policy.width, present)
     cluster = replace(create_cluster(world), uses_tls=uses_tls)
-    identity = NodeIdentity(_node_id(world), 0, node.address, name, listen=node.listen)
+    listen = node.listen if saves_listen else ""
+    identity = NodeIdentity(_node_id(world), 0, node.address, name, listen=listen)
     make_folder(world, folder, config, cluster, identity)
     format_devices(world, folder, config, cluster, list(numbers))
     zone = node.zone or 1

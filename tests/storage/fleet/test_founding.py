@@ -82,8 +82,10 @@ def test_init_prints_the_join_line(run, tmp_path):
     assert default_settings(WORLD.disk, data)["server.listen"] == "127.0.0.8:8080"
 
 
-def test_the_released_init_still_prints_the_released_join_line(run):
+def test_the_released_init_keeps_its_output_and_listening_address(run, tmp_path):
     output = run(cluster_group, "init", "--address", "127.0.0.1:6201")
+    assert "server.listen" not in default_settings(WORLD.disk, tmp_path / "data")
+    assert output.splitlines()[0].endswith(" --listen 0.0.0.0:8080")
     assert output.endswith(f"atoll node join 127.0.0.1:6201 --token {run(cluster_group, 'token')}")
 
 
