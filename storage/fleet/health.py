@@ -90,6 +90,9 @@ def check_fleet(fleet: Mapping[str, Any], clock_drift_s_max: float) -> Iterator[
             yield _warning("paused", f"{name} has paused duties: {', '.join(paused)}")
     for device in fleet["devices"]:
         yield from _check_device(device)
+    if fleet.get("rings", {}).get("is_adding_replicas"):  # filled devices get their votes later
+        message = "replicas are still being added, and do not yet protect against a node's failure"
+        yield _warning("adding_replicas", message)
     if obstacle := fleet.get("weights_obstacle"):
         yield _warning("weights", obstacle)
 

@@ -90,6 +90,10 @@ def _rings(rings: Rings, reports: Mapping[str, Report | None], roster: Roster) -
     return {
         "epoch": rings.file.epoch,
         "stage": rings.file.stage.name.lower(),
+        "is_adding_replicas": any(
+            name in rings.by_name and ring.replicas > rings.by_name[name].replicas
+            for name, ring in rings.target.items()
+        ),
         "waiting": " ".join(map(roster.name, waits[0].split())) if waits else "",
         "files": {
             name: {"version": ring.version, "lineage": ring.lineage, "checksum": ring.checksum}

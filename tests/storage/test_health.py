@@ -1,6 +1,7 @@
 """Each condition gives its reason and severity, and a healthy cluster gives none."""
 
 from collections import Counter
+from dataclasses import replace
 
 import pytest
 import trio
@@ -15,8 +16,11 @@ from storage.fleet.health import (
     check_services,
     verdict,
 )
+from storage.fleet.status import fleet_status
 from storage.health_cli import health
 from storage.ledger.copy_count import OpenStock, Stock
+from storage.placement.rings_file import Stage
+from tests.storage.fleet.fleet_samples import address, first_rings
 
 OK, WARNING, CRITICAL = Severity
 REPAIR = {"rebuilding": [], "down": [], "returned": [], "remaining_s": 9, "guard": "", "reason": ""}
@@ -63,6 +67,18 @@ def summary(reasons):
 def test_nodes_and_devices(node, device, severity, checks):
     fleet = {"nodes": [NODE | node], "devices": [DEVICE | device], "repair": REPAIR}
     assert summary(check_fleet(fleet, 5)) == (severity, checks)
+
+
+@pytest.mark.parametrize(
+    ("devices", "stage", "is_warned"),
+    [(1, Stage.PROVING, True), (1, Stage.EMPTYING, False), (3, Stage.PROVING, False)],
+)
+def test_a_cluster_is_not_healthy_before_its_new_replicas_vote(devices, stage, is_warned):
+    old, new = first_rings(devices), first_rings(4)
+    current, other = (new, old) if stage is Stage.EMPTYING else (old, new)
+    rings = replace(current, other=other.by_name, file=replace(current.file, stage=stage))
+    fleet = fleet_status(rings, dict.fromkeys(map(address, range(4))), {})
+    assert ("adding_replicas" in summary(check_fleet(fleet, 5))[1]) == is_warned
 
 
 @pytest.mark.parametrize(
