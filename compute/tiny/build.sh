@@ -25,6 +25,7 @@ root_size=73728
 
 # Modules for the boot disk are loaded first, the others on demand.
 boot_modules="virtio_pci virtio_blk"
+scsi_modules="virtio_scsi sd_mod"
 modules="$boot_modules button virtio_net virtio_rng virtio_balloon evdev ata_piix sr_mod isofs vfat nls_cp437
     nls_ascii nls_utf8 nls_iso8859-1 8021q dummy"
 
@@ -79,17 +80,24 @@ give_to_root() {
     ! sed 1d "$work/debugfs.log" | grep . >&2
 }
 
-build_initrd() {
-    mkdir -p "$work/initrd/bin" "$work/initrd/modules" "$work/initrd/dev" "$work/initrd/proc" \
-        "$work/initrd/sys" "$work/initrd/root"
-    cp "$busybox" "$work/initrd/bin/"
-    install "$here/init" "$work/initrd/init"
-    number=10
-    # shellcheck disable=SC2086 # a list of words
-    for file in $(module_files $boot_modules); do
-        cp "$file" "$work/initrd/modules/$number-$(basename "$file")"
+# Copy modules and their dependencies to a folder, under names that sort in load order.
+copy_modules() {
+    folder=$1 number=10
+    shift
+    for file in $(module_files "$@"); do
+        cp "$file" "$folder/$number-$(basename "$file")"
         number=$((number + 1))
     done
+}
+
+build_initrd() {
+    for folder in bin modules scsi dev proc sys root; do mkdir -p "$work/initrd/$folder"; done
+    cp "$busybox" "$work/initrd/bin/"
+    install "$here/init" "$work/initrd/init"
+    # shellcheck disable=SC2086 # a list of words
+    copy_modules "$work/initrd/modules" $boot_modules
+    # shellcheck disable=SC2086 # a list of words
+    copy_modules "$work/initrd/scsi" $scsi_modules
     (cd "$work/initrd" && find . | "$busybox" cpio -o -H newc -R 0:0) >"$work/initrd.cpio"
     zstd -q -19 -o "$work/initrd.zst" "$work/initrd.cpio"
 }

@@ -50,8 +50,8 @@ async def with_hosts(open_compute: Any, context: Any) -> AsyncIterator[Any]:
     from compute.agent.agent import Agent
     from compute.agent.listener import HostListener
     from compute.agent.sync import DesiredState
+    from tests.compute.capable_host import Host
     from tests.compute.nova import no_tap
-    from tests.compute.simulated_driver import SimulatedDriver
     from tests.volume.simulated_driver import SimulatedDriver as SimulatedDisks
     from volume.agent.agent import Agent as VolumeAgent
 
@@ -61,7 +61,7 @@ async def with_hosts(open_compute: Any, context: Any) -> AsyncIterator[Any]:
             await disks.create(disk_id, size_bytes)
     async with open_compute(context) as compute, trio.open_nursery() as nursery:
         for name in HOSTS:
-            guests = SimulatedDriver(vcpus=64, memory_mib=262_144, boot_s=0, answer_s=0.02)
+            guests = Host(vcpus=64, memory_mib=262_144)
             following = DesiredState(compute.cloud, bus, world.disk, data / f"guests-{name}")
             door = HostListener(world, str(data / f"door-{name}"))
             nursery.start_soon(Agent(compute.cloud, name, guests, no_tap, following, bus, door).run)
