@@ -23,7 +23,10 @@ LEFT_OUT = {
     "test_assisted_volume_snapshots": "only Cinder's drivers for NFS ask for those",
 }
 """Tests that are not run → why."""
-NEED_GUESTS = "test_novnc|test_get_console_output|test_live_migration_with_trunk"
+NEED_GUESTS = (
+    "test_novnc|test_get_console_output|test_live_migration_with_trunk"
+    "|V293TestJSON.test_rebuild_volume_backed_server"
+)
 """Tests that do not skip themselves where no guest boots and no packet moves."""
 NEED_VLANS = "test_live_migration_with_trunk"
 """Tests that are not run on a kernel without `8021q`, where no subport becomes active."""
@@ -105,9 +108,10 @@ def test_on_simulated_hosts(tmp_path: Path, tiny_image: Path) -> None:
     image = tmp_path / "image.raw"
     image.write_bytes(b"boots")
     with simulated_cloud(tmp_path / "data", *QUICK_LOGINS) as cloud:
-        told = furnish(cloud, tmp_path, image)
-        told["validation"]["run_validation"] = False
-        outcomes = run(tmp_path, told, "tempest.api.compute", left_out=[*LEFT_OUT, NEED_GUESTS])
+        settings = furnish(cloud, tmp_path, image)
+        settings["validation"]["run_validation"] = False
+        left_out = [*LEFT_OUT, NEED_GUESTS]
+        outcomes = run(tmp_path, settings, "tempest.api.compute", left_out=left_out, workers=3)
         judge(outcomes, [*SKIPPED, "validation"])
         check_in_order(cloud)
 
