@@ -129,6 +129,8 @@ class HorizonUser:
             for name in choice.value_options:
                 if name == "id" and path.startswith("/identity/"):
                     continue  # not a list: Horizon gets the resource, and reports the 404
+                if (path, name) == ("/project/networks/", "admin_state_up"):
+                    continue  # Horizon 27 fails to convert "up" to a boolean in this panel
                 data = {
                     "csrfmiddlewaretoken": token,
                     choice.name: name,

@@ -26,7 +26,7 @@ SCRIPTED_PANELS = (
     "containers",
 )
 """The project's panels whose scripts load their content."""
-PANELS_MIN, FILTERS_MIN = 46, 50
+PANELS_MIN, FILTERS_MIN = 46, 93
 log = logging.getLogger(__name__)
 
 
