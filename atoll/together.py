@@ -14,8 +14,11 @@ async def together() -> AsyncIterator[trio.Nursery]:
     try:
         async with trio.open_nursery() as nursery:
             yield nursery
-    except ExceptionGroup as group:
-        first = first_error(group)
+    except BaseExceptionGroup as group:
+        _, errors = group.split(trio.Cancelled)  # the next checkpoint raises that again
+        if not isinstance(errors, ExceptionGroup):
+            raise
+        first = first_error(errors)
         raise first from first.__cause__
 
 
