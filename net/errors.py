@@ -329,6 +329,9 @@ TrunkDisabled = define_failure(_C, "TrunkDisabled", "Trunk {} is currently disab
 DuplicateSubport = define_failure(
     _C, "DuplicateSubPort", "segmentation_id {} is already in use on trunk {}."
 )
+SubportMtuTooLarge = define_failure(
+    _C, "SubPortMtuGreaterThanTrunkPortMtu", "MTU {} of subport {} exceeds the trunk's, {}."
+)
 FloatingInUse = define_failure(_C, "FipInUseByPortForwarding", "Floating IP {} {}.")
 PortHasFloatingIp = define_failure(
     _C,

@@ -16,6 +16,9 @@ from tests.tempest.rig import QUICK_LOGINS, configuration, run
 
 pytestmark = [pytest.mark.long, pytest.mark.sandbox]
 
+ALONE = "test_blank_update_clears_association"
+"""This expected failure leaves a floating IP on a port that later tests of its class need."""
+
 
 def prepare(user: User) -> None:
     """Set up what the plug-in expects of a deployment: a range of VNIs and a quota of routers."""
@@ -42,7 +45,10 @@ def test_api(tmp_path: Path) -> None:
             "max_mtu": 9000,
         }
         package = "neutron_tempest_plugin.api"
-        outcomes = run(tmp_path, settings, package, workers=2, programs=programs)
+        outcomes = []
+        for name, pattern in (("most", f"^(?!.*{ALONE})"), ("alone", ALONE)):
+            (folder := tmp_path / name).mkdir()
+            outcomes += run(folder, settings, package, wanted=pattern, workers=2, programs=programs)
     finally:
         end(cloud)
     plugins.check(outcomes, Path(__file__).with_name("neutron_plugin.toml"))

@@ -12,6 +12,7 @@ from net.errors import (
     DuplicateSubport,
     InvalidInput,
     PortInUse,
+    SubportMtuTooLarge,
     SubportNotFound,
     TrunkDisabled,
     TrunkNotFound,
@@ -127,7 +128,7 @@ def _add(tx: Transaction, row: TrunkRow, subport: Json) -> None:
         raise PortInUse(port["id"], port["network_id"], port["device_id"])
     inner, outer = (NETWORKS.get(tx, one["network_id"])["mtu"] for one in (port, parent))
     if inner > outer:
-        raise InvalidInput(f"the MTU {inner} of subport {port['id']} exceeds the trunk's, {outer}")
+        raise SubportMtuTooLarge(inner, port["id"], outer)
     vlan = subport.get("segmentation_id")
     if subport.get("segmentation_type") == "inherit":
         vlans = tx.where(model.segments, network_id=port["network_id"], network_type="vlan")
