@@ -18,7 +18,10 @@ from tests.cloud.test_cloud_payload_damage import flip_at
 from tests.cloud.test_cloud_s3 import s3_client
 from tests.cloud.volume_commands import qemu_io, volume
 from tests.cluster.hosts import SCRAPED, hosts, start
+from tests.cluster.test_cluster_joining import PATIENCE_S, free_address, nodes
 from tests.volume.volume_cloud import FLAGS, VolumeCloud
+
+__all__ = ["nodes"]
 
 THREE_COPIES = ("--workers", "1", "--devices", "3", "--replicas", "3")
 OF_THIS_MACHINE = {"AtollDeviceNearlyFull"}
@@ -95,11 +98,11 @@ def test_alerts_of_one_node(cloud, tmp_path):
 @pytest.mark.long
 @pytest.mark.sandbox
 def test_alerts_of_a_cluster(tmp_path):
-    with hosts(tmp_path / "data", 3, ["3"]) as nodes:
-        first, _, last = nodes
+    with hosts(tmp_path / "data", 3, ["3"]) as cluster:
+        first, _, last = cluster
         last.set_clock(3600)
-        start(nodes, *SCRAPED)
-        with watching(nodes, tmp_path / "prometheus") as prometheus:
+        start(cluster, *SCRAPED)
+        with watching(cluster, tmp_path / "prometheus") as prometheus:
             prometheus.wait_until_firing("AtollClockOff")
             assert prometheus.firing() <= {"AtollClockOff", *OF_THIS_MACHINE}
             first.atoll("keeper", "pause", "replicator")
@@ -108,6 +111,25 @@ def test_alerts_of_a_cluster(tmp_path):
             with last.cut_off("input", "output"):
                 prometheus.wait_until_firing("AtollNodeSilent")
             prometheus.wait_until_clear("AtollNodeSilent")
+
+
+@needs_prometheus
+@pytest.mark.long
+def test_alerts_of_failover(nodes, tmp_path):
+    """The second node is no standby, and the first one stops."""
+    first, second, _ = nodes
+    flags = ("--workers", "1", "--services", "identity")
+    token = first.atoll("cluster", "init", "--address", free_address()).stdout.split()[-1]
+    first.start(*flags)
+    own = ("--address", free_address(), "--no-standby", "--no-compute")
+    joined = second.atoll("node", "join", token, *own, patience_s=PATIENCE_S)
+    assert joined.returncode == 0, joined.stderr
+    second.start(*flags)
+    with watching([first, second], tmp_path / "prometheus") as prometheus:
+        prometheus.wait_until_firing("AtollNoStandby")
+        assert "AtollServicesDown" not in prometheus.firing()
+        first.stop()
+        prometheus.wait_until_firing("AtollServicesDown")
 
 
 @needs_prometheus
