@@ -292,6 +292,7 @@ ROUTES: Final = (
         set_allocations,
         "placement:list_allocations",
         since=Microversion(1, 13),
+        is_change=False,  # it is always refused
     ),
     _get("/allocation_candidates", list_candidates, "list_providers", 10, _OF_CANDIDATES),
     _get("/usages", list_usages, "list_usages", 9, {"project_id": 9, "user_id": 9}),
