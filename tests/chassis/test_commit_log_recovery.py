@@ -23,7 +23,10 @@ DAMAGE = {
 @pytest.mark.sample(damage=["older"], name=["one", "two"])
 @pytest.mark.parametrize("name", ["one", "two"])
 @pytest.mark.parametrize("damage", DAMAGE)
-async def test_a_file_that_lacks_commits_is_rebuilt(tmp_path, autojump_clock, damage, name):
+@pytest.mark.parametrize("restarts", [True, False])
+async def test_a_file_that_lacks_commits_is_rebuilt(
+    tmp_path, autojump_clock, damage, name, restarts
+):
     async with logged_cluster(tmp_path) as cluster:
         nodes = {name: cluster.node(name) for name in ("one", "two")}
         async with nodes["one"].serve(["a"]):
@@ -36,7 +39,8 @@ async def test_a_file_that_lacks_commits_is_rebuilt(tmp_path, autojump_clock, da
             await services.log.run_once()
             await nodes["two"].log.follow()
         DAMAGE[damage](file, old)
-        nodes[name].restart()
+        if restarts:
+            nodes[name].restart()
         async with nodes[name].serve(["a"]) as services:
             assert await services.shelves() == {"acknowledged"}
         assert (nodes[name].data / "sql.before").exists()

@@ -12,6 +12,7 @@ from atoll.control.backups.snapshot import take_snapshot
 from atoll.control.commit_log import DamagedLogError
 from atoll.errors import OperatorError
 from atoll.sql import DatabaseError
+from atoll.sql.journal import AHEAD_NAME
 from atoll.world import real_world
 from tests.chassis.test_copies import SECRET, MemoryAccount, fill, make_files, newest
 
@@ -72,3 +73,18 @@ async def test_a_copy_is_the_last_resort(tmp_path, damage):
     await fetch_newest(*arguments, skips_damaged_log=True)
     result = newest(tmp_path / "newest" / file.name), len(warnings)
     assert result == ((2, 0) if damage == "none" else (1, 1))
+
+
+async def test_the_log_comes_before_a_copy_if_tables_that_are_ahead_of_it_are_lost(tmp_path):
+    class SoundLog(DamagedLog):
+        async def rebuild(self, folder):
+            fill(*make_files(folder, "identity.sqlite"), 5)
+
+    world, local, warnings = real_world(), tmp_path / "sql", []
+    local.mkdir()
+    (local / AHEAD_NAME).touch()
+    repository = Repository(MemoryAccount(), SECRET, world)
+    arguments = world, SoundLog(Exception), repository, local, tmp_path / "newest", warnings.append
+    await fetch_newest(*arguments, skips_damaged_log=False)
+    assert (tmp_path / "newest" / "identity.sqlite").exists()
+    assert ["while it was stopped" in warning for warning in warnings] == [True]

@@ -44,8 +44,13 @@ async def fetch_newest(
     """
 
     async def from_log() -> bool:
-        if AHEAD_NAME in world.disk.entries(local) or not await log.is_ready():
+        if not await log.is_ready():
             return await from_node()
+        if AHEAD_NAME in world.disk.entries(local):
+            if await is_usable(from_node):
+                return True
+            warn("this node's tables are damaged; changes made while it was stopped are lost")
+            clear(world.disk, folder)
         try:
             await log.rebuild(folder)
             if await is_sound():

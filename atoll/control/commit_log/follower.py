@@ -68,6 +68,7 @@ class LogFollower:
 
     async def fence(self) -> LogEntry:
         """Catch up and start a term. After that, the previous writer can commit nothing."""
+        await self._replace_incomplete_files()  # one may have been lost since the first catch-up
         for _ in range(FENCE_ATTEMPTS_MAX):
             fence = (await self.catch_up()).fence(self._slots.count)
             with suppress(FencedError):
