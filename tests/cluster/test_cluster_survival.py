@@ -47,7 +47,9 @@ def test_the_cloud_equals_the_record_after_each_host_has_failed_in_each_way(tmp_
         for exists in (True, False):
             for name in [name for name in users if users[name] is exists][-4:]:
                 assert log_in(machines[1], name, PASSWORD).status == (201 if exists else 401)
-        assert {entry.kind for entry in client.record.values() if entry.id} == set(PAUSES_S)
+        succeeded = {request for request, status in client.statuses if 200 <= status < 300}
+        assert succeeded == {f"{verb} {kind}" for verb in ("POST", "DELETE") for kind in PAUSES_S}
+        assert "FAULTS" in os.environ or all(len(hosts) == 3 for hosts in struck.values())
 
         written = trial.inside("cat /root/boots").replace("\0", "").split()
         boots = [boot for boot, _ in groupby(written)]
