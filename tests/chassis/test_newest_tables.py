@@ -78,6 +78,7 @@ async def test_a_copy_is_the_last_resort(tmp_path, damage):
 async def test_the_log_comes_before_a_copy_if_tables_that_are_ahead_of_it_are_lost(tmp_path):
     class SoundLog(DamagedLog):
         async def rebuild(self, folder):
+            folder.rmdir()
             fill(*make_files(folder, "identity.sqlite"), 5)
 
     world, local, warnings = real_world(), tmp_path / "sql", []
