@@ -285,6 +285,16 @@ async def test_a_subport_that_its_host_cannot_make_is_in_error(cloud: Neutron) -
         assert [(await admin.get(path))["status"] for path in paths] == states
 
 
+async def test_a_subport_with_a_larger_mtu_than_its_trunk_is_a_conflict(cloud: Neutron) -> None:
+    alice = cloud.alice
+    parent = await alice.port(await alice.subnet("10.0.0.0/24", {"mtu": 1300}))
+    child = await alice.port(await alice.subnet("10.1.0.0/24", {"mtu": 1400}))
+    subport = {"port_id": child["id"], "segmentation_type": "vlan", "segmentation_id": 7}
+    trunk = {"port_id": parent["id"], "sub_ports": [subport]}
+    await alice.refused(409, "SubPortMtuGreaterThanTrunkPortMtu", "POST", "trunks", trunk=trunk)
+    assert await alice.get("trunks") == []
+
+
 async def test_a_port_with_a_forged_device_id_does_not_degrade_a_trunk(cloud: Neutron) -> None:
     alice, bob, host = cloud.alice, cloud.bob, Listener(cloud, "h")
     subnet = await alice.subnet("10.0.0.0/24")
