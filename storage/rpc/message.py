@@ -20,6 +20,10 @@ REFUSED      the reason                                  both, instead of HELLO 
 ===========  ==========================================  ============================
 
 The client is the side that made the connection.
+
+If the top bit of the length is set, the data has checksums of its own, which its consumer verifies.
+The frame's checksum then omits the data, and has the length as its seed. Older nodes refuse such a
+frame, so it is used only with methods that they do not have.
 """
 
 from __future__ import annotations
@@ -31,6 +35,7 @@ import msgpack
 import xxhash
 from typing_extensions import Buffer
 
+from atoll.buffers import allocate
 from storage.rpc.errors import CallRefusedError, ProtocolError
 
 CALL: Final = 0
@@ -52,6 +57,7 @@ _FRAME: Final = struct.Struct(">IQ")
 _HEAD: Final = struct.Struct(">BQI")
 _FRAME_SIZE: Final = _FRAME.size
 _HEAD_SIZE: Final = _HEAD.size
+_IS_SUMMED: Final = 1 << 31
 _BIG_INTEGER: Final = 1
 """msgpack's extension type for integers over 64 bits, such as the digests of rows."""
 
@@ -89,9 +95,12 @@ class Message(NamedTuple):
 
 
 def encode(
-    kind: int, call: int, head: Any, data: Buffer, size_bytes_max: int
+    kind: int, call: int, head: Any, data: Buffer, size_bytes_max: int, *, is_summed: bool = False
 ) -> tuple[bytes, Buffer]:
     """Return a message in its wire format, in two parts; the second may be empty.
+
+    Args:
+        is_summed: whether the data has checksums of its own, so that the frame's may omit it.
 
     Raises:
         CallRefusedError: the message is too large.
@@ -106,6 +115,8 @@ def encode(
         if rest.nbytes:
             body += rest
         return _FRAME.pack(size, xxhash.xxh3_64_intdigest(body)) + body, b""
+    if is_summed:
+        return _FRAME.pack(size | _IS_SUMMED, xxhash.xxh3_64_intdigest(body, size)) + body, rest
     digest = xxhash.xxh3_64(body)
     digest.update(rest)
     return _FRAME.pack(size, digest.intdigest()) + body, rest
@@ -121,7 +132,7 @@ class MessageDecoder:
     def __init__(self, size_bytes_max: int) -> None:
         self.size_bytes_max = size_bytes_max
         self._held = b""
-        self._large: bytearray | None = None
+        self._large: memoryview | None = None
         self._filled = 0
 
     def feed(self, data: bytes) -> list[Message]:
@@ -132,38 +143,48 @@ class MessageDecoder:
                 more.
         """
         messages: list[Message] = []
-        if self._large is not None:
-            data = self._fill(self._large, data)
-            if self._filled < len(self._large):
-                return messages
-            whole, self._large = memoryview(self._large), None
-            messages.append(_open(whole, _FRAME.unpack_from(whole)[1]))
-        held = self._held + data if self._held else data
-        view = memoryview(held)
-        at, end = 0, len(held)
+        space = self.space
+        if space is not None:
+            count = min(len(space), len(data))
+            space[:count] = memoryview(data)[:count]
+            messages = self.advance(count)
+            data = data[count:]
+        pending = self._held + data if self._held else data
+        view = memoryview(pending)
+        at, end = 0, len(pending)
         while end - at >= _FRAME_SIZE:
-            size, checksum = _FRAME.unpack_from(held, at)
+            length, checksum = _FRAME.unpack_from(pending, at)
+            size = length & ~_IS_SUMMED
             if size > self.size_bytes_max:
                 raise ProtocolError(f"a message of {size} bytes is over the limit")
             stop = at + _FRAME_SIZE + size
             if stop > end:
                 if size >= LARGE_BYTES_MIN:
-                    self._large, self._filled = bytearray(_FRAME_SIZE + size), 0
-                    self._fill(self._large, held[at:])
+                    # With its end aligned, data of whole pages can be written to disk directly.
+                    large = self._large = allocate(stop - at, aligned_at=stop - at)
+                    self._filled = end - at
+                    large[: end - at] = view[at:]
                     at = end
                 break
-            messages.append(_open(view[at:stop], checksum))
+            messages.append(_open(view[at:stop], length, checksum))
             at = stop
-        self._held = held[at:]
+        self._held = pending[at:]
         return messages
 
-    def _fill(self, large: bytearray, data: bytes) -> bytes:
-        """Copy data to its place in a large frame; return the bytes after the end of the frame."""
-        start = self._filled
-        self._filled = min(len(large), start + len(data))
-        taken = self._filled - start
-        large[start : self._filled] = data if taken == len(data) else data[:taken]
-        return data[taken:]
+    @property
+    def space(self) -> memoryview | None:
+        """The missing part of a large frame. Bytes may be received there; then call `advance`."""
+        return None if self._large is None else self._large[self._filled :]
+
+    def advance(self, count: int) -> list[Message]:
+        """Accept bytes that were written to `space`; see `feed`. A message owns its buffer."""
+        self._filled += count
+        large = self._large
+        if large is None or self._filled < len(large):
+            return []
+        self._large = None
+        length, checksum = _FRAME.unpack_from(large)
+        return [_open(large, length, checksum)]
 
     @property
     def is_between_messages(self) -> bool:
@@ -171,14 +192,15 @@ class MessageDecoder:
         return not self._held and self._large is None
 
 
-def _open(frame: memoryview, checksum: int) -> Message:
+def _open(frame: memoryview, length: int, checksum: int) -> Message:
     body = frame[_FRAME_SIZE:]
-    if xxhash.xxh3_64_intdigest(body) != checksum:
-        raise ProtocolError("a message failed its check")
     if len(body) < _HEAD_SIZE:
         raise ProtocolError("a message is too short")
     kind, call, size = _HEAD.unpack_from(body)
     end = _HEAD_SIZE + size
+    checked, seed = (body[:end], len(body)) if length & _IS_SUMMED else (body, 0)
+    if xxhash.xxh3_64_intdigest(checked, seed) != checksum:
+        raise ProtocolError("a message failed its check")
     if kind > REFUSED or end > len(body):
         raise ProtocolError(f"a message of an unknown kind ({kind}) or size")
     head: Any = None

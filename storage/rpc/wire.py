@@ -11,11 +11,14 @@ from typing_extensions import Buffer
 
 from atoll.ticking import rest
 from atoll.world import Stream
+from atoll.world.real import SocketStream
 from storage.rpc.errors import ProtocolError
 from storage.rpc.message import Message, MessageDecoder, encode
 
 SENT_BYTES_MAX: Final = 256 * 1024
 """For one write. If the other side takes less than this in `silence_s_max`, it counts as gone."""
+RECEIVED_BYTES_MAX: Final = 32 * 1024
+"""For one read between frames. Only so much of a large frame is copied to its buffer."""
 CLOSED: Final = "the other side closed the connection"
 
 
@@ -35,6 +38,9 @@ class Wire:
 
     def __init__(self, stream: Stream, size_bytes_max: int) -> None:
         self._stream = stream
+        self._socket = stream if isinstance(stream, SocketStream) else None
+        if self._socket is not None:
+            self._socket.receive_up_to(RECEIVED_BYTES_MAX)
         self._decoder = MessageDecoder(size_bytes_max)
         self._waiting: list[Message] = []
         self._pieces: list[Buffer] = []
@@ -49,13 +55,22 @@ class Wire:
         """Change the maximum size of messages."""
         self._decoder.size_bytes_max = size_bytes_max
 
-    def post(self, kind: int, call: int = 0, head: Any = None, data: Buffer = b"") -> int:
-        """Queue a message; `run` sends it. Return its size.
+    def post(
+        self,
+        kind: int,
+        call: int = 0,
+        head: Any = None,
+        data: Buffer = b"",
+        *,
+        is_summed: bool = False,
+    ) -> int:
+        """Queue a message; `run` sends it. Return its size. See `encode` for the arguments.
 
         Raises:
             CallRefusedError: the message is too large.
         """
-        first, body = encode(kind, call, head, data, self._decoder.size_bytes_max)
+        size_bytes_max = self._decoder.size_bytes_max
+        first, body = encode(kind, call, head, data, size_bytes_max, is_summed=is_summed)
         size = len(first)
         self._pieces.append(first)
         if body:
@@ -105,13 +120,24 @@ class Wire:
         try:
             while self._pieces:
                 pieces, self._pieces = self._pieces, []
+                if self._socket is not None:
+                    count = self._socket.send_parts(pieces)
+                    self._count_sent(count)
+                    if not self.queued_bytes:
+                        return
+                    pieces = _skip(pieces, count)
                 for buffer in _gather(pieces):
                     self.sent_at = self.sending_since = trio.current_time()
                     await self._stream.send(buffer)
-                    self.queued_bytes -= len(buffer)
-                    self._waiting_for_room.unpark_all()
+                    self._count_sent(len(buffer))
         finally:
             self.sending_since = math.inf
+
+    def _count_sent(self, size_bytes: int) -> None:
+        self.sent_at = trio.current_time()
+        self.queued_bytes -= size_bytes
+        if self._waiting_for_room:
+            self._waiting_for_room.unpark_all()
 
     async def room(self, queued_bytes_max: int) -> None:
         """Wait until at most this many bytes are queued."""
@@ -128,13 +154,21 @@ class Wire:
         if self._waiting:
             messages, self._waiting = self._waiting, []
             return messages
+        space = self._decoder.space
+        if space is not None and self._socket is not None:
+            count = await self._socket.receive_into(space)
+            self._count_received(count)
+            return self._decoder.advance(count)
         data = await self._stream.receive()
-        if not data:
+        self._count_received(len(data))
+        return self._decoder.feed(data)
+
+    def _count_received(self, size_bytes: int) -> None:
+        if not size_bytes:
             if self._decoder.is_between_messages:
                 raise ConnectionResetError(CLOSED)
             raise ProtocolError("the connection ended within a message")
         self.heard_at = trio.current_time()
-        return self._decoder.feed(data)
 
     async def next(self) -> Message:
         """Return a single message, for the handshake.
@@ -201,6 +235,16 @@ async def until_end(
     except (OSError, ProtocolError) as error:
         reasons.append(str(error) or type(error).__name__)
     scope.cancel()
+
+
+def _skip(pieces: list[Buffer], size_bytes: int) -> list[Buffer]:
+    """Return the pieces without their first bytes."""
+    for number, piece in enumerate(pieces):
+        view = memoryview(piece)
+        if size_bytes < len(view):
+            return [view[size_bytes:], *pieces[number + 1 :]]
+        size_bytes -= len(view)
+    return []
 
 
 def _gather(pieces: list[Buffer]) -> list[bytes | memoryview]:

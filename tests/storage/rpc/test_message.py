@@ -9,6 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from atoll.buffers import ALIGNMENT_BYTES, address_of
 from storage.rpc import message
 from storage.rpc.errors import CallRefusedError, ProtocolError
 from storage.rpc.message import (
@@ -97,6 +98,31 @@ def test_a_flipped_bit_never_comes_through(sent: Message, where: float, bit: int
     decoder = MessageDecoder(LIMIT)
     with pytest.raises(ProtocolError):
         decoder.feed(bytes(data) + bytes(2 * LIMIT))  # it may wait for more than there is
+
+
+def test_large_frames_are_received_in_aligned_buffers_of_their_own() -> None:
+    decoder, messages = MessageDecoder(LIMIT), []
+    sent = [Message(CALL, number, "x", bytes([number]) * 2 * LARGE_BYTES_MIN) for number in (1, 2)]
+    for whole in map(encoded, sent):
+        assert decoder.feed(whole[:100]) == []
+        for part in (whole[100:-1], whole[-1:]):
+            decoder.space[: len(part)] = part
+            messages += decoder.advance(len(part))
+        assert decoder.space is None
+    assert plain(messages) == sent
+    assert [address_of(each.data) % ALIGNMENT_BYTES for each in messages] == [0, 0]
+
+
+def test_a_summed_frame_checks_all_but_its_data() -> None:
+    data = bytes(LARGE_BYTES_MIN)
+    first, _ = encode(CALL, 1, "x", data, LIMIT, is_summed=True)
+    assert first[:4].hex() == "8001000f"
+    other = b"\1" * len(data)
+    assert plain(MessageDecoder(LIMIT).feed(first + other)) == [Message(CALL, 1, "x", other)]
+    for bit in range(8 * len(first)):
+        flipped = (int.from_bytes(first) ^ 1 << bit).to_bytes(len(first))
+        with pytest.raises(ProtocolError):
+            MessageDecoder(LIMIT).feed(flipped + bytes(LIMIT))
 
 
 def test_the_limit_on_both_sides() -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 import socket
 from collections.abc import Callable
 from pathlib import Path
@@ -50,6 +51,16 @@ async def test_tcp() -> None:
             for size in (0, 100, 3_000_000):
                 reply = await made.peer.call("echo_later", (size,), 5.0, bytes(size))
                 assert (reply.value, len(reply.data)) == ((size,), size)
+
+
+async def test_more_than_a_socket_takes_at_once_arrives_in_order() -> None:
+    async def echo(size: int) -> None:
+        data = random.Random(size).randbytes(size)
+        assert (await nodes.peer.call("echo_later", (), 5.0, data)).data == data
+
+    async with pair(real_world(), address=free_address()) as nodes, trio.open_nursery() as nursery:
+        for size in (5, 20_000, 70_000, 4_000_001, 7, 3_000_000, 65_536, 2_000_000, 1):
+            nursery.start_soon(echo, size)
 
 
 @pytest.mark.parametrize("world", [real_world(), simulated_world(1)], ids=["tcp", "memory"])
