@@ -20,6 +20,7 @@ from benchmarks.page import page
 from benchmarks.report import Row, lines
 
 SUITES = (
+    "clusters",
     "peers",
     "curves",
     "ring",

@@ -106,19 +106,16 @@ class Cloud:
 
     def memory_mib(self) -> float:
         """Return the memory of all its processes; a page that several share counts once."""
-        rollups = (Path(f"/proc/{pid}/smaps_rollup").read_text() for pid in self._all_pids())
+        rollups = (Path(f"/proc/{one.pid}/smaps_rollup").read_text() for one in self.processes())
         return sum(int(text.split("Pss:")[1].split()[0]) for text in rollups) / KIB
 
     def cpu_s(self) -> float:
         """Return the processor time of all its processes."""
-        return sum(Process(pid).cpu_s() for pid in self._all_pids())
+        return sum(process.cpu_s() for process in self.processes())
 
-    def _all_pids(self) -> list[int]:
-        pids = [self._process.pid] if self._process else []
-        for pid in pids:
-            for children in Path(f"/proc/{pid}/task").glob("*/children"):
-                pids += map(int, children.read_text().split())
-        return pids
+    def processes(self) -> list[Process]:
+        """Return all its processes."""
+        return Process(self._process.pid).family() if self._process else []
 
     def stop(self) -> None:
         """Stop, by force where it must be; one that does not run is stopped already."""

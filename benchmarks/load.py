@@ -71,6 +71,19 @@ class Process:
         """Return the processor time of all its threads (clock_getcpuclockid(3))."""
         return time.clock_gettime(~self.pid << 3 | 2)
 
+    def children(self) -> list[Process]:
+        """Return the processes that any of its threads started."""
+        files = Path(f"/proc/{self.pid}/task").glob("*/children")
+        pids: list[str] = []
+        for file in files:
+            with suppress(FileNotFoundError, ProcessLookupError):  # the thread has ended
+                pids += file.read_text().split()
+        return [Process(int(pid)) for pid in pids]
+
+    def family(self) -> list[Process]:
+        """Return this process and all its descendants."""
+        return [self, *(one for child in self.children() for one in child.family())]
+
 
 @dataclass(frozen=True)
 class Load:

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from importlib import import_module
 from inspect import getdoc
 
-from benchmarks.report import HEADINGS, Row, cells
+from benchmarks.report import HEADINGS, NUMBER_COLUMNS, Row, cells, table
 
 INTRODUCTION = """\
 # Benchmarks
@@ -52,21 +52,26 @@ def page(date: str, machine: Sequence[str], results: Mapping[str, Sequence[Row]]
     parts += [f"Measured on {date}:\n", "```text", *machine, "```"]
     for suite, rows in results.items():
         parts += [f"\n## {suite}\n", f"{getdoc(import_module(f'benchmarks.{suite}'))}\n"]
-        parts += [_line(HEADINGS), "| --- |" + " ---: |" * 3 + " --- | --- |"]
-        parts += [_line(cells(row)) for row in rows]
+        parts += _markdown(table(rows))
     return "\n".join(parts) + "\n"
 
 
 def _headlines(results: Mapping[str, Sequence[Row]]) -> list[str]:
     """Return the opening table; rows that the run did not measure are left out."""
-    table = [_line(("suite", *HEADINGS[:4])), "| --- | --- |" + " ---: |" * 3]
+    opening = [_line(("suite", *HEADINGS[:4])), "| --- | --- |" + " ---: |" * 3]
     for suite, start in HEADLINES:
         for row in results.get(suite, ()):
             if row["name"].startswith(start):
                 name, *numbers = cells(row)[:4]
                 against = f", against {REFERENCES[suite]}" if suite in REFERENCES else ""
-                table.append(_line((f"[{suite}](#{suite})", name + against, *numbers)))
-    return table
+                opening.append(_line((f"[{suite}](#{suite})", name + against, *numbers)))
+    return opening
+
+
+def _markdown(fields: Sequence[Sequence[str]]) -> list[str]:
+    headings, *body = fields
+    rulers = ["---:" if column in NUMBER_COLUMNS else "---" for column in range(len(headings))]
+    return [_line(line) for line in (headings, rulers, *body)]
 
 
 def _line(fields: Sequence[str]) -> str:

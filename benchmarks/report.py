@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import statistics
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Generic, NamedTuple, TypedDict, TypeVar
+from typing import Generic, NamedTuple, NotRequired, TypedDict, TypeVar
 
 Measured = TypeVar("Measured")
 HEADINGS = ("", "measured", "reference", "ratio", "target", "")
+NUMBER_COLUMNS = (1, 2, 3)
+CPU_HEADING = "CPU ms a request"
 
 
 class Row(TypedDict):
@@ -21,6 +23,7 @@ class Row(TypedDict):
         ratio: of the two; where both took turns, the median of the ratios of all turns.
         target: in words.
         ok: whether it was met, if there is one.
+        cpu_ms: the CPU time of a request, ours and the reference's.
     """
 
     name: str
@@ -29,6 +32,7 @@ class Row(TypedDict):
     ratio: float | None
     target: str
     ok: bool | None
+    cpu_ms: NotRequired[Sequence[float]]
 
 
 class Turn(NamedTuple, Generic[Measured]):
@@ -132,17 +136,28 @@ def _rounded(value: float) -> float:
     return float(f"{value:.4g}")
 
 
-def lines(rows: Iterable[Row]) -> list[str]:
-    """Return a table."""
-    table = [HEADINGS, *map(cells, rows)]
-    widths = [max(map(len, column)) for column in zip(*table, strict=True)]
-    return [_line(line, widths) for line in table]
+def table(rows: Sequence[Row]) -> list[tuple[str, ...]]:
+    """Return the headings and the cells of each row, with a column for CPU time if any has it."""
+    if not any("cpu_ms" in row for row in rows):
+        return [HEADINGS, *map(cells, rows)]
+    costs = (" / ".join(map(_number, row.get("cpu_ms", ()))) for row in rows)
+    body = ((*cells(row), cost) for row, cost in zip(rows, costs, strict=True))
+    return [(*HEADINGS, CPU_HEADING), *body]
+
+
+def lines(rows: Sequence[Row]) -> list[str]:
+    """Return a table as text."""
+    fields = table(rows)
+    widths = [max(map(len, column)) for column in zip(*fields, strict=True)]
+    return [_line(line, widths) for line in fields]
 
 
 def _line(fields: Sequence[str], widths: Sequence[int]) -> str:
-    name, *numbers, target, verdict = fields
-    padded = [number.rjust(width) for number, width in zip(numbers, widths[1:], strict=False)]
-    return "  ".join([name.ljust(widths[0]), *padded, target.ljust(widths[-2]), verdict]).rstrip()
+    padded = (
+        field.rjust(width) if column in NUMBER_COLUMNS else field.ljust(width)
+        for column, (field, width) in enumerate(zip(fields, widths, strict=True))
+    )
+    return "  ".join(padded).rstrip()
 
 
 def cells(row: Row) -> tuple[str, ...]:

@@ -12,24 +12,31 @@ from functools import cache
 from pathlib import Path
 from typing import NamedTuple
 
-from benchmarks.load import HOST, MIB, RefusedRequestError, program
+from benchmarks.load import HOST, MIB, Process, RefusedRequestError, program
 from benchmarks.signing import REGION, Signer
 
 BUCKET = "bench"
 UNTIL_DONE_S = 3600.0
+IDLE_INTERVAL_S, IDLE_DEADLINE_S, IDLE_SHARE_MAX = 0.05, 3.0, 0.2
 AWS = Path(__file__).parents[2] / ".venv-clients" / "aws" / "bin" / "aws"
 
 
 class Answered(NamedTuple):
-    """How many requests were answered, and in what time."""
+    """How many requests were answered, in what time, and for how much of the store's CPU time."""
 
     requests: int
     duration_s: float
+    cpu_s: float
 
     @property
     def per_s(self) -> float:
         """The rate."""
         return self.requests / self.duration_s
+
+    @property
+    def cpu_ms(self) -> float:
+        """The CPU time of one request."""
+        return self.cpu_s / self.requests * 1e3
 
 
 class Client:
@@ -38,11 +45,13 @@ class Client:
     Args:
         signer: has the store's port and keys.
         folder: for the load generator and its files; all clients share it.
+        processes: those of the store, whose CPU time is measured.
     """
 
-    def __init__(self, signer: Signer, folder: Path) -> None:
+    def __init__(self, signer: Signer, folder: Path, processes: Sequence[Process] = ()) -> None:
         self._signer = signer
         self._folder = folder
+        self._processes = processes
 
     def sign(self, method: str, names: Iterable[str], size_bytes: int = 0) -> list[bytes]:
         """Return the heads of requests for objects."""
@@ -70,13 +79,13 @@ class Client:
         body, _ = _body(self._folder, size_bytes)
         arguments = (self._signer.port, connections, duration_s, file, body)
         os.sync()  # what the last store left unsynced must not hold up this one
-        done = subprocess.run(
-            [*under, _generator(self._folder), *map(str, arguments)], capture_output=True, text=True
-        )
+        command = [*under, str(_generator(self._folder)), *map(str, arguments)]
+        before_s = self._cpu_s()
+        done = subprocess.run(command, capture_output=True, text=True)
         if done.returncode:
             raise RefusedRequestError(done.stderr)
         requests, spent_s = done.stdout.split()
-        return Answered(int(requests), float(spent_s))
+        return Answered(int(requests), float(spent_s), self._cpu_s_when_idle() - before_s)
 
     def copy(self, name: str, size_bytes: int, under: Sequence[str] = ()) -> Answered:
         """Upload a file by `aws s3 cp`: parts of 8 MiB, ten at a time."""
@@ -90,10 +99,23 @@ class Client:
             "AWS_REQUEST_CHECKSUM_CALCULATION": "when_required",  # not every peer knows them all
         }
         os.sync()
-        begin_s = time.monotonic()
+        before_s, begin_s = self._cpu_s(), time.monotonic()
         command = [*under, AWS, "s3", "cp", "--only-show-errors", body, f"s3://{BUCKET}/{name}"]
         subprocess.run(command, env=environment, check=True)
-        return Answered(1, time.monotonic() - begin_s)
+        return Answered(1, time.monotonic() - begin_s, self._cpu_s_when_idle() - before_s)
+
+    def _cpu_s(self) -> float:
+        return sum(process.cpu_s() for process in self._processes)
+
+    def _cpu_s_when_idle(self) -> float:
+        """Wait for what the store does after responding, which would slow down the next one."""
+        until_s, cpu_s = time.monotonic() + IDLE_DEADLINE_S, self._cpu_s()
+        while self._processes and time.monotonic() < until_s:
+            time.sleep(IDLE_INTERVAL_S)
+            before_s, cpu_s = cpu_s, self._cpu_s()
+            if cpu_s - before_s < IDLE_SHARE_MAX * IDLE_INTERVAL_S:
+                break
+        return cpu_s
 
 
 @cache

@@ -1,4 +1,4 @@
-"""Installs and starts the peers: each on one node, with one copy, otherwise as it comes."""
+"""Installs and starts the peers: with their default settings, except for what is named here."""
 
 from __future__ import annotations
 
@@ -8,20 +8,42 @@ import os
 import signal
 import subprocess
 import sys
+import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from functools import partial
 from importlib.metadata import version
 from pathlib import Path
 from typing import NamedTuple
 
-from benchmarks.load import HOST, free_port, program, wait_until_it_accepts
+from benchmarks.load import HOST, RefusedRequestError, free_port, program, wait_until_it_accepts
 from benchmarks.signing import Signer
 
 PREFIX = Path(__file__).parents[2] / "build" / "peers"
-MINIO, SEAWEEDFS = "2025.01.20.14.49.07", "4.18"
+MINIO, SEAWEEDFS, GARAGE = "2025.01.20.14.49.07", "4.18", "2.2.0"
 USER, SECRET = "bench", "secret-of-the-bench"
 START_DEADLINE_S = 90.0
 
+_MINIO_VARIABLES = {
+    "MINIO_ROOT_USER": USER,
+    "MINIO_ROOT_PASSWORD": SECRET,
+    "MINIO_BROWSER": "off",
+    "MINIO_UPDATE": "off",
+}
+_GARAGE_KEYS = ("GK" + "0a" * 12, "0b" * 32)
+_GARAGE_SERVER = """
+metadata_dir = "{home}/meta"
+data_dir = "{home}/data"
+replication_factor = {nodes}
+metadata_fsync = true
+data_fsync = true
+rpc_bind_addr = "{host}:{rpc_port}"
+rpc_public_addr = "{host}:{rpc_port}"
+rpc_secret = "0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c"
+[s3_api]
+s3_region = "us-east-1"
+api_bind_addr = "{host}:{port}"
+"""
 _SWIFT_SERVER = """
 [DEFAULT]
 bind_ip = {host}
@@ -86,14 +108,15 @@ class Peer(NamedTuple):
 
 
 def install() -> list[Peer]:
-    """Return the peers, after fetching from conda-forge those that are missing."""
-    if not (PREFIX / "bin" / "weed").exists():
+    """Return the peers on one node, after fetching from conda-forge those that are missing."""
+    if not all((PREFIX / "bin" / name).exists() for name in ("minio", "weed", "garage")):
         create = (program("micromamba", "micromamba"), "create", "-y", "-q", "-p", PREFIX)
-        packages = (f"minio-server={MINIO}", f"seaweedfs={SEAWEEDFS}")
+        packages = (f"minio-server={MINIO}", f"seaweedfs={SEAWEEDFS}", f"garage={GARAGE}")
         subprocess.run([*create, "-c", "conda-forge", *packages], check=True)
     return [
         Peer(f"MinIO {MINIO[:10]}", run_minio, ("DELETE",)),
         Peer(f"SeaweedFS {SEAWEEDFS}", _seaweedfs, ("PUT", "DELETE")),
+        Peer(f"Garage {GARAGE}", run_garage),
         Peer(f"Swift {version('swift')}", run_swift),
     ]
 
@@ -105,10 +128,63 @@ def run_minio(
     """Run the MinIO that is installed below a prefix, with further environment variables."""
     port = free_port()
     command = (prefix / "bin" / "minio", "server", "--quiet", f"--address={HOST}:{port}", "drive")
-    variables = {"MINIO_ROOT_USER": USER, "MINIO_ROOT_PASSWORD": SECRET, **(more or {})}
-    variables |= dict.fromkeys(("MINIO_BROWSER", "MINIO_UPDATE"), "off")
-    with _serving(command, folder, port, variables):
+    with _serving(command, folder, port, {**_MINIO_VARIABLES, **(more or {})}):
         yield Signer(USER, SECRET, port)
+
+
+@contextmanager
+def run_minio_cluster(folder: Path, host: str) -> Iterator[Signer]:
+    """Run four nodes with a drive each, which gives two data and two parity fragments.
+
+    Args:
+        host: a local address outside of 127.0.0.0/8, which MinIO refuses in a container.
+    """
+    first = free_port(4)
+    ports = range(first, first + 4)
+    drives = [f"http://{host}:{port}{folder}/drive-{port}" for port in ports]
+    variables = {**_MINIO_VARIABLES, "MINIO_CI_CD": "on"}  # allows drives on the root disk
+    with ExitStack() as stack:
+        for port in ports:
+            command = (PREFIX / "bin" / "minio", "server", "--quiet", f"--address=:{port}", *drives)
+            stack.enter_context(_serving(command, folder, port, variables))
+        yield Signer(USER, SECRET, first)
+
+
+@contextmanager
+def run_garage(folder: Path, nodes: int = 1) -> Iterator[Signer]:
+    """Run nodes that each hold a replica, and that sync before they respond."""
+    first = free_port(2 * nodes)
+    files = [folder / f"{number}.toml" for number in range(nodes)]
+
+    def garage(file: Path, *words: str) -> str:
+        command = [str(PREFIX / "bin" / "garage"), "-c", str(file), *words]
+        return subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()
+
+    with ExitStack() as stack:
+        for port, file in zip(range(first, first + 2 * nodes, 2), files, strict=True):
+            values = {"host": HOST, "port": port, "rpc_port": port + 1, "nodes": nodes}
+            file.write_text(_GARAGE_SERVER.format(home=file.with_suffix(""), **values))
+            command = (PREFIX / "bin" / "garage", "-c", file, "server")
+            stack.enter_context(_serving(command, folder, port, {"RUST_LOG": "garage=warn"}))
+            address = garage(file, "node", "id", "-q")
+            if file != files[0]:
+                garage(files[0], "node", "connect", address)
+            node = address.partition("@")[0]
+            garage(files[0], "layout", "assign", "-z", file.stem, "-c", "50G", node)
+        garage(files[0], "layout", "apply", "--version", "1")
+        once_ready(partial(garage, files[0], "key", "import", "--yes", *_GARAGE_KEYS))
+        garage(files[0], "key", "allow", "--create-bucket", _GARAGE_KEYS[0])
+        yield Signer(*_GARAGE_KEYS, first)
+
+
+def once_ready(request: Callable[[], object]) -> object:
+    """Repeat a request until it succeeds: some peers listen before they can store anything."""
+    until_s = time.monotonic() + START_DEADLINE_S
+    while time.monotonic() < until_s:
+        with suppress(RefusedRequestError, subprocess.CalledProcessError):
+            return request()
+        time.sleep(0.2)
+    return request()
 
 
 @contextmanager

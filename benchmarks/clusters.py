@@ -1,0 +1,115 @@
+"""Clusters against clusters: fragments against MinIO, and replicas against Garage.
+
+- **2+2**: four nodes store two data and two parity fragments. Neither side encrypts the traffic
+  between nodes. MinIO does not sync a DELETE; Atoll does.
+- **3 copies**: three nodes. Both sides encrypt the traffic between nodes, and sync before they
+  respond. Garage's reads on one connection include waits of 40 ms that are not CPU time, so those
+  ratios say little.
+
+All nodes share this machine's cores and its disk, so the ratios show costs rather than what
+separate machines would deliver. Clients send signed S3 requests to the first node. The CPU time is
+that of all nodes, Atoll's and then the peer's, until they are idle again. The suite runs in a
+sandbox, which needs root.
+"""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import NamedTuple
+
+from benchmarks.cloud import Cloud
+from benchmarks.peers import stores
+from benchmarks.peers.contest import Contest
+from benchmarks.peers.work import HUGE, LARGE, SMALL, Work
+from benchmarks.report import Row
+from benchmarks.sandbox import sandboxed_rows
+
+MINIO_HOST = "10.99.0.1"
+"""An address of the sandbox's loopback interface."""
+
+_TARGETS = {  # against MinIO, at 1 and at 32 connections
+    ("GET", SMALL): (2, 3),
+    ("GET", LARGE): (1.3, 1.3),
+    ("GET", HUGE): (1.3,),
+    ("HEAD", SMALL): (1, 1),
+    ("PUT", SMALL): (1.5, 3),
+    ("DELETE", SMALL): (1, 1.5),
+    ("PUT", LARGE): (1.1, 1.2),
+    ("PUT", HUGE): (1.2,),
+}
+WORKS = [
+    Work(method, size, connections, target)
+    for (method, size), targets in _TARGETS.items()
+    for connections, target in zip((1, 32), targets, strict=False)
+]
+
+
+class Setup(NamedTuple):
+    """A cluster of Atoll, and the peer's cluster of the same shape."""
+
+    name: str
+    nodes: int
+    policy: str
+    has_tls: bool
+    peer: stores.Peer
+    works: Sequence[Work]
+
+
+FRAGMENTS = Setup(
+    name="2+2",
+    nodes=4,
+    policy="ec:2+2",
+    has_tls=False,
+    peer=stores.Peer("MinIO", partial(stores.run_minio_cluster, host=MINIO_HOST), ("DELETE",)),
+    works=WORKS,
+)
+COPIES = Setup(
+    name="3 copies",
+    nodes=3,
+    policy="3",
+    has_tls=True,
+    peer=stores.Peer("Garage", partial(stores.run_garage, nodes=3)),
+    works=[work._replace(target=1) for work in WORKS],
+)
+
+
+def run(quick: bool) -> list[Row]:
+    """Measure; a quick run has one round instead of five."""
+    stores.install()
+    return sandboxed_rows(__name__, *(["--quick"] if quick else []))
+
+
+@contextmanager
+def running(setup: Setup, data: Path) -> Iterator[Cloud]:
+    """Run Atoll's cluster."""
+    cloud = Cloud(data, ("--nodes", str(setup.nodes), "--policy", setup.policy))
+    data.mkdir()
+    (data / "atoll.toml").write_text(f"[nodes]\ntls = {json.dumps(setup.has_tls)}\n")
+    try:
+        cloud.start()
+        yield cloud
+    finally:
+        cloud.stop()
+
+
+def _rows(setup: Setup, quick: bool) -> Iterator[Row]:
+    with TemporaryDirectory() as folder, running(setup, Path(folder, "atoll")) as cloud:
+        contest = Contest(cloud, Path(folder), quick)
+        with contest.joined_by(setup.peer):
+            for work in setup.works:
+                judged, *others = contest.rows(work)
+                judged["name"] = f"{setup.name}: {judged['name']}"
+                yield from (judged, *others)
+
+
+if __name__ == "__main__":
+    subprocess.run(["ip", "address", "add", f"{MINIO_HOST}/32", "dev", "lo"], check=True)
+    is_quick = "--quick" in sys.argv
+    print(json.dumps([row for setup in (FRAGMENTS, COPIES) for row in _rows(setup, is_quick)]))

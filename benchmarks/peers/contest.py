@@ -1,0 +1,112 @@
+"""Atoll and its peers under the same loads, in alternating rounds."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from functools import partial
+from pathlib import Path
+from statistics import median
+from subprocess import CalledProcessError
+from tempfile import mkdtemp
+
+from benchmarks.cloud import Cloud
+from benchmarks.load import NotInstalledError, Process
+from benchmarks.peers.client import BUCKET, Answered, Client
+from benchmarks.peers.profile import busy_s, sampler
+from benchmarks.peers.stores import Peer, once_ready
+from benchmarks.peers.work import HUGE, SIZES, Work
+from benchmarks.report import Comparison, Row, ratio_row, row
+from benchmarks.s3.wire import exchange
+from benchmarks.signing import Signer
+
+ROUNDS = 5
+
+
+class Contest:
+    """Compares a cloud with the peers that join.
+
+    Args:
+        cloud: is running.
+        folder: for the peers' data and the load generator.
+        quick: one round is enough.
+    """
+
+    def __init__(self, cloud: Cloud, folder: Path, quick: bool) -> None:
+        self._folder = folder
+        self._rounds = 1 if quick else ROUNDS
+        self._ours = filled(cloud.signer(), folder, cloud.processes())
+        self._peers: dict[Peer, Client] = {}
+
+    @contextmanager
+    def joined_by(self, peer: Peer) -> Iterator[None]:
+        """Run a peer."""
+        this = Process(os.getpid())
+        others = this.children()
+        with peer.run(Path(mkdtemp(dir=self._folder))) as signer:
+            filled(signer, self._folder)  # by then, it has started all its processes
+            roots = [child for child in this.children() if child not in others]
+            processes = [one for root in roots for one in root.family()]
+            self._peers[peer] = Client(signer, self._folder, processes)
+            yield
+
+    def rows(self, work: Work) -> Iterator[Row]:
+        """Yield the row against the best peer that syncs, and one against a better that does not.
+
+        A missed target is followed by a profile.
+        """
+        ours = [work.do(self._ours, 0)]
+        theirs = {peer: [work.do(client, 0)] for peer, client in self._peers.items()}
+        ranked = sorted(theirs, key=lambda peer: theirs[peer][0].per_s, reverse=True)
+        best = ranked[0]
+        fair = next((peer for peer in ranked if work.method not in peer.unsynced), best)
+        rivals = [(self._ours, ours), *((self._peers[one], theirs[one]) for one in {fair, best})]
+        for turn in range(1, self._rounds):
+            rivals.reverse()
+            for client, results in rivals:
+                results.append(work.do(client, turn))
+
+        title = f"{work.method} {work.size.name}, {work.connections} at once"
+        judged = _row(title, work, ours, theirs[fair], fair.name, work.target)
+        yield judged
+        if best != fair:
+            yield _row("the same", work, ours, theirs[best], f"{best.name}, which does not sync")
+        if judged["ok"] is False:
+            with suppress(NotInstalledError, CalledProcessError):  # perf is absent or forbidden
+                yield self._profile(work)
+
+    def _profile(self, work: Work) -> Row:
+        file = self._folder / "samples"
+        answered = work.do(self._ours, ROUNDS, sampler(file))
+        busy, all_s = busy_s(file), answered.duration_s * len(os.sched_getaffinity(0))
+        shares = ", ".join(f"{kind} {spent_s / all_s:.0%}" for kind, spent_s in busy.most_common())
+        return row(f"    reason: {work.limit}. Of the cores: {shares}. CPU ms", answered.cpu_ms)
+
+
+def filled(signer: Signer, folder: Path, processes: Sequence[Process] = ()) -> Client:
+    """Give a store that has just been started the objects that are read."""
+    client = Client(signer, folder, processes)
+    once_ready(lambda: exchange(signer.port, signer.head("PUT", f"/{BUCKET}")))
+    for size in SIZES:
+        heads = client.sign("PUT", size.stored_names(), size.size_bytes)
+        once_ready(partial(client.send, heads, 4, size.size_bytes))
+    return client
+
+
+def _row(
+    title: str,
+    work: Work,
+    ours: Sequence[Answered],
+    theirs: Sequence[Answered],
+    reference: str,
+    target: float | None = None,
+) -> Row:
+    is_bulk = work.size.size_bytes >= HUGE.size_bytes
+    scale, unit = (work.size.size_bytes / 1e6, "MB/s") if is_bulk else (1, "requests/s")
+    rates = (median(one.per_s for one in side) * scale for side in (ours, theirs))
+    ratio = median(one.per_s / other.per_s for one, other in zip(ours, theirs, strict=True))
+    name = f"{title}, {unit} against {reference}"
+    result = ratio_row(name, Comparison(*rates, ratio), at_least=target)
+    result["cpu_ms"] = [median(one.cpu_ms for one in side) for side in (ours, theirs)]
+    return result
