@@ -22,7 +22,7 @@ from atoll.status import failover_view
 from atoll.supervisor.answer import ask
 from atoll.world import real_world
 from tests.cloud.running_cloud import ATOLL, wait_for
-from tests.compute.real_cloud import is_over
+from tests.compute.real_cloud import namespaces_of, processes_in
 
 NAMES = ("one", "two", "three")
 CLIENT = "198.18.0.100"
@@ -135,17 +135,8 @@ class Machine:
         _run(f"ip link set {self._cable} master switch")
 
     def processes(self) -> list[int]:
-        """Return the machine's processes. Some have left its mounts, and others its network."""
-
-        def namespaces(pid: int) -> set[str]:
-            return {os.readlink(f"/proc/{pid}/ns/{kind}") for kind in ("mnt", "net")}
-
-        own, pids = namespaces(self._init.pid), []
-        for pid in (int(path.name) for path in Path("/proc").glob("[0-9]*")):
-            with suppress(OSError):
-                if namespaces(pid) & own and not is_over(pid):
-                    pids.append(pid)
-        return pids
+        """Return the machine's processes."""
+        return processes_in(namespaces_of(self._init.pid))
 
     def _signal(self, number: int, pids: list[int]) -> list[int]:
         for pid in pids:

@@ -5,6 +5,7 @@ import os
 import signal
 import subprocess
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -90,6 +91,21 @@ def is_over(process: int) -> bool:
         return ") Z " in Path(f"/proc/{process}/stat").read_text()
     except FileNotFoundError:
         return True
+
+
+def namespaces_of(process: int) -> set[str]:
+    """Return the names of a process's mount and network namespaces."""
+    return {os.readlink(f"/proc/{process}/ns/{kind}") for kind in ("mnt", "net")}
+
+
+def processes_in(namespaces: set[str]) -> list[int]:
+    """Return a machine's processes. Some have left its mounts, and others its network."""
+    pids = []
+    for pid in (int(path.name) for path in Path("/proc").glob("[0-9]*")):
+        with suppress(OSError):
+            if namespaces_of(pid) & namespaces and not is_over(pid):
+                pids.append(pid)
+    return pids
 
 
 def processes(*words: str) -> Iterator[int]:

@@ -11,7 +11,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from tests.cloud.running_cloud import ATOLL, RunningCloud, wait_for
-from tests.compute.real_cloud import FLAGS, end, is_over
+from tests.compute.real_cloud import FLAGS, end, namespaces_of, processes_in
 
 ONE, TWO = "198.18.0.1", "198.18.0.2"
 OFFICE = "198.19.0.1"
@@ -86,18 +86,17 @@ class TwoHosts:
         if self._machine is None:
             return
         _run("ip link delete cable", "ip link delete patch")
-        machine = os.readlink(f"/proc/{self._machine.pid}/ns/mnt")
+        namespaces = namespaces_of(self._machine.pid)
 
         def is_dark() -> bool:
-            left = False
-            for path in Path("/proc").glob("[0-9]*"):
-                with suppress(FileNotFoundError, ProcessLookupError, PermissionError):
-                    if os.readlink(path / "ns" / "mnt") == machine and not is_over(int(path.name)):
-                        os.kill(int(path.name), signal.SIGKILL)
-                        left = True
+            left = processes_in(namespaces)
+            for pid in left:
+                with suppress(ProcessLookupError):
+                    os.kill(pid, signal.SIGKILL)
             return not left
 
-        with open(f"/proc/{self._machine.pid}/ns/mnt", "rb"):  # so that nothing gets its number
+        files = Path(f"/proc/{self._machine.pid}/ns")
+        with (files / "mnt").open(), (files / "net").open():  # so that nothing gets their numbers
             wait_for(is_dark)
         self._machine.communicate()
         self._machine = None
