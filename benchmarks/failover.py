@@ -8,28 +8,24 @@ longest request of two clients that create and delete users and groups through a
 from __future__ import annotations
 
 import json
-import os
-import subprocess
-import sys
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
 from benchmarks.load import NotInstalledError
 from benchmarks.report import Row, value_row
+from benchmarks.sandbox import sandboxed_rows
 from compute.defaults.names import first_image
 from tests.cluster.machines import active_of, three_machines
 from tests.cluster.recording_client import RecordingClient
 from tests.cluster.trial import Trial
-from tests.sandbox.sandbox import ENTER
 
 
 def run(quick: bool) -> list[Row]:
     """Measure in a sandbox; a quick run is the same."""
-    if os.geteuid() or not first_image().exists():
-        raise NotInstalledError("it needs root and build/tiny.qcow2")
-    output = subprocess.check_output([*ENTER, sys.executable, "-m", __name__])
-    return [json.loads(line) for line in output.splitlines()]
+    if not first_image().exists():
+        raise NotInstalledError("it needs build/tiny.qcow2")
+    return sandboxed_rows(__name__)
 
 
 def _measure(folder: Path) -> Iterator[Row]:
@@ -49,5 +45,4 @@ def _measure(folder: Path) -> Iterator[Row]:
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as folder:
-        for one in _measure(Path(folder)):
-            print(json.dumps(one), flush=True)
+        print(json.dumps(list(_measure(Path(folder)))))

@@ -12,7 +12,6 @@ import os
 import signal
 import socket
 import subprocess
-import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
@@ -25,6 +24,7 @@ from threading import Event
 
 from benchmarks.load import KIB, NotInstalledError
 from benchmarks.report import Row, value_row
+from benchmarks.sandbox import sandboxed_rows
 from compute.defaults.names import first_image
 from tests.chassis.postgresql import PROGRAMS, PostgreSQL, postgresql
 from tests.chassis.rabbitmq import IS_INSTALLED, RabbitMQ, rabbitmq
@@ -32,7 +32,6 @@ from tests.cloud.running_cloud import RunningCloud
 from tests.compute.real_cloud import FLAGS, end, process_of
 from tests.compute.real_user import COUNT, NEUTRON, NOVA, RECOUNT, User, until
 from tests.compute.two_hosts import TwoHosts, two_hosts
-from tests.sandbox.sandbox import ENTER
 
 MANY = 10
 LOOK_S = 0.02
@@ -40,10 +39,9 @@ LOOK_S = 0.02
 
 def run(quick: bool) -> list[Row]:
     """Measure in a sandbox; a quick run is the same."""
-    if os.geteuid() or not (first_image().exists() and PROGRAMS and IS_INSTALLED):
-        raise NotInstalledError("it needs root, PostgreSQL, RabbitMQ and build/tiny.qcow2")
-    told = subprocess.check_output([*ENTER, sys.executable, "-m", __name__])
-    return [json.loads(line) for line in told.splitlines()]
+    if not (first_image().exists() and PROGRAMS and IS_INSTALLED):
+        raise NotInstalledError("it needs PostgreSQL, RabbitMQ and build/tiny.qcow2")
+    return sandboxed_rows(__name__)
 
 
 def _measure(folder: Path) -> Iterator[Row]:
@@ -203,5 +201,4 @@ def _memory_mib(process: Path, kind: str) -> float:
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as folder:
-        for one in _measure(Path(folder)):
-            print(json.dumps(one), flush=True)
+        print(json.dumps(list(_measure(Path(folder)))))

@@ -28,14 +28,13 @@ from benchmarks import net_packets
 from benchmarks.cloud import Cloud
 from benchmarks.load import HOST, KIB, NotInstalledError, RefusedRequestError
 from benchmarks.report import Row, value_row
+from benchmarks.sandbox import sandboxed_rows
 from net.agent.kernel.programs import batch
 from net.agent.netns import inside, make_namespace
 from net.agent.tuntap import open_tap
 from net.protocol.taps import Tap, take_tap, taps_socket
 from net.settings import NetSettings
 
-SANDBOX = ("unshare", "--net", "--pid", "--fork", "--kill-child", "--mount", "--mount-proc")
-PREPARE = 'mount -t tmpfs run /run && mkdir /run/netns && ip link set lo up && "$@"; exit $?'
 SERVICES_PORT = 5000
 NETWORKS, PORTS_EACH = 10, 100
 CHECK_INTERVAL_S = NetSettings().check_interval_s
@@ -44,13 +43,9 @@ DEADLINE_S = 120
 
 def run(quick: bool) -> list[Row]:
     """Measure in a sandbox. A quick run leaves out the idle agent, which takes a minute."""
-    if os.geteuid() or not all(map(which, ("dnsmasq", "busybox"))):
-        raise NotInstalledError("it needs root, dnsmasq and busybox")
-    inner = (sys.executable, "-m", __name__, *(["--quick"] if quick else []))
-    rows: list[Row] = json.loads(
-        subprocess.check_output([*SANDBOX, "sh", "-c", PREPARE, "sh", *inner])
-    )
-    return rows
+    if not all(map(which, ("dnsmasq", "busybox"))):
+        raise NotInstalledError("it needs dnsmasq and busybox")
+    return sandboxed_rows(__name__, *(["--quick"] if quick else []))
 
 
 class Client:
