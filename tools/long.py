@@ -1,21 +1,25 @@
 """Runs the long tests part by part, and resumes an earlier run; `make test-long` calls it.
 
 A part is a script of tools/long/ or a file with long tests. Arguments select tests as pytest's do.
-Results are kept in build/long.json: delete it to run everything again.
+Results are kept in build/long.json: delete it to run everything again. The environment variable
+JOBS says how many files run at once, and the output of each goes to build/long/.
 """
 
 import hashlib
 import json
+import os
 import subprocess
 import sys
 import time
 from collections import defaultdict
+from concurrent.futures import ThreadPoolExecutor, as_completed
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from xml.etree import ElementTree
 
 RESULTS = Path("build/long.json")
+LOGS = Path("build/long")
 FORMAT = 1
 PYTEST = (sys.executable, "-m", "pytest", "-m", "long or hypothesis")
 """`make test` gives Hypothesis tests only a part of their examples."""
@@ -69,15 +73,20 @@ def save(results: dict[str, Result]) -> None:
     draft.replace(RESULTS)
 
 
-def run(*command: str) -> tuple[bool, float]:
-    """Return whether a command succeeds, and how many seconds it takes."""
+def run(part: str, *command: str) -> tuple[bool, float]:
+    """Return whether a part's command succeeds, and how many seconds it takes."""
+    path = LOGS / f"{part}.log"
+    path.parent.mkdir(parents=True, exist_ok=True)
     start_s = time.monotonic()
-    try:
-        status = subprocess.run(command, timeout=PART_DEADLINE_S, check=False).returncode
-    except (subprocess.TimeoutExpired, OSError) as error:
-        print(f"long: {error}", file=sys.stderr)
-        status = 1
-    return status == 0, time.monotonic() - start_s
+    with path.open("w") as log:
+        try:
+            status = subprocess.call(command, stdout=log, stderr=log, timeout=PART_DEADLINE_S)
+        except (subprocess.TimeoutExpired, OSError) as error:
+            print(f"long: {error}", file=log)
+            status = 1
+    seconds = time.monotonic() - start_s
+    print(f"{f'FAILED, see {path}' if status else f'passed {part}'} ({seconds:.0f} s)", flush=True)
+    return status == 0, seconds
 
 
 def collect(arguments: list[str]) -> tuple[bool, dict[str, list[str]]]:
@@ -93,11 +102,12 @@ def collect(arguments: list[str]) -> tuple[bool, dict[str, list[str]]]:
     return done.returncode == 0, files
 
 
-def run_tests(commit: str, tests: list[str]) -> Result:
+def run_tests(commit: str, part: str, tests: list[str]) -> Result:
     """Run the tests of one file."""
     with TemporaryDirectory() as folder:
         report = Path(folder, "junit.xml")
-        outcome = run(*PYTEST, "-v", "-rfEs", "--require-installed", f"--junitxml={report}", *tests)
+        options = ("-v", "-rfEs", "--require-installed", f"--junitxml={report}")
+        outcome = run(part, *PYTEST, *options, *tests)
         skips = ".//skipped[@type='pytest.skip']"
         skipped = len(ElementTree.parse(report).findall(skips)) if report.exists() else 0  # noqa: S314
     return Result(commit, *outcome, tests, skipped)
@@ -113,29 +123,36 @@ def print_table(results: dict[str, Result], resumed: set[str]) -> None:
     print(f"{failed} of {len(results)} parts failed")
 
 
-def main(arguments: list[str]) -> int:
+def main(arguments: list[str], jobs: int) -> int:
     """Run the parts that have not passed at this commit; return the exit status."""
     commit, stored = current_commit(), load()
     results: dict[str, Result] = {}
-    resumed = set()
     # These run every time: they install what the machine lacks, and return at once otherwise.
     for script in sorted(Path("tools/long").glob("*.sh")):
-        results[str(script)] = Result(commit, *run(str(script)), [])
+        results[str(script)] = Result(commit, *run(str(script), str(script)), [])
     is_collected, files = collect(arguments)
     if not is_collected:
         results["collecting the tests"] = Result(commit, False, 0, [])
-    for name, tests in files.items():
-        last = stored.get(name)
-        is_done = last and last.commit == commit and last.has_passed
-        if is_done and set(tests) <= set(last.tests):
-            resumed.add(name)
-        else:
-            stored[name] = run_tests(commit, tests)
+    resumed = {
+        name
+        for name, last in stored.items()
+        if last.commit == commit and last.has_passed and set(files.get(name, ())) <= set(last.tests)
+    }
+    pending = [name for name in files if name not in resumed]
+    if jobs > 1:  # the longest first, so that none runs alone at the end
+        pending.sort(key=lambda name: -stored[name].seconds if name in stored else 0)
+    pool = ThreadPoolExecutor(jobs)
+    try:
+        running = {pool.submit(run_tests, commit, name, files[name]): name for name in pending}
+        for future in as_completed(running):
+            stored[running[future]] = future.result()
             save(stored)
-        results[name] = stored[name]
+    finally:
+        pool.shutdown(cancel_futures=True)  # after Ctrl-C, no further part starts
+    results |= {name: stored[name] for name in files}
     print_table(results, resumed)
     return int(not all(result.has_passed for result in results.values()))
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
+    sys.exit(main(sys.argv[1:], int(os.environ.get("JOBS", "1"))))

@@ -26,19 +26,19 @@ def test_only_what_has_not_passed_at_this_commit_runs(tmp_path):
         author = ("-c", "user.name=Test", "-c", "user.email=test@example.org")
         subprocess.run(["git", *author, *arguments], cwd=tmp_path, check=True, capture_output=True)
 
-    def run():
+    def run(jobs="1"):
         """Return the exit status, the parts that ran, and the first column of the table."""
         (tmp_path / "build" / "runs").write_text("")
         done = subprocess.run(
             [sys.executable, ROOT / "tools" / "long.py"],
             cwd=tmp_path,
-            env={"PATH": os.defpath, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"},
+            env={"PATH": os.defpath, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "JOBS": jobs},
             capture_output=True,
             text=True,
             check=False,
         )
         column = [line[:15].strip() for line in done.stdout.splitlines()[-3:-1]]
-        return done.returncode, (tmp_path / "build" / "runs").read_text().split(), column
+        return done.returncode, sorted((tmp_path / "build" / "runs").read_text().split()), column
 
     for name in "ab":
         (tmp_path / f"test_{name}.py").write_text(SAMPLE.format(name=name))
@@ -50,7 +50,8 @@ def test_only_what_has_not_passed_at_this_commit_runs(tmp_path):
     (tmp_path / "build").mkdir()
     (tmp_path / "build" / "break-a").touch()
     assert run() == (1, ["a", "b"], ["FAILED", "passed"])
+    assert "AssertionError" in (tmp_path / "build" / "long" / "test_a.py.log").read_text()
     (tmp_path / "build" / "break-a").unlink()
     assert run() == (0, ["a"], ["passed", "passed earlier"])
     (tmp_path / "uncommitted.py").touch()
-    assert run() == (0, ["a", "b"], ["passed", "passed"])
+    assert run(jobs="2") == (0, ["a", "b"], ["passed", "passed"])
