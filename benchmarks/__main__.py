@@ -9,14 +9,16 @@ import argparse
 import importlib
 import json
 import signal
+import subprocess
 import sys
 import time
 from datetime import UTC, datetime
 from pathlib import Path
 
+from atoll.compiled import is_current
 from benchmarks.load import NotInstalledError
 from benchmarks.machine import Others, describe
-from benchmarks.page import page
+from benchmarks.page import page, section, sections_of
 from benchmarks.report import Row, lines
 
 SUITES = (
@@ -59,12 +61,11 @@ def main() -> int:
     options = _options()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # so that what was started is stopped
     machine = describe(Path(__file__).parent)
-    others = Others()
     print("\n".join(machine))
     results: dict[str, list[Row]] = {}
     failed = False
     for name in options.only or SUITES:
-        begin_s = time.monotonic()
+        begin_s, others = time.monotonic(), Others()
         print(f"\n{name}", end="", flush=True)
         try:
             results[name] = importlib.import_module(f"benchmarks.{name}").run(options.quick)
@@ -75,16 +76,31 @@ def main() -> int:
             print(f": failed, {type(error).__name__}: {error}")
             failed = True
             continue
-        print(f" ({time.monotonic() - begin_s:.0f} s)", *lines(results[name]), sep="\n")
-    machine.append(others.describe())
-    print(f"\n{machine[-1]}")
-    date = datetime.now(UTC).isoformat(timespec="seconds")
-    if options.page:
-        options.page.write_text(page(date, machine, results))
+        spent_s, circumstances = time.monotonic() - begin_s, _circumstances(options.quick, others)
+        print(f" ({spent_s:.0f} s)", *lines(results[name]), circumstances, sep="\n")
+        if options.page:
+            _update(options.page, machine, name, section(name, results[name], circumstances))
     if options.json:
+        date = datetime.now(UTC).isoformat(timespec="seconds")
         document = {"date": date, "machine": machine}
         options.json.write_text(json.dumps(document | {"rows": results}, indent=2) + "\n")
     return 1 if failed else 0
+
+
+def _circumstances(quick: bool, others: Others) -> str:
+    """Return a sentence on the commit and on the machine's load."""
+    command = ("git", "describe", "--always", "--abbrev=8", "--exclude=*")
+    commit = subprocess.run(command, capture_output=True, text=True).stdout.strip() or "unknown"
+    if subprocess.run(("git", "diff", "--quiet", "HEAD", "--", ":!docs")).returncode:
+        commit += " with changes"
+    remarks = (", --quick" if quick else "") + ("" if is_current() else ", not compiled")
+    return f"Commit {commit}, {datetime.now(UTC):%Y-%m-%d}{remarks}; {others.describe()}."
+
+
+def _update(file: Path, machine: list[str], suite: str, text: str) -> None:
+    """Replace a suite's section of the page."""
+    sections = (sections_of(file.read_text()) if file.exists() else {}) | {suite: text}
+    file.write_text(page(machine, {name: sections[name] for name in SUITES if name in sections}))
 
 
 def _options() -> argparse.Namespace:
@@ -99,7 +115,7 @@ def _options() -> argparse.Namespace:
     )
     parser.add_argument("--json", type=Path, metavar="FILE", help="write the rows there as well")
     parser.add_argument(
-        "--page", type=Path, metavar="FILE", help="write docs/reference/benchmarks.md"
+        "--page", type=Path, metavar="FILE", help="update docs/reference/benchmarks.md"
     )
     options = parser.parse_args()
     for file in (options.json, options.page):

@@ -35,12 +35,12 @@ class Others:
         self._begin_s = time.monotonic()
 
     def describe(self) -> str:
-        """Return a line; the kernel's own threads count among the others."""
+        """Return a clause; the kernel's own threads count among the others."""
         cores = os.cpu_count() or 1
         spent_s = _busy_s() - _own_s() - self._before_s
         share = max(0.0, spent_s / (time.monotonic() - self._begin_s) / cores)
-        verdict = ": too much, the numbers may be off" if share > OTHERS_MAX else ""
-        return f"others   took {share:.0%} of the cores during the run{verdict}"
+        verdict = ", which may distort the numbers" if share > OTHERS_MAX else ""
+        return f"others used {share:.0%} of the cores{verdict}"
 
 
 def _busy_s() -> float:

@@ -1,12 +1,13 @@
-"""Generates docs/reference/benchmarks.md from the results of a run."""
+"""Generates docs/reference/benchmarks.md; suites that a run left out keep their sections."""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 from importlib import import_module
 from inspect import getdoc
 
-from benchmarks.report import HEADINGS, NUMBER_COLUMNS, Row, cells, table
+from benchmarks.report import HEADINGS, NUMBER_COLUMNS, Row, table
 
 INTRODUCTION = """\
 # Benchmarks
@@ -17,62 +18,67 @@ rate, more than 1 means that Atoll is faster.
 METHOD = """\
 ## Method
 
-`make bench` runs all suites, and `make bench ARGS="--only NAME"` runs one. To regenerate this page,
-run `make bench ARGS="--page docs/reference/benchmarks.md"`.
+`make bench` runs all suites, and `make bench ARGS="--only NAME"` runs one. With
+`--page docs/reference/benchmarks.md`, it replaces their sections of this page.
 
 - Absolute numbers depend on the machine, so Atoll and a reference are measured in alternating
   rounds of the same run. The ratio is the median of the rounds' ratios; it can differ from the
-  ratio of the two medians shown.
+  ratio of the two medians shown. Single rounds vary by 20% and more.
 - Atoll runs with one worker and one device, unless the suite says otherwise. nginx and Atoll both
   write an access log.
-- Load generators (`wrk` for small objects, threads for large ones) share the cores with the
-  servers. "32 at once" means 32 concurrent requests.
+- Load generators share the cores with the servers. "32 at once" means 32 concurrent requests.
 - Targets are the project's own goals and CPU budgets. Missed targets are marked.
+- Each table is followed by its commit, and by the share of the cores that other processes and the
+  kernel's threads used meanwhile.
 """
 HEADLINES = (
-    ("peers", "GET 4 KiB, 32 at once, "),
-    ("peers", "GET 64 MiB, 32 at once, "),
+    ("clusters", "2+2: GET 4 KiB, 32 at once, "),
+    ("clusters", "2+2: GET 64 MiB, 1 at once, "),
+    ("clusters", "2+2: PUT 4 KiB, 32 at once, "),
+    ("clusters", "2+2: PUT 64 MiB, 1 at once, "),
+    ("clusters", "2+2: DELETE 4 KiB, 1 at once, "),
+    ("clusters", "3 copies: PUT 1 MiB, 32 at once, "),
+    ("clusters", "3 copies: HEAD 4 KiB, 32 at once, "),
     ("peers", "PUT 4 KiB, 1 at once, "),
-    ("peers", "PUT 4 KiB, 32 at once, "),
-    ("peers", "PUT 64 MiB, 32 at once, "),
-    ("peers", "GET 64 MiB for the first time, 32 at once, "),
-    ("cluster", "PUT 4 KiB, "),
     ("volume", "4 KiB writes/s, 32 at once"),
-    ("identity", "validate a token, "),
     ("guests", "one server, POST to ssh, "),
 )
 """The rows of the opening table: their suite, and the start of their name."""
-REFERENCES = {"volume": "qemu-nbd", "identity": "Keystone"}
+REFERENCES = {"volume": "qemu-nbd"}
 """For the opening table: the references of suites whose rows do not name them."""
 
 
-def page(date: str, machine: Sequence[str], results: Mapping[str, Sequence[Row]]) -> str:
-    """Return the page, given the run's date, its description, and the rows of each suite."""
-    parts = [INTRODUCTION, *_headlines(results), "", METHOD]
-    parts += [f"Measured on {date}:\n", "```text", *machine, "```"]
-    for suite, rows in results.items():
-        parts += [f"\n## {suite}\n", f"{getdoc(import_module(f'benchmarks.{suite}'))}\n"]
-        parts += _markdown(table(rows))
-    return "\n".join(parts) + "\n"
+def section(suite: str, rows: Sequence[Row], circumstances: str) -> str:
+    """Return the text of a suite: its description, its table, and how it was measured."""
+    description = getdoc(import_module(f"benchmarks.{suite}"))
+    return f"{description}\n\n{_markdown(table(rows))}\n{circumstances}\n"
 
 
-def _headlines(results: Mapping[str, Sequence[Row]]) -> list[str]:
-    """Return the opening table; rows that the run did not measure are left out."""
-    opening = [_line(("suite", *HEADINGS[:4])), "| --- | --- |" + " ---: |" * 3]
+def sections_of(text: str) -> dict[str, str]:
+    """Return the sections of a page by their headings."""
+    _, *parts = re.split(r"\n## (.*)\n\n", text)
+    return dict(zip(parts[::2], parts[1::2], strict=True))
+
+
+def page(machine: Sequence[str], sections: Mapping[str, str]) -> str:
+    """Return the page, given the machine's description and the section of each suite."""
+    parts = [INTRODUCTION, _headlines(sections), METHOD, "```text", *machine, "```\n"]
+    return "\n".join([*parts, *(f"## {suite}\n\n{text}" for suite, text in sections.items())])
+
+
+def _headlines(sections: Mapping[str, str]) -> str:
+    """Return the opening table; rows that were never measured are left out."""
+    fields = [(*HEADINGS[:4], "suite")]
     for suite, start in HEADLINES:
-        for row in results.get(suite, ()):
-            if row["name"].startswith(start):
-                name, *numbers = cells(row)[:4]
-                against = f", against {REFERENCES[suite]}" if suite in REFERENCES else ""
-                opening.append(_line((f"[{suite}](#{suite})", name + against, *numbers)))
-    return opening
+        if line := re.search(rf"^\| ({re.escape(start)}.*)", sections.get(suite, ""), re.M):
+            name, *numbers = line[1].split("|")[:4]
+            against = f", against {REFERENCES[suite]}" if suite in REFERENCES else ""
+            fields.append((name.strip() + against, *numbers, f"[{suite}](#{suite})"))
+    return _markdown(fields)
 
 
-def _markdown(fields: Sequence[Sequence[str]]) -> list[str]:
+def _markdown(fields: Sequence[Sequence[str]]) -> str:
     headings, *body = fields
     rulers = ["---:" if column in NUMBER_COLUMNS else "---" for column in range(len(headings))]
-    return [_line(line) for line in (headings, rulers, *body)]
-
-
-def _line(fields: Sequence[str]) -> str:
-    return "| " + " | ".join(field.strip() for field in fields) + " |"
+    lines = (" | ".join(field.strip() for field in line) for line in (headings, rulers, *body))
+    return "".join(f"| {line} |\n" for line in lines)
