@@ -212,76 +212,64 @@ class PayloadWriter:
 
 
 class PayloadReader:
-    """Reads one payload. Every byte is verified in the buffer in which it is returned."""
+    """Reads one payload in whole blocks; only the payload's last block may be shorter."""
 
-    __slots__ = ("_file", "_path", "_size_bytes", "_table")
+    __slots__ = ("_file", "_path", "_table", "size_bytes")
 
     def __init__(self, file: File, path: Path, size_bytes: int, table: bytes) -> None:
         self._file = file
         self._path = path
-        self._size_bytes = size_bytes
         self._table = table
+        self.size_bytes = size_bytes
 
-    def read_blocks(self, buffer: memoryview, first_block: int, *, wait: bool = True) -> int:
-        """Fill a buffer with whole verified blocks.
+    def read_blocks(self, buffer: memoryview, first_block: int) -> int:
+        """Fill a buffer with verified blocks; return the number of bytes.
 
         Args:
             buffer: its size is a multiple of 64 KiB.
             first_block: the number of the first block.
-            wait: whether the call may wait for the disk.
 
-        Returns:
-            The number of bytes.
+        Raises:
+            DiskError: the disk failed; the payload may be intact.
+            PayloadDamagedError: a block is not what was written.
+        """
+        blocks = buffer[: max(0, self.size_bytes - first_block * BLOCK_SIZE_BYTES)]
+        self._fill(blocks, first_block, wait=True)
+        self.verify(blocks, first_block)
+        return len(blocks)
+
+    def fetch(self, first_block: int, count: int, wait: bool = True) -> memoryview:
+        """Return blocks in a new buffer, unverified. Check them with `verify`, or against `sums`.
 
         Raises:
             BlockingIOError: `wait` is false and the bytes are not in memory.
             DiskError: the disk failed; the payload may be intact.
-            PayloadDamagedError: a block is not what was written.
+            PayloadDamagedError: the file is too short.
         """
-        wanted = min(len(buffer), self._size_bytes - first_block * BLOCK_SIZE_BYTES)
-        count = self._file.read_into(buffer[:wanted], first_block * BLOCK_SIZE_BYTES, wait=wait)
-        self._verify(buffer[:count], wanted, first_block)
-        return count
-
-    def fetch(self, size_bytes: int, first_block: int) -> bytearray:
-        """Read blocks for `accept`, unverified. Runs in a thread, which may be left behind.
-
-        Args:
-            size_bytes: a multiple of 64 KiB.
-            first_block: the number of the first block.
-
-        Raises:
-            DiskError: the disk failed; the payload may be intact.
-        """
-        blocks = bytearray(min(size_bytes, self._size_bytes - first_block * BLOCK_SIZE_BYTES))
-        del blocks[self._file.read_into(blocks, first_block * BLOCK_SIZE_BYTES) :]
+        left_bytes = self.size_bytes - first_block * BLOCK_SIZE_BYTES
+        blocks = memoryview(bytearray(max(0, min(count * BLOCK_SIZE_BYTES, left_bytes))))
+        self._fill(blocks, first_block, wait=wait)
         return blocks
 
-    def accept(self, buffer: memoryview, blocks: bytearray, first_block: int) -> int:
-        """Copy fetched blocks into a buffer, and verify them there.
+    def _fill(self, blocks: memoryview, first_block: int, *, wait: bool) -> None:
+        if self._file.read_into(blocks, first_block * BLOCK_SIZE_BYTES, wait=wait) != len(blocks):
+            raise PayloadDamagedError(self._path, "cut short")
 
-        Returns:
-            The number of bytes.
+    def sums(self, first_block: int, count: int) -> bytes:
+        """Return the checksums with which blocks were written, 8 bytes each."""
+        return self._table[first_block * 8 : (first_block + count) * 8]
+
+    def verify(self, blocks: memoryview, first_block: int) -> None:
+        """Check blocks against their checksums.
 
         Raises:
             PayloadDamagedError: a block is not what was written.
         """
-        wanted = min(len(buffer), self._size_bytes - first_block * BLOCK_SIZE_BYTES)
-        buffer[: len(blocks)] = blocks
-        self._verify(buffer[: len(blocks)], wanted, first_block)
-        return wanted
-
-    def _verify(self, buffer: memoryview, wanted: int, first_block: int) -> None:
-        count = len(buffer)
-        if count != wanted:
-            raise PayloadDamagedError(self._path, "cut short")
-        table = self._table
-        entry = first_block * 8
-        for at in range(0, count, BLOCK_SIZE_BYTES):
-            block = buffer[at : min(at + BLOCK_SIZE_BYTES, count)]
-            if _block_digest(block) != table[entry : entry + 8]:
-                raise PayloadDamagedError(self._path, f"block {entry // 8} is damaged")
-            entry += 8
+        number = first_block
+        for at in range(0, len(blocks), BLOCK_SIZE_BYTES):
+            if _block_digest(blocks[at : at + BLOCK_SIZE_BYTES]) != self.sums(number, 1):
+                raise PayloadDamagedError(self._path, f"block {number} is damaged")
+            number += 1
 
     def close(self) -> None:
         """Close the file."""

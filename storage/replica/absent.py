@@ -59,7 +59,9 @@ class AbsentReplica:
         """Refuse."""
         self._refuse()
 
-    async def open_fragment(self, prefix: bytes, write_id: bytes, number: int) -> StoredPayload:
+    async def open_fragment(
+        self, prefix: bytes, write_id: bytes, number: int, blocks: int = 0
+    ) -> StoredPayload:
         """Refuse."""
         self._refuse()
 

@@ -34,8 +34,8 @@ class ReplicaFailedError(UnavailableError):
 class StoredPayload(Protocol):
     """An open payload on one device."""
 
-    async def read_blocks(self, buffer: memoryview, first_block: int) -> int:
-        """Fill a buffer with whole verified blocks; return the number of bytes.
+    async def read_blocks(self, first_block: int, count: int) -> memoryview:
+        """Return up to 16 verified blocks, fewer at the payload's end. The buffer is never reused.
 
         Raises:
             ReplicaFailedError: the disk failed; the payload may be intact.
@@ -110,8 +110,10 @@ class Replica(Protocol):
             FileNotFoundError: it is gone.
         """
 
-    async def open_fragment(self, prefix: bytes, write_id: bytes, number: int) -> StoredPayload:
-        """Open the archive of a fragment.
+    async def open_fragment(
+        self, prefix: bytes, write_id: bytes, number: int, blocks: int = 0
+    ) -> StoredPayload:
+        """Open the archive of a fragment. Another node sends its first `blocks` at once.
 
         Raises:
             PayloadDamagedError: it is not what was written, or is missing although the index names

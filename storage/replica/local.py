@@ -177,7 +177,9 @@ class LocalReplica:
         """Open a payload file."""
         return await self._open(record.payload_id, record.stored_size_bytes, record.location.seal)
 
-    async def open_fragment(self, prefix: bytes, write_id: bytes, number: int) -> LocalPayload:
+    async def open_fragment(
+        self, prefix: bytes, write_id: bytes, number: int, blocks: int = 0
+    ) -> LocalPayload:
         """Open the archive of a fragment."""
         fragment = await self._look(read_fragment, (fragment_key(prefix, write_id, number),))
         name = file_name(write_id, number)

@@ -47,23 +47,29 @@ class LocalPayload:
         self._reader = reader
         self._world = world
 
-    async def read_blocks(self, buffer: memoryview, first_block: int) -> int:
-        """Fill a buffer: directly if the page cache has the bytes, otherwise by a read in a thread.
+    async def read_blocks(self, first_block: int, count: int) -> memoryview:
+        """Return verified blocks. On cancel: a thread that waits for the disk is left behind."""
+        blocks = await self.fetch(first_block, count)
+        self._reader.verify(blocks, first_block)
+        return blocks
 
-        On cancel: a thread that waits for the disk is left behind. It does not touch the buffer.
-        """
+    async def fetch(self, first_block: int, count: int) -> memoryview:
+        """Return unverified blocks: directly if the page cache has them, otherwise by a thread."""
         try:
-            return self._reader.read_blocks(buffer, first_block, wait=False)
-        except BlockingIOError:
-            pass  # the disk has to be read, in a thread
+            try:
+                return self._reader.fetch(first_block, count, False)
+            except BlockingIOError:
+                pass
+            blocks: memoryview = await self._world.threads.run_apart(
+                self._reader.fetch, first_block, count
+            )
+            return blocks
         except DiskError as error:
             raise ReplicaFailedError(self._number, str(error)) from error
-        fetch = self._reader.fetch
-        try:
-            blocks = await self._world.threads.run_apart(fetch, len(buffer), first_block)
-        except DiskError as error:
-            raise ReplicaFailedError(self._number, str(error)) from error
-        return self._reader.accept(buffer, blocks, first_block)
+
+    def sums(self, first_block: int, count: int) -> bytes:
+        """Return the checksums with which blocks were written."""
+        return self._reader.sums(first_block, count)
 
     def close(self) -> None:
         """Close the file."""

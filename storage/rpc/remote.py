@@ -114,9 +114,11 @@ class RemoteReplica:
         first = blocks if blocks <= OPENED_BLOCKS_MAX else 0
         return await self._open("read_payload", (record,), first)
 
-    async def open_fragment(self, prefix: bytes, write_id: bytes, number: int) -> RemotePayload:
+    async def open_fragment(
+        self, prefix: bytes, write_id: bytes, number: int, blocks: int = 0
+    ) -> RemotePayload:
         """Open the archive of a fragment."""
-        return await self._open("read_fragment", (prefix, write_id, number), 0)
+        return await self._open("read_fragment", (prefix, write_id, number), blocks)
 
     async def _open(self, method: str, subject: tuple[Any, ...], blocks: int) -> RemotePayload:
         payload = RemotePayload(

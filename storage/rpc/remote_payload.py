@@ -56,6 +56,9 @@ class _Piece:
         self.taken_bytes = taken_bytes
         self.data: memoryview | None = None
 
+    def contains(self, first_block: int, stop_block: int) -> bool:
+        return self.first_block <= first_block and stop_block <= self.stop_block
+
 
 class RemotePayload:
     """An open payload of another node. The other node need not keep it open.
@@ -121,25 +124,19 @@ class RemotePayload:
                 raise self._failure(error) from error
             raise
 
-    async def read_blocks(self, buffer: memoryview, first_block: int) -> int:
-        """Fill a buffer with whole verified blocks; return the number of bytes.
+    async def read_blocks(self, first_block: int, count: int) -> memoryview:
+        """Return verified blocks, in the buffer into which they were received.
 
         On cancel: requests under way are given up in `close`.
         """
-        in_order = first_block == self._next_block
-        self._in_order = self._in_order + 1 if in_order else 0
-        block, done = first_block, 0
-        wanted = min(len(buffer), self._size_bytes - first_block * BLOCK_SIZE_BYTES)
-        while done < wanted:
-            try:
-                data = await self._blocks(block, wanted - done)
-            except RpcError as error:
-                raise self._failure(error) from error
-            buffer[done : done + len(data)] = data
-            done += len(data)
-            block = first_block + -(-done // BLOCK_SIZE_BYTES)
-        self._next_block = block
-        return done
+        self._in_order = self._in_order + 1 if first_block == self._next_block else 0
+        self._next_block = first_block + count
+        try:
+            piece, data = await self._receive(first_block, count)
+        except RpcError as error:
+            raise self._failure(error) from error
+        skip = (first_block - piece.first_block) * BLOCK_SIZE_BYTES
+        return data[skip : skip + count * BLOCK_SIZE_BYTES]
 
     def close(self) -> None:
         """Give up the requests under way."""
@@ -149,39 +146,38 @@ class RemotePayload:
         if connection is not None:
             connection.users -= 1
 
-    async def _blocks(self, block: int, size_bytes: int) -> memoryview:
-        """Return bytes from the start of a block: at least one, and as many as have arrived."""
+    async def _receive(self, block: int, count: int) -> tuple[_Piece, memoryview]:
+        """Return the piece that contains some blocks, and its data."""
         for attempt in range(ATTEMPTS):
             try:
-                piece = await self._piece(block, -(-size_bytes // BLOCK_SIZE_BYTES))
+                piece = await self._piece(block, count)
                 if piece.data is None:
                     piece.data = self._checked(piece, await piece.call.wait())
-                skip = (block - piece.first_block) * BLOCK_SIZE_BYTES
-                return piece.data[skip : skip + size_bytes]
+                return piece, piece.data
             except (BrokenError, NotSentError):
                 self.close()  # the next attempt uses another connection
                 if attempt == ATTEMPTS - 1:
                     raise
         raise NotSentError("unreachable")
 
-    async def _piece(self, block: int, blocks: int) -> _Piece:
-        """Return the piece that contains a block, and request the next pieces if needed."""
-        while self._pieces and not (
-            self._pieces[0].first_block <= block < self._pieces[0].stop_block
-        ):
+    async def _piece(self, block: int, count: int) -> _Piece:
+        """Return the piece that contains some blocks, and request the next pieces if needed."""
+        stop = min(block + count, -(-self._size_bytes // BLOCK_SIZE_BYTES))
+        while self._pieces and not self._pieces[0].contains(block, stop):
             self._drop()
+        large = PIECE_BLOCKS_MAX - PIECE_BLOCKS_MAX % count  # no later read spans two pieces
         if not self._pieces:
-            count, taken_bytes = min(blocks, PIECE_BLOCKS_MAX), 0
             if self._in_order and self._read_ahead.take(PIECE_SIZE_BYTES):
-                count, taken_bytes = PIECE_BLOCKS_MAX, PIECE_SIZE_BYTES
-            await self._start(block, count, taken_bytes)
+                await self._start(block, large, PIECE_SIZE_BYTES)
+            else:
+                await self._start(block, count, 0)
         while self._in_order > 1 and len(self._pieces) <= AHEAD_PIECES_MAX:
             stop = self._pieces[-1].stop_block
             if stop * BLOCK_SIZE_BYTES >= self._size_bytes:
                 break
             if not self._read_ahead.take(PIECE_SIZE_BYTES):
                 break
-            await self._start(stop, PIECE_BLOCKS_MAX, PIECE_SIZE_BYTES)
+            await self._start(stop, large, PIECE_SIZE_BYTES)
         return self._pieces[0]
 
     async def _start(self, first_block: int, blocks: int, taken_bytes: int) -> _Piece:

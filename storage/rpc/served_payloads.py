@@ -51,7 +51,7 @@ class OpenPayloads:
         key: Key,
         open_it: Callable[[], Awaitable[tuple[StoredPayload, int]]],
         first_block: int,
-        buffer: memoryview,
+        count: int,
     ) -> tuple[int, memoryview]:
         """Return the payload's size and some of its blocks, verified in the buffer that is sent.
 
@@ -59,7 +59,7 @@ class OpenPayloads:
             key: identifies the payload.
             open_it: opens the payload if it is not open yet, and returns its size.
             first_block: number of the first block.
-            buffer: for whole blocks; with an empty one, the payload is only opened.
+            count: the number of blocks; with 0, the payload is only opened.
 
         Raises:
             CallRefusedError: there is no such block.
@@ -72,13 +72,13 @@ class OpenPayloads:
             raise CallRefusedError(f"a payload of {opened.size_bytes} bytes has no such block")
         opened.readers += 1
         try:
-            count = len(buffer) and await opened.stored.read_blocks(buffer, first_block)
+            data = await opened.stored.read_blocks(first_block, count)
         finally:
             opened.readers -= 1
             opened.used_at = trio.current_time()
             if opened.is_let_go and not opened.readers:
                 opened.stored.close()
-        return opened.size_bytes, buffer[:count]
+        return opened.size_bytes, data
 
     def _keep(self, key: Key, opened: _Opened) -> _Opened:
         other = self._opened.get(key)

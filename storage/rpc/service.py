@@ -175,8 +175,7 @@ class ReplicaService:
         size_bytes = blocks * BLOCK_SIZE_BYTES
         await session.reserve(size_bytes)
         try:
-            buffer = memoryview(bytearray(size_bytes))
-            size, data = await opened.read(key, open_it, first_block, buffer)
+            size, data = await opened.read(key, open_it, first_block, blocks)
         except Exception as error:
             _tell(error)
         finally:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
 from functools import lru_cache
 
 from typing_extensions import Buffer
@@ -33,20 +32,3 @@ def encode(segment: bytes, data_count: int, parity_count: int) -> list[Buffer]:
     view = memoryview(segment)
     data: list[Buffer] = [view[at * size : (at + 1) * size] for at in range(data_count)]
     return [*data, *code(data_count, parity_count).encode(data)]
-
-
-def decode_into(
-    shape: tuple[int, int],
-    available: Mapping[int, Buffer],
-    wanted: Sequence[int],
-    outputs: Sequence[Buffer],
-) -> None:
-    """Compute the wanted pieces, data or parity, from any k others; see `ReedSolomon.decode_into`.
-
-    Args:
-        shape: k and m.
-        available: at least k pieces of one size, by number.
-        wanted: numbers.
-        outputs: one buffer of that size for each.
-    """
-    code(*shape).decode_into(available, wanted, outputs)

@@ -1,8 +1,11 @@
 """Reads a payload from its fragments: only what a range needs. Lost pieces are decoded on the fly.
 
-Each piece is verified by its device. A fragment that turns out damaged is reported and not used
-again, even in the middle of a read. Its bytes are computed from any k others, and only for the
-blocks that are needed.
+Pieces are verified, and passed on in the buffers into which they were read. A fragment that turns
+out damaged is reported and not used again, even in the middle of a read. Its bytes are computed
+from any k others, and only for the blocks that are needed.
+
+Whole segments are read from the k nearest fragments, even if those include parity: decoding a piece
+costs a fraction of receiving it from another node.
 """
 
 from __future__ import annotations
@@ -11,10 +14,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequen
 from typing import NamedTuple
 
 import trio
-from typing_extensions import Buffer
 
 from atoll.branch import Branch
-from atoll.world import World
 from storage.device.payload import PayloadDamagedError
 from storage.model.blocks import BLOCK_SIZE_BYTES
 from storage.model.errors import ObjectMissingError, PayloadLostError, UnavailableError
@@ -25,7 +26,7 @@ from storage.placement.voters import Placement
 from storage.proxy.agreement.name import Name
 from storage.proxy.agreement.quorum import majority
 from storage.proxy.agreement.voters import Voters
-from storage.proxy.erasure.codec import THREAD_SIZE_BYTES_MIN, decode_into
+from storage.proxy.erasure.codec import code
 from storage.replica import reads
 from storage.replica.interface import ReplicaFailedError, StoredPayload
 from storage.writer.client import CommitUnknownError, DeviceUnavailableError
@@ -56,12 +57,15 @@ class Window(NamedTuple):
         """Tell whether another range lies within this one."""
         return self.start <= other.start and other.stop <= self.stop
 
+    def cut(self, data: memoryview, start: int, stop: int) -> memoryview:
+        """Return the part of this window's data that lies within a range of the piece."""
+        return data[max(start - self.start, 0) : stop - self.start]
+
 
 class FragmentReader:
     """Reads the fragments of one payload from wherever they are.
 
     Args:
-        world: threads.
         placement: the rings.
         voters: the devices.
         fragments: the map in the record.
@@ -73,7 +77,6 @@ class FragmentReader:
 
     def __init__(
         self,
-        world: World,
         placement: Placement,
         voters: Voters,
         name: Name,
@@ -81,7 +84,6 @@ class FragmentReader:
         fragments: FragmentMap,
         layout: Layout,
     ) -> None:
-        self._world = world
         self._placement = placement
         self._voters = voters
         self._name = name
@@ -100,77 +102,81 @@ class FragmentReader:
         self._sources: dict[int, tuple[int, StoredPayload]] = {}
         self._lost: set[int] = set()
         self._late: list[tuple[int, int]] = []
+        self._nearest = sorted(range(layout.fragment_count), key=self._distance)
+
+    def _distance(self, number: int) -> tuple[bool, bool]:
+        """Return a sort key: fragments of this node first, those of unreachable devices last."""
+        devices = self._candidates[number]
+        replica = self._voters.replicas.get(devices[0]) if devices else None
+        if replica is None:
+            return True, True
+        return not replica.is_reachable, not replica.is_local
 
     async def open(self) -> None:
-        """Check that k fragments can be read, data first.
+        """Check that k fragments can be read. Those of a single segment are fetched at once.
 
         Raises:
             TooFewFragmentsError: fewer can be read.
         """
-        numbers = range(self.layout.fragment_count)
-        needed = self.layout.data_count
-        await self._for_each(numbers[:needed], self._source)
+        layout, numbers = self.layout, self._nearest
+        needed = layout.data_count
+        blocks = -(-layout.archive_bytes // BLOCK_SIZE_BYTES) if layout.segments == 1 else 0
+        await self._for_each(numbers[:needed], lambda number: self._source(number, blocks))
         for number in numbers[needed:]:
             if len(self._sources) >= needed:
                 return
-            await self._source(number)
+            await self._source(number, blocks)
         while len(self._sources) < needed and await self._search():
             for number in numbers:
                 await self._source(number)
         if len(self._sources) < needed:
             raise TooFewFragmentsError
 
-    async def fill(self, segment: int, start: int, stop: int, buffer: memoryview) -> memoryview:
-        """Read bytes of a segment. Lost bytes are computed from other fragments.
+    async def read(self, segment: int, start: int, stop: int) -> list[memoryview]:
+        """Return bytes of a segment, piece by piece. Lost bytes are computed from other fragments.
 
         Args:
             segment: its number.
             start: the first byte, counted from the start of the segment.
             stop: the end.
-            buffer: as large as a segment. Each byte is written at its own offset.
 
         Raises:
             TooFewFragmentsError: fewer than k fragments can be read.
         """
-        size = self.layout.piece_bytes_of(segment)
-        windows = {
-            number: _blocks(start - number * size, stop - number * size, size)
-            for number in range(start // size, (stop - 1) // size + 1)
-        }
-        read: set[int] = set()
+        layout = self.layout
+        size = layout.piece_bytes_of(segment)
+        numbers = range(start // size, (stop - 1) // size + 1)
+        have: dict[int, memoryview] = {}
+        if layout.segments == 1 or stop - start > size * layout.data_count - BLOCK_SIZE_BYTES:
+            windows = dict.fromkeys(numbers, Window(0, size))
+            await self._complete(segment, Window(0, size), have, numbers)
+        else:
+            windows = {n: _blocks(start - n * size, stop - n * size, size) for n in numbers}
+            await self._for_each(numbers, lambda n: self._read(n, segment, windows[n], have))
+            if lost := [number for number in numbers if number not in have]:
+                window = Window(
+                    min(windows[number].start for number in lost),
+                    max(windows[number].stop for number in lost),
+                )
+                others = {
+                    number: windows[number].cut(data, *window)
+                    for number, data in have.items()
+                    if windows[number].holds(window)
+                }
+                await self._complete(segment, window, others, lost)
+                for number in lost:
+                    windows[number], have[number] = window, others[number]
+        return [windows[n].cut(have[n], start - n * size, stop - n * size) for n in numbers]
 
-        async def read_one(number: int) -> None:
-            window = windows[number]
-            if await self._read(number, segment, window, _part(buffer, number, size, window)):
-                read.add(number)
-
-        await self._for_each(windows, read_one)
-        lost = [number for number in windows if number not in read]
-        if lost:
-            _DEGRADED.reached()
-            window = Window(
-                min(windows[number].start for number in lost),
-                max(windows[number].stop for number in lost),
-            )
-            have: dict[int, Buffer] = {
-                number: _part(buffer, number, size, window)
-                for number in read
-                if windows[number].holds(window)
-            }
-            outputs = [_part(buffer, number, size, window) for number in lost]
-            await self._recover(segment, window, have, lost, outputs)
-        return buffer[start:stop]
-
-    async def pieces(self, segment: int, numbers: Sequence[int]) -> list[bytearray]:
-        """Return whole pieces of a segment, of data or parity; each is computed from k others.
+    async def pieces(self, segment: int, numbers: Sequence[int]) -> list[memoryview]:
+        """Return whole pieces of a segment, of data or parity, from the k nearest fragments.
 
         Raises:
             TooFewFragmentsError: fewer than k fragments can be read.
         """
-        window = Window(0, self.layout.piece_bytes_of(segment))
-        outputs = [bytearray(window.stop) for _ in numbers]
-        await self._recover(segment, window, {}, numbers, outputs)
-        return outputs
+        have: dict[int, memoryview] = {}
+        await self._complete(segment, Window(0, self.layout.piece_bytes_of(segment)), have, numbers)
+        return [have[number] for number in numbers]
 
     def close(self) -> None:
         """Close all that is open."""
@@ -178,49 +184,36 @@ class FragmentReader:
             stored.close()
         self._sources.clear()
 
-    async def _recover(
-        self,
-        segment: int,
-        window: Window,
-        have: dict[int, Buffer],
-        wanted: Sequence[int],
-        outputs: Sequence[Buffer],
+    async def _complete(
+        self, segment: int, window: Window, have: dict[int, memoryview], numbers: Sequence[int]
     ) -> None:
-        """Compute a range of some pieces from the same range of any k others."""
+        """Add a range of some pieces to `have`: read that range of any k, and compute the rest."""
         needed = self.layout.data_count
-        untried = [number for number in range(self.layout.fragment_count) if number not in have]
-        size = window.stop - window.start
-
-        async def read_one(number: int) -> None:
-            scratch = bytearray(size)
-            if await self._read(number, segment, window, memoryview(scratch)):
-                have[number] = scratch
-
         while len(have) < needed:
-            untried = [number for number in untried if number not in self._lost]
-            if not untried:
-                if not await self._search():
-                    raise TooFewFragmentsError
-                untried = [n for n in range(self.layout.fragment_count) if n not in have]
-                continue
-            some = untried[: needed - len(have)]
-            untried = untried[len(some) :]
-            await self._for_each(some, read_one)
-        shape = self.layout.data_count, self.layout.parity_count
-        if size * needed < THREAD_SIZE_BYTES_MIN:
-            decode_into(shape, have, wanted, outputs)
-        else:
-            await self._world.threads.run(decode_into, shape, have, wanted, outputs)
+            untried = [n for n in self._nearest if n not in have and n not in self._lost]
+            if untried:
+                some = untried[: needed - len(have)]
+                await self._for_each(some, lambda n: self._read(n, segment, window, have))
+            elif not await self._search():
+                raise TooFewFragmentsError
+        if missing := [number for number in numbers if number not in have]:
+            _DEGRADED.reached()
+            # Not in a thread: handing over a segment would cost more than decoding it.
+            decoded = code(needed, self.layout.parity_count).decode(have, missing)
+            have.update(zip(missing, map(memoryview, decoded), strict=True))
 
-    async def _read(self, number: int, segment: int, window: Window, buffer: memoryview) -> bool:
-        """Fill a buffer with a range of a piece; tell whether some device had it undamaged."""
+    async def _read(
+        self, number: int, segment: int, window: Window, have: dict[int, memoryview]
+    ) -> None:
+        """Add a range of a piece to `have`, or else add its fragment to the lost ones."""
         first_block = (segment * self.layout.piece_bytes + window.start) // BLOCK_SIZE_BYTES
+        count = -(-(window.stop - window.start) // BLOCK_SIZE_BYTES)
         while (source := await self._source(number)) is not None:
             device, stored = source
             try:
                 with self._patience():
-                    await stored.read_blocks(buffer, first_block)
-                    return True
+                    have[number] = await stored.read_blocks(first_block, count)
+                    return
                 self._put_off(number, device)
             except PayloadDamagedError:
                 await self._report(device, number, first_block)
@@ -230,7 +223,6 @@ class FragmentReader:
                 pass  # it was quarantined or moved since it was opened
             stored.close()
             del self._sources[number]
-        return False
 
     def _patience(self) -> trio.CancelScope:
         """Return a time limit for one device; none after the search: no other device is left."""
@@ -241,7 +233,7 @@ class FragmentReader:
         _LATE.reached()
         self._late.append((number, device))
 
-    async def _source(self, number: int) -> tuple[int, StoredPayload] | None:
+    async def _source(self, number: int, blocks: int = 0) -> tuple[int, StoredPayload] | None:
         """Return the open archive of a fragment; None if no device has it."""
         if number in self._sources:
             return self._sources[number]
@@ -254,7 +246,8 @@ class FragmentReader:
                 continue
             try:
                 with self._patience():
-                    stored = await replica.open_fragment(self._name.prefix, self._write_id, number)
+                    prefix = self._name.prefix
+                    stored = await replica.open_fragment(prefix, self._write_id, number, blocks)
                     self._sources[number] = device, stored
                     return self._sources[number]
                 self._put_off(number, device)
@@ -342,30 +335,25 @@ class FragmentedPayload:
         self._explain = explain
 
     async def read(self, start: int, stop: int) -> AsyncIterator[bytes | memoryview]:
-        """Yield the bytes from `start` up to `stop`. A chunk is valid only until the next one.
+        """Yield the bytes from `start` up to `stop`.
 
         Raises:
             PayloadLostError: fewer than k fragments are undamaged.
             UnavailableError: fewer than k can be read, but not all devices could be asked.
             ObjectMissingError: the object was replaced meanwhile.
         """
-        layout = self._reader.layout
-        size = layout.segment_bytes
-        last = layout.segments - 1
-        buffer = memoryview(bytearray(max(layout.piece_bytes_of(0), 1) * layout.data_count))
-        at = start
-        while at < stop:
-            segment = at // size
-            end = min(stop, (segment + 1) * size)
+        size = self._reader.layout.segment_bytes
+        stop = min(stop, self._reader.layout.size_bytes)
+        while start < stop:
+            segment, skip = divmod(start, size)
+            length = min(stop - start, size - skip)
             try:
-                yield await self._reader.fill(
-                    segment, at - segment * size, end - segment * size, buffer
-                )
+                pieces = await self._reader.read(segment, skip, skip + length)
             except TooFewFragmentsError as error:
                 raise await self._explain() from error
-            at = end
-            if segment == last:
-                return
+            for piece in pieces:
+                yield piece
+            start += length
 
 
 class OpenFragmented:
@@ -421,7 +409,3 @@ def _blocks(start: int, stop: int, size: int) -> Window:
     first = max(start, 0) // BLOCK_SIZE_BYTES * BLOCK_SIZE_BYTES
     end = -(-min(stop, size) // BLOCK_SIZE_BYTES) * BLOCK_SIZE_BYTES
     return Window(first, min(end, size))
-
-
-def _part(buffer: memoryview, number: int, size: int, window: Window) -> memoryview:
-    return buffer[number * size + window.start : number * size + window.stop]

@@ -199,7 +199,7 @@ class Repairs:
             return set()
         layout = fragments.layout(record.stored_size_bytes)
         reader = FragmentReader(
-            self._world, self._placement, self._voters, name, record.payload_id, fragments, layout
+            self._placement, self._voters, name, record.payload_id, fragments, layout
         )
         uploads: dict[int, Upload] = {}
         try:

@@ -25,7 +25,6 @@ class StoredPayloads:
 
     def __init__(self, context: EngineContext) -> None:
         self._context = context
-        self._world = context.world
         self._placement = context.placement
         self._voters = context.voters
         servers = context.settings.cache_servers
@@ -52,7 +51,6 @@ class StoredPayloads:
             return OpenPayload(self._voters, numbers, record, policy, name_hash)
         name = Name(policy, name_hash, numbers)
         reader = FragmentReader(
-            self._world,
             self._placement,
             self._voters,
             name,

@@ -60,12 +60,11 @@ async def copy_payload(
         stored = await source.open_payload(record)
         upload = await target.create_payload(record.payload_id)
         blocks = -(-record.stored_size_bytes // BLOCK_SIZE_BYTES)
-        buffer = memoryview(bytearray(min(blocks, PIECE_BLOCKS) * BLOCK_SIZE_BYTES))
         for block in range(0, blocks, PIECE_BLOCKS):
-            count = await stored.read_blocks(buffer, block)
-            await upload.write(buffer[:count])
+            piece = await stored.read_blocks(block, PIECE_BLOCKS)
+            await upload.write(piece)
             if spend is not None:
-                await spend(count)
+                await spend(len(piece))
         location, payload_digest = await upload.publish(describe_payload(prefix, record))
         if payload_digest != record.payload_digest:
             return None  # the leftover is swept

@@ -16,7 +16,7 @@ from storage.proxy.payloads.copying import set_aside
 from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError, StoredPayload
 
-PIECE_SIZE_BYTES = 8 * BLOCK_SIZE_BYTES
+PIECE_BLOCKS = 8
 PATIENCE_S = 1.0
 """If a replica takes longer, another one is tried, if there is one."""
 _TAKEN_OVER = Branch("payload: another replica took over while it was read")
@@ -65,31 +65,26 @@ class FilePayload:
         self._stored = stored
 
     async def read(self, start: int, stop: int) -> AsyncIterator[bytes | memoryview]:
-        """Yield the bytes from `start` up to `stop`. A chunk is valid only until the next one.
+        """Yield the bytes from `start` up to `stop`.
 
         Raises:
             PayloadLostError: no replica has undamaged bytes.
             UnavailableError: no replica that answered has undamaged bytes, and some did not answer.
         """
-        blocks = (stop - 1) // BLOCK_SIZE_BYTES - start // BLOCK_SIZE_BYTES + 1
-        buffer = memoryview(bytearray(min(PIECE_SIZE_BYTES, blocks * BLOCK_SIZE_BYTES)))
-        at = start
-        while at < stop:
-            block = at // BLOCK_SIZE_BYTES
-            count = await self._read_blocks(buffer, block)
-            skip = at - block * BLOCK_SIZE_BYTES
-            end = min(count, skip + stop - at)
-            yield buffer[skip:end]
-            at += end - skip
+        stop_block = -(-stop // BLOCK_SIZE_BYTES) if start < stop else 0
+        for block in range(start // BLOCK_SIZE_BYTES, stop_block, PIECE_BLOCKS):
+            piece = await self._read_blocks(block, min(PIECE_BLOCKS, stop_block - block))
+            offset = block * BLOCK_SIZE_BYTES
+            yield piece[max(0, start - offset) : stop - offset]
 
-    async def _read_blocks(self, buffer: memoryview, block: int) -> int:
+    async def _read_blocks(self, block: int, count: int) -> memoryview:
         while True:
             error: Exception | None = None
             try:
                 if self._search.is_last:
-                    return await self._stored.read_blocks(buffer, block)
+                    return await self._stored.read_blocks(block, count)
                 with trio.move_on_after(PATIENCE_S):
-                    return await self._stored.read_blocks(buffer, block)
+                    return await self._stored.read_blocks(block, count)
             except (PayloadDamagedError, ReplicaFailedError) as failure:
                 error = failure
             found = await self._search.after(error, block)

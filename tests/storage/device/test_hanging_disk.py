@@ -74,19 +74,16 @@ async def test_a_reader_may_stop_waiting(world: World) -> None:
     began, answers = threading.Event(), threading.Event()
 
     class StuckReader:
-        def read_blocks(self, *_: object, wait: bool) -> int:
-            raise BlockingIOError
-
-        def fetch(self, size_bytes: int, first_block: int) -> bytearray:
+        def fetch(self, first_block: int, count: int, wait: bool = True) -> memoryview:
+            if not wait:
+                raise BlockingIOError
             began.set()
             answers.wait()
-            return bytearray(size_bytes)
+            return memoryview(bytes(BLOCK_SIZE_BYTES))
 
-    buffer = memoryview(bytearray(b"x" * BLOCK_SIZE_BYTES))
     payload = LocalPayload(0, cast(Any, StuckReader()), world)
     with trio.fail_after(PATIENCE_S), trio.move_on_after(0.05) as patience:
-        await payload.read_blocks(buffer, 0)
+        await payload.read_blocks(0, 1)
     answers.set()
     assert patience.cancelled_caught
     assert began.is_set()
-    assert bytes(buffer) == b"x" * BLOCK_SIZE_BYTES

@@ -90,9 +90,7 @@ async def _verify(store: Coded, record: ObjectRecord, device: int, number: int) 
     prefix = store.prefix(record.name)
     try:
         stored = await replica.open_fragment(prefix, record.write_id, number)
-        buffer = memoryview(bytearray(64 * 1024))
-        for block in range(9):
-            await stored.read_blocks(buffer, block)
+        await stored.read_blocks(0, 9)
     except (PayloadDamagedError, FileNotFoundError):
         policy = int.from_bytes(prefix[:2])
         await replica.commit(

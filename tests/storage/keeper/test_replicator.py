@@ -63,10 +63,10 @@ async def read_at(env: MemoryStore, number: int, name: str) -> bytes | None:
         return await device.replica.inline_payload(record)
     assert record.location.where == Where.FILE
     stored = await device.replica.open_payload(record)
-    buffer = memoryview(bytearray(-(-record.size_bytes // 65536) * 65536))
-    count = await stored.read_blocks(buffer, 0)
+    starts = range(0, -(-record.size_bytes // 65536), 16)
+    pieces = [await stored.read_blocks(block, 16) for block in starts]
     stored.close()
-    return bytes(buffer[:count])
+    return b"".join(pieces)
 
 
 async def digests(env: MemoryStore) -> set[tuple[bytes, int]]:

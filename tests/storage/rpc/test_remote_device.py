@@ -33,6 +33,10 @@ Clock = trio.testing.MockClock
 PREFIX = object_prefix(0, Samples.name_hash("o"))
 
 
+def four_blocks(payload: bytes, first: int) -> bytes:
+    return payload[first * BLOCK_SIZE_BYTES : (first + 4) * BLOCK_SIZE_BYTES]
+
+
 async def store(seen: Seen, blocks: int) -> tuple[ObjectRecord, bytes]:
     payload = b"".join(bytes([at % 251]) * BLOCK_SIZE_BYTES for at in range(blocks))
     record = seen.made.record("o", payload, Where.FILE)
@@ -203,17 +207,14 @@ async def test_reading_ahead_is_bounded_and_small_ranges_read_nothing_more(
             return await start(self, first, blocks, taken)
 
         monkeypatch.setattr(remote_payload.RemotePayload, "_start", counted)
-        buffer = memoryview(bytearray(4 * BLOCK_SIZE_BYTES))
         stored = await seen.remote.open_payload(record)
-        await stored.read_blocks(buffer, 100)
+        await stored.read_blocks(100, 4)
         stored.close()
         assert asked == [(0, 0), (100, 4)]
         asked.clear()
         stored = await seen.remote.open_payload(record)
         for block in range(0, 200, 4):
-            await stored.read_blocks(buffer, block)
-            at_byte = block * BLOCK_SIZE_BYTES
-            assert bytes(buffer) == payload[at_byte : at_byte + len(buffer)]
+            assert bytes(await stored.read_blocks(block, 4)) == four_blocks(payload, block)
             assert len(stored._pieces) <= 3
         assert asked[:6] == [(0, 0), (0, 4), (4, 16), (20, 16), (36, 16), (52, 16)]
         assert len(asked) == 2 + -(-196 // 16)
@@ -226,12 +227,9 @@ async def test_a_reader_without_memory_to_read_ahead(autojump_clock: Clock) -> N
         record, payload = await store(seen, 60)
         assert seen.read_ahead.take(AHEAD_SIZE_BYTES_MAX - PIECE_SIZE_BYTES)
         open_now = [await seen.remote.open_payload(record) for _ in range(3)]
-        buffer = memoryview(bytearray(4 * BLOCK_SIZE_BYTES))
         for block in range(0, 60, 4):
             for stored in open_now:
-                await stored.read_blocks(buffer, block)
-                at_byte = block * BLOCK_SIZE_BYTES
-                assert bytes(buffer) == payload[at_byte : at_byte + len(buffer)]
+                assert bytes(await stored.read_blocks(block, 4)) == four_blocks(payload, block)
         for stored in open_now:
             stored.close()
         assert seen.read_ahead._left_bytes == PIECE_SIZE_BYTES
@@ -241,11 +239,8 @@ async def test_a_payload_is_read_on_over_another_connection(autojump_clock: Cloc
     async with replica_pair() as seen:
         record, payload = await store(seen, 100)
         stored = await seen.remote.open_payload(record)
-        buffer = memoryview(bytearray(4 * BLOCK_SIZE_BYTES))
         for block in range(0, 100, 4):
-            await stored.read_blocks(buffer, block)
-            at_byte = block * BLOCK_SIZE_BYTES
-            assert bytes(buffer) == payload[at_byte : at_byte + len(buffer)]
+            assert bytes(await stored.read_blocks(block, 4)) == four_blocks(payload, block)
             if block in (20, 60):
                 assert stored._connection is not None
                 await stored._connection._wire.aclose()
@@ -261,7 +256,7 @@ async def test_blocks_that_arrive_otherwise_than_they_left(
         stored = await seen.remote.open_payload(record)
         monkeypatch.setattr(remote_payload, "block_sums", lambda data: b"")
         with pytest.raises(ReplicaFailedError, match="arrived damaged"):
-            await stored.read_blocks(memoryview(bytearray(BLOCK_SIZE_BYTES)), 0)
+            await stored.read_blocks(0, 1)
         stored.close()
 
 
@@ -289,7 +284,7 @@ async def test_handles_are_closed_with_the_connection_and_with_the_reader(
 
         seen.exports[0] = Export(DEVICE_ID, Watched())  # type: ignore[arg-type]
         stored = await seen.remote.open_payload(record)
-        await stored.read_blocks(memoryview(bytearray(BLOCK_SIZE_BYTES)), 3)
+        await stored.read_blocks(3, 1)
         assert closed == 0
         assert stored._connection is not None
         connection = stored._connection

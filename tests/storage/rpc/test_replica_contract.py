@@ -83,14 +83,10 @@ async def store_file(replica: Replica, seen: Seen, name: str, payload: bytes) ->
 
 async def read_all(replica: Replica, record: ObjectRecord, buffer_blocks: int = 4) -> bytes:
     payload = await replica.open_payload(record)
-    buffer = memoryview(bytearray(buffer_blocks * BLOCK_SIZE_BYTES))
-    found, block = b"", 0
-    while len(found) < record.size_bytes:
-        count = await payload.read_blocks(buffer, block)
-        found += buffer[:count]
-        block += -(-count // BLOCK_SIZE_BYTES)
+    starts = range(0, -(-record.size_bytes // BLOCK_SIZE_BYTES), buffer_blocks)
+    pieces = [await payload.read_blocks(block, buffer_blocks) for block in starts]
     payload.close()
-    return found
+    return b"".join(pieces)  # only now: no buffer may have been reused
 
 
 @pytest.mark.parametrize("kind", KINDS)
@@ -240,7 +236,7 @@ async def test_files_are_written_and_read(kind: str, size: int, tmp_path: Path) 
         record = await store_file(replica, seen, "o", payload)
         assert await read_all(replica, record) == payload
         assert await read_all(replica, record, buffer_blocks=1) == payload
-        assert await read_all(replica, record, buffer_blocks=40) == payload
+        assert await read_all(replica, record, buffer_blocks=16) == payload
 
 
 @pytest.mark.parametrize("kind", KINDS)
@@ -249,11 +245,11 @@ async def test_blocks_are_read_in_any_order(kind: str, tmp_path: Path) -> None:
         payload = b"".join(bytes([number]) * BLOCK_SIZE_BYTES for number in range(40)) + b"end"
         record = await store_file(replica, seen, "o", payload)
         stored = await replica.open_payload(record)
-        buffer = memoryview(bytearray(3 * BLOCK_SIZE_BYTES))
         for block in (5, 8, 11, 3, 39, 40, 0, 3, 6, 9, 12, 15, 18, 37, 0):
-            count = await stored.read_blocks(buffer, block)
             start = block * BLOCK_SIZE_BYTES
-            assert bytes(buffer[:count]) == payload[start : start + len(buffer)]
+            assert (
+                bytes(await stored.read_blocks(block, 3)) == payload[start:][: 3 * BLOCK_SIZE_BYTES]
+            )
         stored.close()
 
 
@@ -265,10 +261,9 @@ async def test_a_file_that_is_gone_or_damaged(kind: str, tmp_path: Path) -> None
         file = folder.disk.files[folder.path(record.write_id)]  # type: ignore[attr-defined]
         file.written[5 * BLOCK_SIZE_BYTES] ^= 1
         stored = await replica.open_payload(record)
-        buffer = memoryview(bytearray(BLOCK_SIZE_BYTES))
-        assert await stored.read_blocks(buffer, 4) == BLOCK_SIZE_BYTES
+        assert len(await stored.read_blocks(4, 1)) == BLOCK_SIZE_BYTES
         with pytest.raises(PayloadDamagedError):
-            await stored.read_blocks(buffer, 5)
+            await stored.read_blocks(5, 1)
         stored.close()
         file.written[-1] ^= 1
         with pytest.raises(PayloadDamagedError):
@@ -300,8 +295,7 @@ async def test_fragments(kind: str, tmp_path: Path) -> None:
         assert await replica.read(reads.FRAGMENTS, prefix, write_id) == [fragment]
         assert await replica.read(reads.FRAGMENT_PAGE, 0, b"", b"", 9) == [fragment]
         stored = await replica.open_fragment(prefix, write_id, 1)
-        buffer = memoryview(bytearray(4 * BLOCK_SIZE_BYTES))
-        assert bytes(buffer[: await stored.read_blocks(buffer, 0)]) == archive
+        assert bytes(await stored.read_blocks(0, 4)) == archive
         stored.close()
 
 
