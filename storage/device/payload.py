@@ -24,6 +24,7 @@ import xxhash
 from blake3 import blake3
 from typing_extensions import Buffer
 
+from atoll.buffers import allocate
 from atoll.world import Disk, DiskError, File, UnreadableError
 from storage.model.blocks import BLOCK_SIZE_BYTES
 
@@ -247,7 +248,7 @@ class PayloadReader:
             PayloadDamagedError: the file is too short.
         """
         left_bytes = self.size_bytes - first_block * BLOCK_SIZE_BYTES
-        blocks = memoryview(bytearray(max(0, min(count * BLOCK_SIZE_BYTES, left_bytes))))
+        blocks = allocate(max(0, min(count * BLOCK_SIZE_BYTES, left_bytes)))
         self._fill(blocks, first_block, wait=wait)
         return blocks
 

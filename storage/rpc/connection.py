@@ -35,10 +35,12 @@ class Reply(NamedTuple):
     Attributes:
         value: unpacked msgpack; arrays are tuples.
         data: raw bytes that were sent with it.
+        is_summed: whether the caller verifies the data, so that the frame's checksum may omit it.
     """
 
     value: Any = None
     data: bytes | memoryview = b""
+    is_summed: bool = False
 
 
 class Call:

@@ -23,6 +23,10 @@ SHARDED_VERSIONS = (3,)
 
 A program that knows only 2 would take a container with shards for an empty one.
 """
+STORED_SUMS = "stored_sums"
+"""The node can send blocks unverified, with their stored checksums; see `remote_payload`."""
+FEATURES = frozenset((STORED_SUMS,))
+"""Additions to the protocol that this program serves. Use one only if the other side has it."""
 NONCE_SIZE_BYTES = 32
 PROOF_SIZE_BYTES = 32
 CALLER = b"caller"
@@ -40,6 +44,7 @@ class Hello(NamedTuple):
         rings: lineage and version of each ring that it has, by name.
         versions: the protocol versions that it supports, the preferred one first.
         nonce: new for each connection.
+        features: see `FEATURES`; older nodes announce none.
     """
 
     cluster_id: str
@@ -48,6 +53,7 @@ class Hello(NamedTuple):
     rings: Mapping[str, tuple[str, int]]
     versions: tuple[int, ...] = VERSIONS
     nonce: bytes = b""
+    features: frozenset[str] = FEATURES
 
 
 def salt_fingerprint(hash_salt: bytes) -> bytes:
@@ -63,7 +69,7 @@ def handshake_key(cluster_key: bytes) -> bytes:
 def pack_hello(hello: Hello) -> bytes:
     """Return a hello in its wire format."""
     packed: bytes = msgpack.packb(
-        (_MAGIC, hello.versions, *hello[:3], dict(hello.rings), hello.nonce)
+        (_MAGIC, hello.versions, *hello[:3], dict(hello.rings), hello.nonce, sorted(hello.features))
     )
     return packed
 
@@ -87,11 +93,12 @@ def unpack_hello(data: bytes) -> Hello:
             and len(nonce) == NONCE_SIZE_BYTES
         )
         known = {str(name): (str(one), int(version)) for name, (one, version) in rings.items()}
+        features = frozenset(map(str, fields[7] if len(fields) > 7 else ()))
     except (TypeError, ValueError, AttributeError, OverflowError) as error:
         raise ProtocolError("no hello") from error
     if not sound:
         raise ProtocolError("no hello")
-    return Hello(cluster_id, node_id, fingerprint, known, tuple(versions), nonce)
+    return Hello(cluster_id, node_id, fingerprint, known, tuple(versions), nonce, features)
 
 
 def find_difference(ours: Hello, theirs: Hello, node_id: str | None = None) -> str:

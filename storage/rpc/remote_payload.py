@@ -1,4 +1,9 @@
-"""Reads a payload from a device of another node in pieces, some of them in advance."""
+"""Reads a payload from a device of another node in pieces, some of them in advance.
+
+The other node sends blocks as it finds them, with the checksums with which they were written. So
+one check here covers its disk, its memory and the network. If that check fails, the other node is
+asked again, to verify the blocks itself: that distinguishes a damaged file from a damaged transfer.
+"""
 
 from __future__ import annotations
 
@@ -8,10 +13,12 @@ from typing import Any
 
 import trio
 
+from atoll.branch import Branch
 from storage.model.blocks import BLOCK_SIZE_BYTES
 from storage.rpc.block_sums import block_sums
 from storage.rpc.connection import Call, Connection, Reply
 from storage.rpc.errors import BrokenError, NotSentError, RemoteFaultError, RpcError
+from storage.rpc.hello import STORED_SUMS
 from storage.rpc.peer import Peer
 
 PIECE_BLOCKS_MAX = 16
@@ -19,6 +26,7 @@ PIECE_SIZE_BYTES = PIECE_BLOCKS_MAX * BLOCK_SIZE_BYTES
 AHEAD_PIECES_MAX = 2
 AHEAD_SIZE_BYTES_MAX = 32 * 1024 * 1024
 ATTEMPTS = 2
+_SUSPECT = Branch("payload: a block from another node failed its check, and was requested again")
 
 
 class ReadAhead:
@@ -96,6 +104,7 @@ class RemotePayload:
         self._size_bytes = 0
         self._next_block = -1  # where a sequential reader continues
         self._in_order = 0
+        self._is_suspect = False
 
     async def open(self, blocks: int) -> None:
         """Check that the payload exists, and fetch its first blocks.
@@ -104,20 +113,7 @@ class RemotePayload:
             Exception: the error that `failure` returns.
         """
         try:
-            for attempt in range(ATTEMPTS):
-                try:
-                    piece = await self._start(0, blocks, 0)
-                    reply = await piece.call.wait()
-                    break
-                except (BrokenError, NotSentError):
-                    self.close()
-                    if attempt == ATTEMPTS - 1:
-                        raise
-            _, self._size_bytes = reply.value
-            if blocks:
-                piece.data = self._checked(piece, reply)
-            else:
-                self._drop()
+            await self._receive(0, blocks)
         except BaseException as error:
             self.close()
             if isinstance(error, RpcError):
@@ -148,24 +144,32 @@ class RemotePayload:
 
     async def _receive(self, block: int, count: int) -> tuple[_Piece, memoryview]:
         """Return the piece that contains some blocks, and its data."""
-        for attempt in range(ATTEMPTS):
+        attempts = ATTEMPTS
+        while True:
             try:
                 piece = await self._piece(block, count)
                 if piece.data is None:
                     piece.data = self._checked(piece, await piece.call.wait())
-                return piece, piece.data
             except (BrokenError, NotSentError):
                 self.close()  # the next attempt uses another connection
-                if attempt == ATTEMPTS - 1:
+                attempts -= 1
+                if not attempts:
                     raise
-        raise NotSentError("unreachable")
+                continue
+            if piece.data is not None:
+                return piece, piece.data
+            if self._is_suspect:
+                raise RemoteFaultError("a block arrived damaged")
+            _SUSPECT.reached()
+            self._is_suspect = True
+            self.close()
 
     async def _piece(self, block: int, count: int) -> _Piece:
         """Return the piece that contains some blocks, and request the next pieces if needed."""
         stop = min(block + count, -(-self._size_bytes // BLOCK_SIZE_BYTES))
         while self._pieces and not self._pieces[0].contains(block, stop):
             self._drop()
-        large = PIECE_BLOCKS_MAX - PIECE_BLOCKS_MAX % count  # no later read spans two pieces
+        large = PIECE_BLOCKS_MAX - PIECE_BLOCKS_MAX % (count or 1)  # no read spans two pieces
         if not self._pieces:
             if self._in_order and self._read_ahead.take(PIECE_SIZE_BYTES):
                 await self._start(block, large, PIECE_SIZE_BYTES)
@@ -191,6 +195,8 @@ class RemotePayload:
             if self._connection.is_full:
                 await self._connection.room(deadline)
             arguments = (*self._subject, first_block, blocks)
+            if STORED_SUMS in self._connection.hello.features:
+                arguments += (self._is_suspect,)
             call = self._connection.start(self._method, arguments, deadline)
         except BaseException:
             self._read_ahead.give_back(taken_bytes)
@@ -199,20 +205,19 @@ class RemotePayload:
         self._pieces.append(piece)
         return piece
 
-    def _checked(self, piece: _Piece, reply: Reply) -> memoryview:
-        """Return the blocks of an answer after checking that they arrived intact.
+    def _checked(self, piece: _Piece, reply: Reply) -> memoryview | None:
+        """Return the blocks of an answer, or None if they do not match their checksums.
 
         Raises:
-            RemoteFaultError: they did not.
+            RemoteFaultError: they are not the blocks that were requested.
         """
+        sums, self._size_bytes = reply.value
         data = memoryview(reply.data)
         left = self._size_bytes - piece.first_block * BLOCK_SIZE_BYTES
         blocks = piece.stop_block - piece.first_block
         if len(data) != min(left, blocks * BLOCK_SIZE_BYTES):
             raise RemoteFaultError("another number of blocks arrived than was asked for")
-        if block_sums(data) != reply.value[0]:
-            raise RemoteFaultError("a block arrived damaged")
-        return data
+        return data if block_sums(data) == sums else None
 
     def _drop(self) -> None:
         piece = self._pieces.popleft()

@@ -11,6 +11,9 @@ from typing_extensions import Buffer
 from storage.model.blocks import BLOCK_SIZE_BYTES
 from storage.model.object import Location
 from storage.replica.interface import StoredPayload, Upload
+from storage.replica.local_files import LocalPayload
+from storage.rpc.block_sums import block_sums
+from storage.rpc.connection import Reply
 from storage.rpc.errors import CallRefusedError
 
 OPEN_MAX = 16
@@ -52,14 +55,17 @@ class OpenPayloads:
         open_it: Callable[[], Awaitable[tuple[StoredPayload, int]]],
         first_block: int,
         count: int,
-    ) -> tuple[int, memoryview]:
-        """Return the payload's size and some of its blocks, verified in the buffer that is sent.
+        *,
+        verify: bool,
+    ) -> Reply:
+        """Return some blocks, with their checksums and the payload's size.
 
         Args:
             key: identifies the payload.
             open_it: opens the payload if it is not open yet, and returns its size.
             first_block: number of the first block.
             count: the number of blocks; with 0, the payload is only opened.
+            verify: whether to check the blocks here; otherwise only the caller does.
 
         Raises:
             CallRefusedError: there is no such block.
@@ -70,15 +76,19 @@ class OpenPayloads:
         self._opened.move_to_end(key)
         if not 0 <= first_block * BLOCK_SIZE_BYTES <= opened.size_bytes:
             raise CallRefusedError(f"a payload of {opened.size_bytes} bytes has no such block")
+        stored = opened.stored
         opened.readers += 1
         try:
-            data = await opened.stored.read_blocks(first_block, count)
+            if verify or not isinstance(stored, LocalPayload):
+                data = await stored.read_blocks(first_block, count)
+                return Reply((block_sums(data), opened.size_bytes), data)
+            data = await stored.fetch(first_block, count)
+            return Reply((stored.sums(first_block, count), opened.size_bytes), data, is_summed=True)
         finally:
             opened.readers -= 1
             opened.used_at = trio.current_time()
             if opened.is_let_go and not opened.readers:
                 opened.stored.close()
-        return opened.size_bytes, data
 
     def _keep(self, key: Key, opened: _Opened) -> _Opened:
         other = self._opened.get(key)

@@ -351,7 +351,7 @@ class _Served:
 
     def _answer(self, number: int, method: str, reply: Reply) -> None:
         try:
-            self._wire.post(RESULT, number, reply.value, reply.data)
+            self._wire.post(RESULT, number, reply.value, reply.data, is_summed=reply.is_summed)
         except CallRefusedError as error:
             self._fail(number, error)
         except (TypeError, ValueError, OverflowError) as error:

@@ -17,7 +17,6 @@ from storage.replica.decoding import Decode
 from storage.replica.interface import Replica, ReplicaFailedError, StoredPayload
 from storage.replica.local import LocalReplica
 from storage.rpc import errors
-from storage.rpc.block_sums import block_sums
 from storage.rpc.connection import Reply
 from storage.rpc.served_payloads import OpenPayloads, ServedUpload
 from storage.rpc.server import Handler
@@ -135,7 +134,7 @@ class ReplicaService:
     async def _read_payload(
         self, session: Session, arguments: tuple[Any, ...], data: Data
     ) -> Reply:
-        number, device_id, fields, first_block, blocks = arguments
+        number, device_id, fields, *blocks = arguments
         replica = self.replica(number, device_id)
         record = _readable(reads.OBJECT, fields)
         key = (number, device_id, record.payload_id, record.location)
@@ -143,12 +142,12 @@ class ReplicaService:
         async def open_it() -> tuple[StoredPayload, int]:
             return await replica.open_payload(record), record.stored_size_bytes
 
-        return await self._read(session, key, open_it, first_block, blocks)
+        return await self._read(session, key, open_it, *blocks)
 
     async def _read_fragment(
         self, session: Session, arguments: tuple[Any, ...], data: Data
     ) -> Reply:
-        number, device_id, prefix, write_id, fragment, first_block, blocks = arguments
+        number, device_id, prefix, write_id, fragment, *blocks = arguments
         replica = self.replica(number, device_id)
         key = (number, device_id, prefix, write_id, fragment)
 
@@ -159,7 +158,7 @@ class ReplicaService:
                     return stored, one.layout.archive_bytes
             raise FileNotFoundError(f"fragment {fragment} of {write_id.hex()}")
 
-        return await self._read(session, key, open_it, first_block, blocks)
+        return await self._read(session, key, open_it, *blocks)
 
     async def _read(
         self,
@@ -168,6 +167,7 @@ class ReplicaService:
         open_it: Callable[[], Awaitable[tuple[StoredPayload, int]]],
         first_block: int,
         blocks: int,
+        verify: bool = True,
     ) -> Reply:
         if not 0 <= blocks <= READ_BLOCKS_MAX:
             raise errors.CallRefusedError(f"{blocks} blocks at once, of {READ_BLOCKS_MAX} at most")
@@ -175,12 +175,11 @@ class ReplicaService:
         size_bytes = blocks * BLOCK_SIZE_BYTES
         await session.reserve(size_bytes)
         try:
-            size, data = await opened.read(key, open_it, first_block, blocks)
+            return await opened.read(key, open_it, first_block, blocks, verify=verify)
         except Exception as error:
             _tell(error)
         finally:
             session.unreserve(size_bytes)
-        return Reply((block_sums(data), size), data)
 
     # payloads that are written
 

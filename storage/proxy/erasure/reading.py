@@ -16,6 +16,7 @@ from typing import NamedTuple
 import trio
 
 from atoll.branch import Branch
+from atoll.buffers import allocate
 from storage.device.payload import PayloadDamagedError
 from storage.model.blocks import BLOCK_SIZE_BYTES
 from storage.model.errors import ObjectMissingError, PayloadLostError, UnavailableError
@@ -199,8 +200,9 @@ class FragmentReader:
         if missing := [number for number in numbers if number not in have]:
             _DEGRADED.reached()
             # Not in a thread: handing over a segment would cost more than decoding it.
-            decoded = code(needed, self.layout.parity_count).decode(have, missing)
-            have.update(zip(missing, map(memoryview, decoded), strict=True))
+            decoded = [allocate(window.stop - window.start) for _ in missing]
+            code(needed, self.layout.parity_count).decode_into(have, missing, decoded)
+            have.update(zip(missing, decoded, strict=True))
 
     async def _read(
         self, number: int, segment: int, window: Window, have: dict[int, memoryview]

@@ -77,7 +77,7 @@ class Attached:
         await self._charge(1, size_bytes, is_write=False)
         stop, pieces = offset + size_bytes, []
         for at in range(offset, stop, CALL_BYTES_MAX):
-            self._has_limits, data = await self._call("read", at, min(CALL_BYTES_MAX, stop - at))
+            self._has_limits, data, _ = await self._call("read", at, min(CALL_BYTES_MAX, stop - at))
             pieces.append(data)
         return memoryview(pieces[0] if len(pieces) == 1 else b"".join(pieces))
 
@@ -92,12 +92,12 @@ class Attached:
         for some in _batches(writes):
             joined = some[0][1] if len(some) == 1 else b"".join(data for _, data in some)
             ranges = [(offset, len(data)) for offset, data in some]
-            self._has_limits, _ = await self._call("write", ranges, data=joined)
+            self._has_limits = (await self._call("write", ranges, data=joined)).value
 
     async def clear(self, offset: int, size_bytes: int) -> None:
         """Have zeroes there."""
         await self._charge(1, 0, is_write=True)
-        self._has_limits, _ = await self._call("clear", offset, size_bytes)
+        self._has_limits = (await self._call("clear", offset, size_bytes)).value
 
     async def flush(self) -> None:
         """Have everything last that any client was told to be written."""

@@ -77,7 +77,7 @@ class Links:
         is_copy = method.startswith("copy.")
         peer, deadline_s = self._peers[node][is_copy], COPY_DEADLINE_S if is_copy else DEADLINE_S
         try:
-            (kind, value), answer = await peer.call(method, arguments, deadline_s, data)
+            (kind, value), answer, _ = await peer.call(method, arguments, deadline_s, data)
         except RpcError as error:
             raise UnreachableError(f"node {node} does not answer: {error}") from error
         if kind:
@@ -176,7 +176,7 @@ async def _answer(
     method: Method, _: Session, arguments: tuple[Any, ...], data: bytes | memoryview
 ) -> Reply:
     try:
-        value, answer = await method(data, *arguments)
+        reply = await method(data, *arguments)
     except ERRORS as error:
         return Reply((type(error).__name__, str(error)))
-    return Reply(("", value), answer)
+    return Reply(("", reply.value), reply.data)

@@ -14,6 +14,7 @@ from storage.model.fragments import SEGMENT_SIZE_BYTES, FragmentMap, Layout, map
 from storage.model.object import FRAGMENTS, Where
 from storage.proxy.engine import Versioning
 from storage.replica import reads
+from storage.replica.local import LocalReplica
 from tests.storage.erasure.erasure_env import INLINE, PLAIN, Coded, coded, some_bytes
 from tests.storage.memory_store import BytesBody
 
@@ -161,6 +162,24 @@ async def test_a_range_touches_only_what_it_needs() -> None:
         start = 2 * MIB + 262144 + 65536
         assert await store.get("o", start, start + 100) == data[start : start + 100]
         assert len(store.held("o", record.write_id)) == 6
+
+
+@pytest.mark.parametrize("size", [MIB - 1, 2 * MIB + 70_000])
+async def test_whole_segments_are_read_from_the_nearest_fragments(
+    size: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with coded("ec:2+2", devices=4) as store:
+        data = some_bytes(size)
+        record = await store.put("o", data)
+        _, far, _, near = store.devices("o")
+        monkeypatch.setattr(LocalReplica, "is_local", property(lambda one: one.number == near))
+        store.rot(far, record.write_id, 1, 5)
+        for start in (0, 5, 60_000):
+            assert await store.get("o", start, size - start) == data[start : size - start]
+        assert far in store.held("o", record.write_id), "the far data fragment was not read"
+        store.rot(near, record.write_id, 3, 5)
+        assert await store.get("o") == data
+        assert len(store.held("o", record.write_id)) == 2
 
 
 async def test_overwriting_deleting_and_versions() -> None:

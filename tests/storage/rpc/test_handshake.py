@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+import msgpack
 import pytest
 import trio
 import trio.testing
@@ -187,6 +188,7 @@ HELLOS = st.builds(
     st.dictionaries(st.text(max_size=3), st.tuples(st.text(max_size=3), st.integers(0, 9))),
     st.lists(st.integers(0, 9), max_size=3).map(tuple),
     st.binary(min_size=32, max_size=32),
+    st.frozensets(st.text(max_size=3), max_size=3),
 )
 
 
@@ -206,6 +208,12 @@ def test_what_is_no_hello(hello: Hello, at: int, value: int) -> None:
             unpack_hello(one)
         except ProtocolError:
             pass
+
+
+def test_an_older_node_announces_no_features() -> None:
+    fields = msgpack.unpackb(pack_hello(HELLO._replace(nonce=bytes(32))))
+    assert unpack_hello(msgpack.packb(fields)).features == hellos.FEATURES
+    assert not unpack_hello(msgpack.packb(fields[:7])).features
 
 
 def test_a_proof_is_of_one_role_and_one_conversation() -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 import trio
@@ -11,6 +12,7 @@ import trio.testing
 
 from atoll.world import DiskError
 from atoll.world.simulated import MemoryDisk
+from storage.device.payload import PayloadReader
 from storage.model.blocks import BLOCK_SIZE_BYTES
 from storage.model.mutation import PutObject
 from storage.model.object import ObjectRecord, Where, object_prefix
@@ -24,6 +26,7 @@ from storage.rpc.remote import DOUBT_S, RemoteReplica
 from storage.rpc.remote_payload import AHEAD_SIZE_BYTES_MAX, PIECE_SIZE_BYTES, ReadAhead
 from storage.rpc.remote_upload import WINDOW_PIECES
 from storage.rpc.service import Export, ReplicaService
+from storage.rpc.wire import Wire
 from storage.writer.client import CommitUnknownError, DeviceUnavailableError
 from tests.storage.rpc.replica_pair import DEADLINE_S, DEVICE_ID, Seen, replica_pair, sockets
 from tests.storage.rpc.rpc_pair import identity, short
@@ -247,16 +250,49 @@ async def test_a_payload_is_read_on_over_another_connection(autojump_clock: Cloc
         stored.close()
 
 
+@pytest.mark.parametrize("flips", [1, 2])
 async def test_blocks_that_arrive_otherwise_than_they_left(
-    autojump_clock: Clock, monkeypatch: pytest.MonkeyPatch
+    flips: int, autojump_clock: Clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The payload may be whole: it must not be taken for a damaged one, which is set aside."""
     async with replica_pair() as seen:
-        record, _ = await store(seen, 8)
+        record, payload = await store(seen, 8)
         stored = await seen.remote.open_payload(record)
-        monkeypatch.setattr(remote_payload, "block_sums", lambda data: b"")
-        with pytest.raises(ReplicaFailedError, match="arrived damaged"):
-            await stored.read_blocks(0, 1)
+        post, left = Wire.post, [flips]
+
+        def flip(wire: Wire, kind: int, *fields: Any, **options: Any) -> int:
+            if len(fields) == 3 and len(fields[2]) and left[0]:
+                left[0] -= 1
+                fields[2][-1] ^= 1
+            return post(wire, kind, *fields, **options)
+
+        monkeypatch.setattr(Wire, "post", flip)
+        if flips == 1:
+            assert bytes(await stored.read_blocks(0, 4)) == four_blocks(payload, 0)
+        else:
+            with pytest.raises(ReplicaFailedError, match="arrived damaged"):
+                await stored.read_blocks(0, 4)
+        assert left == [0]
+        stored.close()
+
+
+@pytest.mark.parametrize("is_old", [False, True])
+async def test_blocks_are_hashed_once_unless_a_node_is_old(
+    is_old: bool, autojump_clock: Clock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with replica_pair() as seen:
+        record, payload = await store(seen, 8)
+        stored = await seen.remote.open_payload(record)
+        connection = stored._connection
+        assert connection is not None
+        if is_old:
+            connection.hello = connection.hello._replace(features=frozenset())
+        start, verify = Mock(wraps=connection.start), Mock()
+        monkeypatch.setattr(connection, "start", start)
+        monkeypatch.setattr(PayloadReader, "verify", verify)
+        assert bytes(await stored.read_blocks(4, 4)) == four_blocks(payload, 4)
+        assert start.call_args.args[1][3:] == ((4, 4) if is_old else (4, 4, False))
+        assert verify.called == is_old
         stored.close()
 
 
