@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import heapq
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import NamedTuple
 
@@ -19,7 +19,7 @@ from storage.model.tuples import tuple_of
 from storage.model.version_rows import read_version_row_name, versions_id
 
 PAGE_ROWS_MAX = 1024
-PURGED_ROWS_MAX = 500
+PURGED_ROWS_MAX = 1000
 SURVEYED_ROWS_MAX = 2048
 
 
@@ -108,8 +108,10 @@ def copy(txn: Transaction, ask: CopyRows) -> Decision:
     if not is_plain(owner) and refuses_rows(owner, ask.judged):
         return Decision(Outcome(Status.OUTDATED))
     changes: list[tuple[bytes, Row | None, Row]] = []
+    is_vacant = _is_vacant(txn.batch, ask.owner_id, [name for name, _ in ask.rows])
     for name, fields in ask.rows:
-        stored, row = read_row(txn.batch, ask.owner_id, name), tuple_of(Row, fields)
+        row = tuple_of(Row, fields)
+        stored = None if is_vacant else read_row(txn.batch, ask.owner_id, name)
         if stored is None or stored.timestamp < row.timestamp:
             changes.append((name, stored, row))
 
@@ -125,6 +127,12 @@ def copy(txn: Transaction, ask: CopyRows) -> Decision:
         owe_report(txn, owner, ask.account_hash, ask.owner_hash, changes[-1][2].timestamp)
 
     return Decision(ACCEPTED, effect if changes else None)
+
+
+def _is_vacant(snapshot: Snapshot, owner_id: bytes, names: Sequence[bytes]) -> bool:
+    """Return whether there is no row in the range of these names: one proof instead of one each."""
+    following = next(scan_rows(snapshot, owner_id, min(names, default=b"")), None)
+    return following is None or following[0] > max(names, default=b"")
 
 
 def purge(txn: Transaction, ask: PurgeRows) -> Decision:

@@ -29,6 +29,7 @@ from storage.replica.interface import Replica, ReplicaFailedError
 from storage.replicator.row_repair import GROUP_ROWS_MAX, ROW_SIZE_BYTES
 
 WRITES_AT_ONCE = 8
+COPIED_ROWS_PER_OPERATION = 4
 _RELISTED = Branch("shards: a row that no majority had was rewritten from its records, not copied")
 
 
@@ -76,7 +77,7 @@ class ShardCopier:
                 self._start, count = await self._copy_page(root, *self._pending[0])
             if not self._start:
                 del self._pending[0]
-            await self._duty.spend(count * ROW_SIZE_BYTES, count)
+            await self._duty.spend(count * ROW_SIZE_BYTES, count // COPIED_ROWS_PER_OPERATION)
 
     async def _copy_page(
         self, root: ContainerRecord, number: int, of_versions: bool
@@ -162,6 +163,8 @@ def compare_pages(
         stop: all pages are complete up to this name; empty for no limit.
         needed: the size of a majority.
     """
+    if len(pages) >= needed and all(page[1:] == pages[0][1:] for page in pages[1:]):
+        return dict(pages[0].rows), {}
     copies: dict[bytes, list[Row]] = {}
     for page in pages:
         for name, row in page.rows:
