@@ -20,12 +20,14 @@ from storage.model.row import Counters
 from storage.model.shard_listing import JoinedPage
 from storage.model.shards import ROOT, is_plain, is_shard, shard_map
 from storage.model.version_rows import VersionEntry, VersionQuery, versions_id
-from storage.proxy.listings.listings import Owner, exact_counters, list_merged, list_versions_merged
+from storage.proxy.listings.counting import agreed_counters, batches, sampled_counters
+from storage.proxy.listings.listings import Owner, list_merged, list_versions_merged
 from storage.proxy.registers.records import Records
 from storage.proxy.registers.routing import Location
 
 SHARDS_AT_ONCE: Final = 16
 _REPEATED = Branch("shards: a read was repeated, because its shards had been replaced")
+S = TypeVar("S")
 T = TypeVar("T")
 Find = Callable[[str, str], Awaitable[ContainerRecord | None]]
 
@@ -83,12 +85,17 @@ class ShardReader:
         """Return the exact counters of a container's objects, or of its versions."""
 
         async def read(root: ContainerRecord) -> Counters:
-            async def count(location: Location) -> Counters:
-                if of_versions:
-                    location = location._replace(id=versions_id(location.id))
-                return await self._read(root, location, exact_counters)
+            async def count(batch: Sequence[Location]) -> Counters:
+                agreed = await agreed_counters(self._voters, batch) if len(batch) > 1 else {}
+                for location in batch:
+                    if location.id not in agreed:
+                        agreed[location.id] = await self._read(root, location, sampled_counters)
+                return reduce(Counters.add, agreed.values())
 
-            return reduce(Counters.add, await for_each(self._router.active(root), count))
+            locations = self._router.active(root)
+            if of_versions:
+                locations = [shard._replace(id=versions_id(shard.id)) for shard in locations]
+            return reduce(Counters.add, await for_each(batches(locations), count))
 
         return await self._confirmed(record, read) or Counters()
 
@@ -133,10 +140,8 @@ class ShardReader:
         raise UnavailableError(f"the shards of {root.name} changed too often during one request")
 
 
-async def for_each(
-    locations: Sequence[Location], ask: Callable[[Location], Awaitable[T]]
-) -> list[T]:
-    """Run a function for several shards at once; return the results in any order.
+async def for_each(locations: Sequence[S], ask: Callable[[S], Awaitable[T]]) -> list[T]:
+    """Run a function for several shards or batches at once; return the results in any order.
 
     Raises:
         StoreError: the first one that the function raised.
