@@ -176,6 +176,10 @@ def _counters(snapshot: Snapshot, owner_id: bytes) -> Counters:
     return decode_counters(unpack_body(body))
 
 
+def _all_counters(snapshot: Snapshot, owner_ids: Sequence[bytes]) -> list[Counters]:
+    return [_counters(snapshot, owner_id) for owner_id in owner_ids]
+
+
 def _standing_with_payload(snapshot: Snapshot, prefix: bytes) -> tuple[Standing, bytes | None]:
     standing = read_standing(snapshot, prefix)
     record = standing.head
@@ -264,6 +268,9 @@ ACCOUNT = Read("account", read_account, (plain,), maybe(named(AccountRecord)))
 
 COUNTERS = Read("counters", _counters, (plain,), named(Counters))
 """The counters of a container or account."""
+
+ALL_COUNTERS = Read("all_counters", _all_counters, (plain,), many(named(Counters)))
+"""The counters of several shards."""
 
 ROW = Read("row", _row, (plain, plain), maybe(_ROW))
 """One listing row, even if it is deleted."""

@@ -9,14 +9,12 @@ import trio
 
 from atoll.branch import Branch
 from storage.model.errors import UnavailableError
-from storage.model.index import Snapshot
 from storage.model.row import Counters
 from storage.proxy.agreement.quorum import majority
 from storage.proxy.agreement.voters import Voters
 from storage.proxy.listings.listings import Owner, exact_counters
 from storage.proxy.registers.routing import Location
 from storage.replica import reads
-from storage.replica.decoding import many, named, plain
 
 ROWS_PER_SAMPLE: Final = 1000
 """Comparing this many rows takes longer than a pause and another sample of the counters."""
@@ -24,13 +22,6 @@ SAMPLES_MAX: Final = 2000
 SAMPLE_PAUSE_S: Final = 0.001
 SHARDS_PER_READ: Final = 256
 _SAMPLED = Branch("rows: replicas differed, and samples of their counters agreed")
-
-
-def _all_counters(snapshot: Snapshot, owner_ids: Sequence[bytes]) -> list[Counters]:
-    return [reads.COUNTERS.function(snapshot, owner_id) for owner_id in owner_ids]
-
-
-ALL_COUNTERS = reads.Read("all_counters", _all_counters, (plain,), many(named(Counters)))
 
 
 async def sampled_counters(
@@ -83,7 +74,9 @@ async def agreed_counters(voters: Voters, batch: Sequence[Location]) -> dict[byt
     owner_ids = [location.id for location in batch]
     try:
         answers = await voters.read(
-            batch[0].voters, lambda replica: replica.read(ALL_COUNTERS, owner_ids), lambda _: True
+            batch[0].voters,
+            lambda replica: replica.read(reads.ALL_COUNTERS, owner_ids),
+            lambda _: True,
         )
     except UnavailableError:
         return {}  # the caller counts each shard, and then knows which one is unavailable

@@ -181,6 +181,7 @@ async def test_every_read_is_the_same_from_another_node(kind: str, tmp_path: Pat
             "page": (CONTAINER_ID, first._replace(backwards=True)),
             "ranges": (CONTAINER_ID, b"", None),
             "source_page": (CONTAINER_HASH, CONTAINER_ID, b"o1"),
+            "all_counters": ([CONTAINER_ID, CONTAINER_ID],),
             "survey": (CONTAINER_ID, Survey(), 5),
             "shared_digests": ([(ring_key(0), ALL_RANGES), (b"containers", ALL_RANGES)],),
             "range_digests": (b"containers", ALL_RANGES),
