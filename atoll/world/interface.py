@@ -6,6 +6,7 @@ It is small, because each world implements it all.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol, TypeVar
@@ -195,6 +196,9 @@ class Disk(Protocol):
 
         After a crash it contains either the old or the new bytes.
         """
+
+    def locked(self, folder: Path) -> AbstractContextManager[None]:
+        """Exclude other processes and threads that lock the same folder, during a block."""
 
     def total_bytes(self, path: Path) -> int:
         """Return the size of the file system that has the path."""

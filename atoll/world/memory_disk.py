@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, MutableMapping, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -421,6 +422,10 @@ class MemoryDisk:
             raise DiskFullError("replace", path, "no space left")
         content = _Content(bytearray(data), data)
         self.files[path] = self.durable[path] = content
+
+    def locked(self, folder: Path) -> AbstractContextManager[None]:
+        """Do nothing: simulated processes do not take turns inside a blocking function."""
+        return nullcontext()
 
     def total_bytes(self, path: Path) -> int:
         """Return the size of the disk."""

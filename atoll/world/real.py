@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ctypes
 import errno
+import fcntl
 import os
 import random
 import resource
@@ -11,7 +12,7 @@ import socket
 import struct
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import trio
@@ -302,6 +303,18 @@ class RealDisk:
         except OSError as error:
             raise disk_error("replace", path, error) from error
         self.sync_folder(path.parent)
+
+    @contextmanager
+    def locked(self, folder: Path) -> Iterator[None]:
+        """Hold a lock on a folder; the kernel releases it if the process dies."""
+        with ExitStack() as stack:
+            try:
+                fd = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+                stack.callback(os.close, fd)
+                fcntl.flock(fd, fcntl.LOCK_EX)
+            except OSError as error:
+                raise disk_error("lock", folder, error) from error
+            yield
 
     def total_bytes(self, path: Path) -> int:
         """Return the size of the file system that has the path."""

@@ -8,8 +8,9 @@ why.
 from __future__ import annotations
 
 import json
+from collections.abc import Callable
 from dataclasses import asdict, dataclass, replace
-from functools import lru_cache
+from functools import lru_cache, partial
 from pathlib import Path
 
 from atoll.errors import RefusedError
@@ -70,6 +71,11 @@ def _parse(text: bytes) -> DeviceDescription:
     return DeviceDescription(**json.loads(text))
 
 
+def _with_index(description: DeviceDescription) -> DeviceDescription:
+    version = max(description.format_version, FORMAT_VERSION)
+    return replace(description, has_index=True, format_version=version)
+
+
 def remedy(number: int) -> str:
     """Return the advice that follows the refusal of a damaged device."""
     return f"replace it, or recover what is intact with: atoll device salvage {number}"
@@ -118,6 +124,16 @@ class DeviceFolder:
     def _describe(self, description: DeviceDescription) -> None:
         text = json.dumps(asdict(description), indent=2) + "\n"
         self._disk.replace(self._description, text.encode())
+
+    def _update(self, change: Callable[[DeviceDescription], DeviceDescription]) -> None:
+        """Change the description, if there is one. The keeper and the disk process both do."""
+        description = self.read()
+        if description is None or change(description) == description:
+            return
+        with self._disk.locked(self.root):
+            description = self.read()
+            if description is not None:
+                self._describe(change(description))
 
     def read(self) -> DeviceDescription | None:
         """Return the description, or None if there is no device.
@@ -181,10 +197,8 @@ class DeviceFolder:
             writable=writable,
             create=not description.has_index,
         )
-        version = max(description.format_version, FORMAT_VERSION)
-        current = replace(description, has_index=True, format_version=version)
-        if writable and description != current:
-            self._describe(current)
+        if writable and description != _with_index(description):
+            self._update(_with_index)
         return index
 
     def touch(self) -> None:
@@ -206,22 +220,16 @@ class DeviceFolder:
 
     def set_filled(self) -> None:
         """Give the device its vote, because it now holds everything that the others do."""
-        description = self.read()
-        if description is not None:
-            self._describe(replace(description, is_filled=True))
+        self._update(partial(replace, is_filled=True))
 
     def allow_shards(self) -> None:
         """Raise the device's format version to the one that may have shards; idempotent."""
-        description = self.read()
-        if description is not None and not description.has_shards:
-            self._describe(replace(description, format_version=SHARDED_FORMAT_VERSION))
+        self._update(partial(replace, format_version=SHARDED_FORMAT_VERSION))
 
     def renew(self, world: World, *, is_filled: bool) -> None:
         """Give the device a new id, so that nodes forget how many commits it had made."""
-        description = self.read()
-        if description is not None:
-            device_id = world.random.randbytes(16).hex()
-            self._describe(replace(description, device_id=device_id, is_filled=is_filled))
+        device_id = world.random.randbytes(16).hex()
+        self._update(partial(replace, device_id=device_id, is_filled=is_filled))
 
     def clear_failure(self) -> None:
         """Allow the use of a failed device again, after it was salvaged."""
