@@ -14,6 +14,7 @@ from storage.model.container import ContainerRecord, container_digest, read_cont
 from storage.model.index import Index, Snapshot
 from storage.model.row import Counters, decode_counters, rows_digest, scan_rows
 from storage.model.seal import DamagedError, DisorderError, is_sealed, unpack
+from storage.model.shards import has_current_rows
 from storage.model.sums import Sum, read_sum
 from storage.model.version_rows import versions_id
 
@@ -101,7 +102,7 @@ def _read(snapshot: Snapshot, kind: Collections, key: bytes) -> tuple[list[bytes
         owners, digest = [record.id], account_digest(key, record)
     else:
         owners, digest = _rows_of(record), container_digest(key, record)
-    if record.alive:
+    if has_current_rows(record):
         for owner_id in owners:
             digest ^= rows_digest(owner_id, _counters(snapshot, owner_id))
     return owners, digest, int(record.alive)

@@ -40,7 +40,7 @@ from storage.model.row import (
     scan_rows,
     write_row,
 )
-from storage.model.shards import is_plain, refuses_rows
+from storage.model.shards import has_current_rows, is_plain, refuses_rows
 from storage.model.timestamp import ZERO
 from storage.model.version_rows import versions_id
 
@@ -264,7 +264,7 @@ def recount(
     owner_id: bytes,
     after: Counters,
 ) -> None:
-    """Store the new counters of a collection, and update the sum of its range if it is alive."""
+    """Store the new counters of a collection, and add current rows to the sum of its range."""
     before = txn.counters(owner_id)
     txn.set_counters(owner_id, after)
     if owner is None or not owner.alive:
@@ -273,7 +273,9 @@ def recount(
     if isinstance(owner, AccountRecord):
         if owner.id == owner_id:
             txn.sum_up(account_range(owner_hash), change, 0)
-    elif owner_id in (owner.id, versions_id(owner.id)):
+    elif owner_id in (owner.id, versions_id(owner.id)) and (
+        owner.version == RECORD_VERSION or has_current_rows(owner)
+    ):
         txn.sum_up(container_range(owner_hash), change, 0)
 
 
@@ -307,7 +309,7 @@ def _store(
 
 def _digest_with_rows(txn: Transaction, name_hash: bytes, record: ContainerRecord) -> int:
     digest = container_digest(name_hash, record)
-    if record.alive:
+    if has_current_rows(record):
         for owner_id in (record.id, versions_id(record.id)):
             digest ^= rows_digest(owner_id, txn.counters(owner_id))
     return digest

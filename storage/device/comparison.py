@@ -29,6 +29,7 @@ from storage.model.object import (
 )
 from storage.model.row import Counters, decode_counters
 from storage.model.seal import SEAL_SIZE_BYTES, is_sealed, unpack_body
+from storage.model.shards import has_current_rows
 from storage.model.sums import (
     DIGEST_SIZE_BYTES,
     RANGE_BITS,
@@ -284,12 +285,13 @@ def _collection(snapshot: Snapshot, kind: int, key: bytes) -> CollectionDigest:
     if record is None:
         return CollectionDigest(key, b"", b"", b"", ZERO)
     rows = versions = b""
+    is_current = has_current_rows(record)
     if isinstance(record, ContainerRecord):
         digest = container_digest(key, record)
-        versions = _rows_digest(snapshot, versions_id(record.id)) if record.alive else b""
+        versions = _rows_digest(snapshot, versions_id(record.id)) if is_current else b""
     else:
         digest = account_digest(key, record)
-    if record.alive:
+    if is_current:
         rows = _rows_digest(snapshot, record.id)
     return CollectionDigest(key, digest.to_bytes(DIGEST_SIZE_BYTES), rows, versions, record.latest)
 

@@ -44,6 +44,7 @@ from storage.model.object import (
 from storage.model.path import PathHasher
 from storage.model.row import Row, scan_rows
 from storage.model.seal import DamagedError, is_sealed, pack, unpack
+from storage.model.shards import has_current_rows
 from storage.model.sums import ring_key
 from storage.model.tiers import tier_object_of
 from storage.model.version_rows import versions_id
@@ -397,7 +398,7 @@ def _fragments(snapshot: Snapshot, start: bytes) -> Iterator[Fragment]:
 
 
 def _collections(snapshot: Snapshot, table: str, number: int) -> Iterator[tuple[bytes, bytes]]:
-    """Yield the key of each collection, with a hash of its record and, if it is alive, its rows."""
+    """Yield the key of each collection, with a hash of its record and its current rows."""
     for key, _ in _entries(snapshot, table, _start(number)):
         record = (read_account if table == "accounts" else read_container)(snapshot, key)
         if record is None:
@@ -405,7 +406,7 @@ def _collections(snapshot: Snapshot, table: str, number: int) -> Iterator[tuple[
         own = [record.id]
         if not isinstance(record, AccountRecord):
             own.append(versions_id(record.id))
-        rows = [scan_rows(snapshot, owner_id, b"") for owner_id in own if record.alive]
+        rows = [scan_rows(snapshot, owner_id, b"") for owner_id in own if has_current_rows(record)]
         try:
             yield key, _hash(key, record, rows)
         except DamagedError:

@@ -19,6 +19,7 @@ from storage.model.container import ContainerRecord
 from storage.model.fragments import Fragment
 from storage.model.object import Location, ObjectRecord, Where, object_prefix
 from storage.model.row import Row
+from storage.model.shards import has_current_rows
 from storage.model.version_rows import versions_id
 from storage.replica import reads
 from storage.replica.interface import Replica
@@ -80,7 +81,7 @@ class Elsewhere:
     def collections(
         self, kind: Collections, number: int
     ) -> dict[bytes, tuple[ContainerRecord | AccountRecord, list[Rows]]]:
-        """Return the containers or accounts of a range, with the rows of those that are alive."""
+        """Return the containers or accounts of a range, with their current rows."""
         found = {}
         mask = ranges_mask(iter((number,)))
         for key in self._ask(collections_of, self._replica, kind, mask):
@@ -90,6 +91,7 @@ class Elsewhere:
             )
             if record is not None:
                 own = [record.id] if is_account else [record.id, versions_id(record.id)]
+                own = own if has_current_rows(record) else []
                 rows = [self._ask(read_rows, self._replica, one, b"", b"") for one in own]
-                found[key] = (record, rows if record.alive else [])
+                found[key] = (record, rows)
         return found

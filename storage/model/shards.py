@@ -14,6 +14,7 @@ from collections.abc import Sequence
 from functools import lru_cache
 from typing import Final, NamedTuple
 
+from storage.model.account import AccountRecord
 from storage.model.container import RECORD_VERSION, SHARDED_VERSION, VERSIONING, ContainerRecord
 from storage.model.metadata import merge
 from storage.model.path import PathHasher, collection_id
@@ -135,6 +136,14 @@ def is_retired(record: ContainerRecord) -> bool:
     if is_plain(record):
         return False
     return not record.alive or not (is_shard(record.name) or _holds_rows(shard_map(record)))
+
+
+def has_current_rows(record: ContainerRecord | AccountRecord) -> bool:
+    """Return whether the replicas of a collection must have equal rows.
+
+    Those of a retired root do not, because each device purges them at its own pace.
+    """
+    return record.alive and not (isinstance(record, ContainerRecord) and is_retired(record))
 
 
 def _holds_rows(shards: ShardMap) -> bool:

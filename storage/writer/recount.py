@@ -31,6 +31,7 @@ from storage.model.object import (
 from storage.model.object import TABLE as OBJECTS
 from storage.model.row import decode_counters, rows_digest
 from storage.model.seal import is_sealed, pack, unpack
+from storage.model.shards import has_current_rows
 from storage.model.sums import DIGEST_SIZE_BYTES, ENTRIES_SIZE_BYTES, TABLE, Sum, encode_sum
 from storage.model.version_rows import versions_id
 from storage.model.versions import decode_entry
@@ -103,7 +104,7 @@ def _parts(snapshot: Snapshot) -> Iterator[tuple[bytes, int, int]]:
         container = read_container(snapshot, key)
         if container is not None:
             yield container_range(key), container_digest(key, container), int(container.alive)
-            if container.alive:
+            if has_current_rows(container):
                 for owner_id in (container.id, versions_id(container.id)):
                     yield container_range(key), _rows(snapshot, owner_id), 0
     for key, _ in _whole(snapshot, "accounts"):

@@ -1,0 +1,107 @@
+"""Counters of shards and of busy containers, and the count of copies during a purge."""
+
+import pytest
+import trio
+
+from storage.auditor.collection_audit import audit_collections
+from storage.device.comparison import range_of
+from storage.model.collections import Collections
+from storage.model.mutation import PurgeRows, PutRow
+from storage.model.row import Row
+from storage.model.sums import read_sum
+from storage.proxy.listings import counting
+from storage.replica.local import LocalReplica
+from storage.writer.recount import count_sums
+from tests.storage.keeper.test_ledger import fsck, ledger_of
+from tests.storage.memory_store import memory_store
+from tests.storage.sharder.shard_steps import current, put, split
+
+NAMES = "abcdefghijkl"
+
+
+@pytest.fixture
+async def four(autojump_clock):
+    async with memory_store(devices=4, replicas=3) as memory:
+        await memory.store.create_container("a", "c", {})
+        await put(memory.store, await current(memory.store), *NAMES)
+        yield memory
+
+
+@pytest.fixture
+def read_names(monkeypatch):
+    names, read = [], LocalReplica.read
+
+    async def recorded(replica, what, *arguments):
+        names.append(what.name)
+        return await read(replica, what, *arguments)
+
+    monkeypatch.setattr(LocalReplica, "read", recorded)
+    return names
+
+
+async def add_rows(memory, location, number, *names, timestamp):
+    owner = memory.hasher("a"), location.name_hash, location.id
+    rows = [PutRow(*owner, name, Row(timestamp, False)) for name in names]
+    await memory.devices[number].replica.take(rows, 1)
+
+
+async def test_shards_with_the_same_devices_are_counted_in_one_read(four, read_names):
+    root = await split(four.store, *(name.encode() for name in NAMES[1:]))
+    read_names.clear()
+    assert (await four.store.counters(root)).objects == len(NAMES)
+    assert read_names.count("all_counters") + read_names.count("counters") <= 4 * 3 * 2
+
+
+async def test_a_batch_does_not_trust_a_lagging_replica(four):
+    root = await split(four.store, *(name.encode() for name in NAMES[1:]))
+    for position, location in enumerate(four.store.containers.locations(root)):
+        timestamp = four.clock.now()
+        for number in set(location.voters) - {location.voters[position % 3]}:
+            await add_rows(four, location, number, f"{NAMES[position]}2", timestamp=timestamp)
+    assert (await four.store.counters(root)).objects == 2 * len(NAMES)
+
+
+async def test_writes_in_flight_do_not_cause_a_comparison_of_rows(four, read_names, monkeypatch):
+    monkeypatch.setattr(counting, "ROWS_PER_SAMPLE", 1)
+    root, timestamp = await current(four.store), four.clock.now()
+    (location,) = four.store.containers.locations(root)
+    first, second, third = location.voters
+    await add_rows(four, location, second, "x", timestamp=timestamp)
+    await add_rows(four, location, third, "x", "y", timestamp=timestamp)
+
+    async def arrive():
+        await trio.sleep(2 * counting.SAMPLE_PAUSE_S)
+        await add_rows(four, location, third, "z", timestamp=timestamp)
+        await add_rows(four, location, first, "x", "y", timestamp=timestamp)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(arrive)
+        assert (await four.store.counters(root)).objects == len(NAMES) + 2
+    assert "ranges" not in read_names
+
+
+async def test_replicas_that_never_agree_are_compared(four, monkeypatch):
+    monkeypatch.setattr(counting, "ROWS_PER_SAMPLE", 1)
+    root, timestamp = await current(four.store), four.clock.now()
+    (location,) = four.store.containers.locations(root)
+    for missing, number in zip("xyz", location.voters, strict=True):
+        await add_rows(four, location, number, *({*"xyz"} - {missing}), timestamp=timestamp)
+    assert (await four.store.counters(root)).objects == len(NAMES) + 3
+
+
+async def test_a_partly_purged_root_has_all_its_copies(four):
+    await split(four.store, b"g")
+    name_hash = four.hasher("a", "c")
+    await four.devices[four.placement.container(name_hash)[0]].replica.take(
+        [PurgeRows(name_hash)], 1
+    )
+    stock = await ledger_of(four).read()
+    assert stock.short == fsck(four).stock.short == 0
+    for device in four.devices.values():
+        findings = await audit_collections(
+            device.index, Collections.CONTAINERS, range_of(name_hash)
+        )
+        assert findings.faults == []
+        with device.index.snapshot() as snapshot:
+            sums = count_sums(snapshot)
+            assert sums == {key: read_sum(snapshot, key) for key in sums}
