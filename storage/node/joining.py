@@ -21,7 +21,7 @@ from storage.device.space import DeviceSpace
 from storage.node.change import HEALING, NodeFacts, find_late
 from storage.node.decisions import Decisions
 from storage.node.founding import NewNode
-from storage.node.report import Report, facts_of_all, spaces_of
+from storage.node.report import Report, facts_of_all, has_shards, spaces_of
 from storage.node.roster import change_roster, check_name
 from storage.placement.device_classes import meta_with
 from storage.placement.epochs import Epochs
@@ -32,7 +32,7 @@ from storage.placement.weights import set_weights, size_weights
 from storage.proxy.engine import Engine
 from storage.rpc.errors import CallRefusedError, PeerRefusedError, RpcError
 from storage.rpc.handshake import Identity
-from storage.rpc.hello import Hello, handshake_key, salt_fingerprint
+from storage.rpc.hello import SHARDED_VERSIONS, Hello, handshake_key, salt_fingerprint
 from storage.rpc.peer import Peer
 from storage.rpc.settings import RpcSettings
 
@@ -127,6 +127,19 @@ async def take_in(
         if not await Decisions(engine).decide(file):
             raise RingInputError(f"the rings are {_WAIT}: another change came first")
     return number, devices, file
+
+
+def check_release(hello: Hello, reports: Mapping[str, Report | None]) -> None:
+    """Refuse a joining node with which the nodes that store shards would not communicate.
+
+    Raises:
+        CallRefusedError: its release is too old.
+    """
+    if not set(hello.versions) & set(SHARDED_VERSIONS) and has_shards(reports.values()):
+        raise CallRefusedError(
+            "the cluster has sharded containers, which this release cannot read; "
+            "upgrade the node before it joins"
+        )
 
 
 def may_extend(rings: Rings, nodes: Mapping[str, NodeFacts | None]) -> bool:

@@ -30,7 +30,15 @@ from storage.model.path import PathHasher
 from storage.model.timestamp import ZERO, HybridClock, process_id
 from storage.node.clock_watch import ClockWatch
 from storage.node.following import RingFollower
-from storage.node.joining import JOIN, REGISTER, parse_node, parse_space, register, take_in
+from storage.node.joining import (
+    JOIN,
+    REGISTER,
+    check_release,
+    parse_node,
+    parse_space,
+    register,
+    take_in,
+)
 from storage.node.local_devices import LocalDevice, LocalDevices
 from storage.node.peers import LOOK_INTERVAL_S, REPORT, RINGS, SIZES, STANDING, VOLUME_PORT, Peers
 from storage.node.report import Ask, ask_nodes
@@ -306,7 +314,7 @@ async def _join(
     world: World,
     node: Node,
     ask: Ask,
-    _: Session,
+    session: Session,
     arguments: tuple[Any, ...],
     data: bytes | memoryview,
 ) -> Reply:
@@ -314,6 +322,7 @@ async def _join(
     cluster_id, space = node.cluster.cluster_id, parse_space(bytes(data))
     try:
         reports = await ask_nodes(node.identity, rings, node.peers, ask)
+        check_release(session.hello, reports)
         number, devices, file = await take_in(
             world, node.store, node.epochs, rings, cluster_id, newcomer, space, reports
         )

@@ -85,6 +85,12 @@ async def all_nodes_have(
     return all(one and feature in (one.features or ()) for one in facts_of_all(reports).values())
 
 
+def has_shards(reports: Iterable[Report | None]) -> bool:
+    """Return whether any node reports that it stores shards."""
+    roles = (role for report in reports if report is not None for role in report["roles"])
+    return any(role["status"].get("has_shards") for role in roles if role["role"] == "keeper")
+
+
 def devices_up(reports: Iterable[Report | None]) -> set[int]:
     """Return the devices whose disk processes run without trouble."""
     roles = (one for report in reports if report is not None for one in report["roles"])

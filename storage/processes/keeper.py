@@ -215,6 +215,7 @@ class Keeper:
         return {
             **actions,
             **rings,
+            "has_shards": self._node.local.has_shards(),
             "durability": self._durability,
             "duties": self.duties.facts(),
             **self._facts,
