@@ -131,6 +131,9 @@ DEVICE_FULL = Metric(
     "1 while a device refuses new data, because its disk or its index is full.",
     ("device",),
 )
+DEVICE_SHARDS = Metric(
+    "atoll_device_shards", "gauge", "Shards of large containers on a device.", ("device",)
+)
 
 KEEPER_PAUSED = Metric(
     "atoll_keeper_paused", "gauge", "1 while a duty of the keeper is paused.", ("duty",)
@@ -195,6 +198,7 @@ METRICS = (
     DEVICE_FREE,
     DEVICE_NEARLY_FULL,
     DEVICE_FULL,
+    DEVICE_SHARDS,
     KEEPER_PAUSED,
     KEEPER_PROGRESS,
     KEEPER_REMAINING,

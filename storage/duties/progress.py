@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
+
 from atoll.world import Clock
 
 
@@ -23,9 +26,18 @@ class Progress:
         self._begun_s = self._clock.monotonic_s()
         self._done, self._total = 0, total
 
+    @contextmanager
+    def counting(self, total: int) -> Iterator[None]:
+        """Report the progress of a block with this number of steps."""
+        self.begin(total)
+        try:
+            yield
+        finally:
+            self.end()
+
     def advance(self, steps: int = 1) -> None:
         """Count completed steps."""
-        self._done += steps
+        self._done = min(self._done + steps, self._total)
 
     def end(self) -> None:
         """Report no progress until the next `begin`."""

@@ -30,7 +30,7 @@ from storage.importer.copier import Copier
 from storage.importer.fall_through import FallThrough
 from storage.importer.sources import Sources
 from storage.ledger.ledger import Ledger
-from storage.metrics import IMPORTS, KEEPER_ACTIONS
+from storage.metrics import DEVICE_SHARDS, IMPORTS, KEEPER_ACTIONS
 from storage.model.container import ContainerRecord
 from storage.model.errors import StoreError
 from storage.model.event import EXPIRATION, TRANSITION, occasion
@@ -423,11 +423,14 @@ class Keeper:
 
         async def once() -> None:
             with duty.round():
-                if not (rows_max or node.local.has_shards()):
+                if not (node.local.has_shards() or (rows_max and resharding.can_spread())):
                     return  # a round would read the records of all containers for nothing
                 report = await sharder.run_once()
             self._count("shards_replaced", report.replaced)
             self._count("shards_purged", report.purged)
+            self._metrics.gauge(DEVICE_SHARDS).set_all(
+                {(str(number),): count for number, count in sharder.shard_counts.items()}
+            )
 
         await self._every(self._settings.shard_interval_s, once, is_long=True)
 

@@ -43,6 +43,7 @@ class ShardCopier:
 
     Attributes:
         shards: that map.
+        copied: how many rows were copied so far.
     """
 
     def __init__(self, store: Store, root: ContainerRecord, epochs: Epochs, duty: Duty) -> None:
@@ -58,6 +59,7 @@ class ShardCopier:
             for of_versions in (False, True)
         ]
         self._start = b""
+        self.copied = 0
 
     async def run(self, root: ContainerRecord) -> None:
         """Copy all remaining rows. On cancel: the next call continues.
@@ -77,6 +79,8 @@ class ShardCopier:
                 self._start, count = await self._copy_page(root, *self._pending[0])
             if not self._start:
                 del self._pending[0]
+            self.copied += count
+            self._duty.progress.advance(count)
             await self._duty.spend(count * ROW_SIZE_BYTES, count // COPIED_ROWS_PER_OPERATION)
 
     async def _copy_page(

@@ -98,7 +98,10 @@ class Resharding:
             copier = self._copiers[root.id] = ShardCopier(
                 self._store, root, self._epochs, self._duty
             )
-        await copier.run(root)
+        sizes = await self._sizes(root, shards.sources)
+        with self._duty.progress.counting(sum(sizes)):
+            self._duty.progress.advance(copier.copied)
+            await copier.run(root)
         with self._epochs.request():
             await self._store.containers.replace_map(root, shards.finished())
             del self._copiers[root.id]
@@ -116,7 +119,8 @@ class Resharding:
             return False
         now = trio.current_time()
         self._paused_until = {key: at for key, at in self._paused_until.items() if at > now}
-        active, sizes = shard_map(root).active, await self._sizes(root)
+        active = shard_map(root).active
+        sizes = await self._sizes(root, active)
         large = [at for at, size in enumerate(sizes) if size > self._rows_max]
         splits = [range(at, at + 1) for at in sorted(large, key=lambda at: -sizes[at])]
         for run in chain(splits, small_runs(sizes, self._rows_max)):
@@ -132,10 +136,13 @@ class Resharding:
             self._paused_until[root.id, sources] = now + SURVEY_PAUSE_S
         return False
 
-    async def _may_shard(self) -> bool:
-        """Return whether shards would spread rows over more devices, and all nodes know them."""
+    def can_spread(self) -> bool:
+        """Return whether shards would be on more devices than a single container is."""
         voters = self._placement.voters_of_collections(Collections.CONTAINERS)
-        return len({frozenset(one) for one in set(voters)}) > 1 and await self._is_upgraded()
+        return len({frozenset(one) for one in set(voters)}) > 1
+
+    async def _may_shard(self) -> bool:
+        return self.can_spread() and await self._is_upgraded()
 
     async def replace(
         self, root: ContainerRecord, run: range, starts: Sequence[bytes], sizes: Sequence[int]
@@ -166,10 +173,12 @@ class Resharding:
             return False
         with self._epochs.request():
             await self._store.containers.replace_map(root, started)
+        counts = {"before": len(run), "after": len(targets)}
+        log.info("replacing shards", account=root.account, container=root.name, **counts)
         return True
 
-    async def _sizes(self, root: ContainerRecord) -> list[int]:
-        """Return the live rows of each active shard, as any one of its replicas counts them."""
+    async def _sizes(self, root: ContainerRecord, shards: Sequence[Shard]) -> list[int]:
+        """Return the live rows of each shard, as any one of its replicas counts them."""
 
         async def count(location: Location) -> tuple[bytes, int]:
             async def ask(replica: Replica) -> int:
@@ -181,7 +190,7 @@ class Resharding:
             return location.id, max(answers.values())
 
         with self._epochs.request():
-            locations = self._router.active(root)
+            locations = [self._router.location(root, shard.number) for shard in shards]
             sizes = dict(await for_each(locations, count))
         await self._duty.spend(0, len(locations))
         return [sizes[location.id] for location in locations]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from itertools import islice
@@ -32,7 +33,7 @@ from storage.sharder.resharding import Resharding
 from storage.writer.client import COMMIT_DEADLINE_S
 
 CONTAINERS_PER_SNAPSHOT = 500
-CONTAINERS_PER_ROUND = 10_000
+CONTAINERS_PER_ROUND = 2_000
 """For each device; the next round continues with the rest."""
 PURGED_ROWS_PER_OPERATION = 4
 _ORPHANED = Branch("shards: a shard that its root no longer has was deleted")
@@ -60,6 +61,9 @@ class Sharder:
         epochs: registers requests with the version of the rings that they use.
         duty: is charged for the rows.
         rows_max: a container with more live rows is a candidate for a split; 0 for none.
+
+    Attributes:
+        shard_counts: the living shards on each device, as of its last complete search.
     """
 
     def __init__(
@@ -79,6 +83,8 @@ class Sharder:
         self._duty = duty
         self._rows_max = rows_max
         self._positions: dict[int, bytes] = {}
+        self._counted: Counter[int] = Counter()
+        self.shard_counts: dict[int, int] = {}
         self._roots: dict[bytes, ContainerRecord | None] = {}
 
     async def run_once(self) -> ShardReport:
@@ -111,10 +117,14 @@ class Sharder:
                 with device.index.snapshot() as snapshot:
                     entries = snapshot.scan(TABLE, self._positions.pop(number, b""))
                     keys = [bytes(key) for key, _ in islice(entries, CONTAINERS_PER_SNAPSHOT)]
-                    candidates += self._select(snapshot, keys)
+                    selected = list(self._select(snapshot, keys))
             except IndexFailedError:
+                del self._counted[number]
                 break  # the audit fails the device
+            candidates += selected
+            self._counted[number] += sum(is_shard(row.name) and row.alive for _, row in selected)
             if len(keys) < CONTAINERS_PER_SNAPSHOT:
+                self.shard_counts[number] = self._counted.pop(number)
                 break
             self._positions[number] = keys[-1] + b"\0"
             await trio.lowlevel.checkpoint()
@@ -163,17 +173,20 @@ class Sharder:
         """Remove a device's rows of a retired root or shard; return whether there were any."""
         try:
             with device.index.snapshot() as snapshot:
-                if not _counters(snapshot, record).digest:
-                    return False
+                counters = _counters(snapshot, record)
         except DamagedError:
             return False  # a ring change has removed it meanwhile, or the audit counts it
+        if not counters.digest:
+            return False
         if not is_shard(record.name) and not await self._is_agreed(name_hash, record):
             return False
-        while True:
-            (outcome,) = await device.replica.take([PurgeRows(name_hash)], COMMIT_DEADLINE_S)
-            if outcome.status != Status.ACCEPTED:
-                return outcome.status == Status.MISSING
-            await self._duty.spend(0, PURGED_ROWS_MAX // PURGED_ROWS_PER_OPERATION)
+        with self._duty.progress.counting(counters.rows):
+            while True:
+                (outcome,) = await device.replica.take([PurgeRows(name_hash)], COMMIT_DEADLINE_S)
+                if outcome.status != Status.ACCEPTED:
+                    return outcome.status == Status.MISSING
+                self._duty.progress.advance(PURGED_ROWS_MAX)
+                await self._duty.spend(0, PURGED_ROWS_MAX // PURGED_ROWS_PER_OPERATION)
 
     async def _is_agreed(self, name_hash: bytes, root: ContainerRecord) -> bool:
         """Return whether a root is retired for good: one device's record may still be outvoted."""

@@ -21,27 +21,28 @@ from tests.storage.memory_store import BytesBody
 PLAIN = Attributes("text/plain", {}, {})
 
 
-def resharding(store, rows_max=0, *, is_upgraded=True):
+def resharding(store, rows_max=0, *, is_upgraded=True, duty=None):
     async def upgraded():
         await trio.lowlevel.checkpoint()
         return is_upgraded
 
-    return Resharding(store, Epochs(), free_duty(store.world.clock), rows_max, upgraded)
+    return Resharding(store, Epochs(), duty or free_duty(store.world.clock), rows_max, upgraded)
 
 
-async def run_sharder(memory, rows_max=0, *, is_upgraded=True):
-    """Run the keeper's duty until it has nothing left to do."""
+async def run_sharder(memory, rows_max=0, *, is_upgraded=True, duty=None):
+    """Run the keeper's duty until it has nothing left to do; return it."""
     store = memory.store
+    duty = duty or free_duty(store.world.clock)
     devices = {
         number: SimpleNamespace(index=device.index, replica=device.replica)
         for number, device in memory.devices.items()
     }
-    steps = resharding(store, rows_max, is_upgraded=is_upgraded)
-    sharder = Sharder(store, devices, steps, Epochs(), free_duty(store.world.clock), rows_max)
+    steps = resharding(store, rows_max, is_upgraded=is_upgraded, duty=duty)
+    sharder = Sharder(store, devices, steps, Epochs(), duty, rows_max)
     for _ in range(50):
         first, second = await sharder.run_once(), await sharder.run_once()
         if not (first.replaced or first.purged or second.replaced or second.purged):
-            return
+            return sharder
     raise AssertionError("the sharder does not come to rest")
 
 

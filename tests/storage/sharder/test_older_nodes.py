@@ -2,18 +2,21 @@
 
 from types import SimpleNamespace
 
+import pytest
 import trio
 
 from atoll.world import real_world
 from storage.data_folder import StorageFolder
 from storage.device.folder import DeviceFolder
 from storage.device.lmdb_index import LmdbIndex
+from storage.node.joining import check_release
 from storage.node.local_devices import LocalDevices
 from storage.node.peers import Peers
 from storage.placement.epochs import Epochs
 from storage.placement.node_file import ALONE
 from storage.placement.rollback import CommitHistory
-from storage.rpc.hello import find_difference
+from storage.rpc.errors import CallRefusedError
+from storage.rpc.hello import Hello, find_difference
 from storage.rpc.settings import RpcSettings
 from storage.simulation.cluster import IDENTITY
 
@@ -48,3 +51,17 @@ async def test_older_releases_are_refused_from_the_first_shard_on(tmp_path, auto
     local, hello = await start()
     assert find_difference(hello(), older) == REFUSAL
     local.close()
+
+
+def test_an_older_release_cannot_join_once_another_node_has_shards():
+    def report(**status):
+        return {"roles": [{"role": "keeper", "status": status}]}
+
+    current = Hello("", "", b"", {})
+    older = current._replace(versions=(2,))
+    reports = {"this": report(has_shards=False), "older": report(), "silent": None}
+    check_release(older, reports)
+    reports["other"] = report(has_shards=True)
+    check_release(current, reports)
+    with pytest.raises(CallRefusedError, match="upgrade the node before it joins"):
+        check_release(older, reports)

@@ -1,10 +1,12 @@
-"""Counters of shards and of busy containers, and the count of copies during a purge."""
+"""Counters of shards and of busy containers, and what operators see of a split."""
 
 import pytest
 import trio
 
 from storage.auditor.collection_audit import audit_collections
+from storage.container import shards as device_shards
 from storage.device.comparison import range_of
+from storage.duties.duty import free_duty
 from storage.model.collections import Collections
 from storage.model.mutation import PurgeRows, PutRow
 from storage.model.row import Row
@@ -14,7 +16,7 @@ from storage.replica.local import LocalReplica
 from storage.writer.recount import count_sums
 from tests.storage.keeper.test_ledger import fsck, ledger_of
 from tests.storage.memory_store import memory_store
-from tests.storage.sharder.shard_steps import current, put, split
+from tests.storage.sharder.shard_steps import current, put, run_sharder, split
 
 NAMES = "abcdefghijkl"
 
@@ -105,3 +107,17 @@ async def test_a_partly_purged_root_has_all_its_copies(four):
         with device.index.snapshot() as snapshot:
             sums = count_sums(snapshot)
             assert sums == {key: read_sum(snapshot, key) for key in sums}
+
+
+async def test_the_keeper_reports_its_progress_and_its_shards(four, monkeypatch):
+    monkeypatch.setattr(device_shards, "PAGE_ROWS_MAX", len(NAMES) // 2)
+    duty, percentages = free_duty(four.store.world.clock), []
+
+    async def spend(*_):
+        percentages.append(duty.progress.facts().get("percent"))
+
+    monkeypatch.setattr(duty, "spend", spend)
+    sharder = await run_sharder(four, len(NAMES) - 1, duty=duty)
+    assert [percent for percent in percentages if percent][:2] == [50, 100]
+    assert duty.progress.facts() == {}
+    assert sum(sharder.shard_counts.values()) == 2 * 3

@@ -8,13 +8,16 @@ from urllib.parse import quote
 import pytest
 import trio
 
+from storage.importer.catalog import ImportState
 from storage.model.reserved import parts_of, uploads_of
 from storage.model.shards import SHARD_MAP, shard_map
 from storage.reaper.reaper import reap
 from storage.swift.sync.realms import Realms
+from tests.storage.importer.migration import migration
 from tests.storage.proxy import moving_env
 from tests.storage.s3.bucket_steps import BUCKET, make_bucket, refused
 from tests.storage.s3.events import events_steps
+from tests.storage.s3.inventory import test_s3_inventory as inventory
 from tests.storage.s3.lifecycle import lifecycle_steps
 from tests.storage.s3.replication import replication_steps
 from tests.storage.s3.s3_harness import s3_api
@@ -143,6 +146,55 @@ async def test_replication_sends_existing_and_new_versions(autojump_clock):
         await replication_steps.settle(s3, 10)
         assert await versions_in(client, "copies") == [["a", "d", "z"], ["z"]]
         nursery.cancel_scope.cancel()
+
+
+async def test_an_import_copies_into_shards_and_catches_up(autojump_clock):
+    async with migration(**CLUSTER) as both:
+        await both.create(versioned=True)
+        for key in ("a", "d", "z", "z"):
+            await both.old.put(key)
+        await both.start(deletes=True)
+        store = both.target.memory.store
+        async with replacing(store, PHOTOS):
+            assert await both.new.keys() == ["a", "d", "z"]  # falls through to the source
+            assert (await both.copy()).state == ImportState.COMPLETE
+        await both.old.call("DeleteObject", "d")
+        await both.old.put("b")
+        async with replacing(store, PHOTOS):
+            await both.run(deletes=True)
+        assert await both.differences() == []
+        assert await both.new.versions() == await both.source_versions()
+        assert (await store.counters(await store.container(*PHOTOS))).objects == 3
+
+
+async def test_an_inventory_lists_all_shards(autojump_clock, monkeypatch):
+    monkeypatch.setattr(inventory.worker_module, "PAGE", 2)
+    async with s3_api(**CLUSTER) as s3:
+        client = s3.clients["test:tester"]
+        await make_bucket(client, "a", "b", "d", "z")
+        await client.call("CreateBucket", Bucket="lists")
+        await inventory.put(client, inventory.wanted())
+        async with replacing(s3.memory.store, PHOTOS, ("AUTH_test", "lists")):
+            assert (await inventory.worker_of(s3).run_once()).written == 1
+        assert [row[1] for row in (await inventory.read_rows(client))[1:]] == ["a", "b", "d", "z"]
+
+
+async def test_a_locked_version_and_its_bucket_cannot_be_deleted(autojump_clock):
+    async with s3_api(**CLUSTER) as s3:
+        client = s3.clients["test:tester"]
+        await client.call("CreateBucket", Bucket=BUCKET, ObjectLockEnabledForBucket=True)
+        locked = {"Bucket": BUCKET, "Key": "d"}
+        response = await client.call("PutObject", ObjectLockLegalHoldStatus="ON", **locked)
+        locked["VersionId"] = response["VersionId"]
+        async with replacing(s3.memory.store, PHOTOS):
+            assert await refused(client, "DeleteObject", **locked) == "AccessDenied"
+        await run_sharder(s3.memory)
+        assert await refused(client, "DeleteObject", **locked) == "AccessDenied"
+        assert await refused(client, "DeleteBucket", Bucket=BUCKET) == "BucketNotEmpty"
+        assert await versions_in(client) == [["d"], []]
+        await client.call("PutObjectLegalHold", LegalHold={"Status": "OFF"}, **locked)
+        await client.call("DeleteObject", **locked)
+        await client.call("DeleteBucket", Bucket=BUCKET)
 
 
 async def test_container_sync_sends_existing_and_new_objects(tmp_path, autojump_clock):
