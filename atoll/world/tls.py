@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ssl
 from collections.abc import Callable
+from contextlib import suppress
 from typing import TypeAlias
 
 import trio
@@ -11,7 +12,7 @@ from typing_extensions import Buffer
 
 from atoll.world.interface import Stream
 
-RECEIVE_SIZE_BYTES = 64 * 1024
+RECORD_BYTES_MAX = 16 * 1024
 
 TlsContext: TypeAlias = ssl.SSLContext | Callable[[], ssl.SSLContext]
 """Certificates and trusted authorities: one context, or a function that returns the current one."""
@@ -57,6 +58,7 @@ class TlsStream:
 
     def __init__(self, secured: trio.SSLStream[_Plain]) -> None:
         self._secured = secured
+        self._tls: ssl.SSLObject = secured._ssl_object
 
     async def send(self, data: Buffer, /) -> None:
         """Send all of the data."""
@@ -66,11 +68,19 @@ class TlsStream:
             raise ConnectionResetError(f"TLS: {error.__cause__ or error}") from error
 
     async def receive(self) -> bytes:
-        """Return some bytes, none at the stream's end."""
+        """Return some bytes, none at the stream's end.
+
+        Trio returns one record of 16 KiB for each pass of the event loop, which costs several times
+        as much as decrypting it. So after a full record, those that arrived with it are read too.
+        """
         try:
-            return bytes(await self._secured.receive_some(RECEIVE_SIZE_BYTES))
-        except (trio.BrokenResourceError, trio.ClosedResourceError) as error:
+            records = [await self._secured.receive_some(RECORD_BYTES_MAX)]
+            with suppress(ssl.SSLWantReadError):
+                while len(records[-1]) == RECORD_BYTES_MAX:
+                    records.append(self._tls.read(RECORD_BYTES_MAX))
+        except (trio.BrokenResourceError, trio.ClosedResourceError, ssl.SSLError) as error:
             raise ConnectionResetError(f"TLS: {error.__cause__ or error}") from error
+        return b"".join(records)
 
     async def aclose(self) -> None:
         """Close at once."""
