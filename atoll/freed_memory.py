@@ -9,9 +9,9 @@ from __future__ import annotations
 import ctypes
 from typing import Final
 
-KEPT_BYTES_MAX: Final = 16 * 1024 * 1024
+KEPT_BYTES_MAX: Final = 64 * 1024 * 1024
 """More free memory than this at the end of the heap is returned to the system."""
-BUFFER_BYTES_MAX: Final = 4 * 1024 * 1024
+BUFFER_BYTES_MAX: Final = 8 * 1024 * 1024
 """Larger buffers are returned at once: no request needs one."""
 
 _TRIM_THRESHOLD: Final = -1

@@ -2,6 +2,7 @@
 
 A process with many uploads is short of CPU time, which new pages and their write-back cost. And so
 many would push the index out of the cache. A few stay in it: their first read is far quicker there.
+A file that will not be read soon bypasses the cache even if it is alone.
 """
 
 from __future__ import annotations
@@ -16,14 +17,14 @@ from typing import Final
 
 from typing_extensions import Buffer
 
+from atoll.buffers import ALIGNMENT_BYTES, address_of
 from atoll.world.real import RealDisk, RealFile, disk_error
 
 CROWD_MIN: Final = 8
 DIRECT_BYTES_MIN: Final = 256 * 1024
 """Smaller writes go through the cache, which joins them."""
-ALIGNMENT_BYTES: Final = max(4096, mmap.PAGESIZE)
 BUFFER_BYTES: Final = 512 * 1024
-"""Each thread that writes has one, so larger pieces take several writes."""
+"""Each thread that writes has one, so larger pieces that are not aligned take several writes."""
 
 
 class _Aligned(threading.local):
@@ -71,11 +72,16 @@ class DirectFile(RealFile):
         if view:
             self._write_cached(view)
 
+    def avoid_cache(self) -> None:
+        """Write directly, however few files are open."""
+        self._crowd_min = 0
+
     def _write_direct(self, view: memoryview) -> memoryview:
-        """Write what waits and as much as the buffer takes; return the rest."""
-        buffer, start = _aligned.buffer, len(self._waiting)
-        end = min(start + len(view), len(buffer))
-        buffer[:start], buffer[start:end] = self._waiting, view[: end - start]
+        """Write aligned data, or what waits and as much as the buffer takes; return the rest."""
+        buffer, start, end = view, len(self._waiting), len(view)
+        if start or view.readonly or address_of(view) % ALIGNMENT_BYTES:
+            buffer, end = _aligned.buffer, min(start + end, BUFFER_BYTES)
+            buffer[:start], buffer[start:end] = self._waiting, view[: end - start]
         done, whole = 0, end - end % ALIGNMENT_BYTES
         try:
             self._switch(is_direct=True)

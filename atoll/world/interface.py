@@ -76,6 +76,9 @@ class File(Protocol):
             DiskError: the disk failed.
         """
 
+    def avoid_cache(self) -> None:
+        """Hint that what is written from now on will not be read soon."""
+
     def flush_soon(self) -> None:
         """Begin what `sync` would have to wait for. It promises nothing."""
 

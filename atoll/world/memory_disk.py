@@ -189,6 +189,9 @@ class MemoryFile:
         if self._is_named:
             self._disk.files.forget_size()
 
+    def avoid_cache(self) -> None:
+        """Do nothing: memory has no cache."""
+
     def flush_soon(self) -> None:
         """Do nothing: memory needs no write-back."""
 

@@ -90,6 +90,9 @@ class RealFile:
         except OSError as error:
             raise disk_error("write", self._path, error) from error
 
+    def avoid_cache(self) -> None:
+        """Do nothing; see `atoll.world.direct`."""
+
     def flush_soon(self) -> None:
         """Begin a sync; while another is under way, only the write-back (sync_file_range(2))."""
         self._early = self._early or EarlySync()

@@ -78,10 +78,19 @@ class PayloadFolder:
         """Return a payload's path."""
         return self.folder(write_id) / write_id.hex()
 
-    def create(self, write_id: bytes) -> PayloadWriter:
-        """Begin a payload. It stays invisible until `PayloadWriter.publish`."""
+    def create(
+        self, write_id: bytes, *, is_hashed: bool = True, is_cached: bool = True
+    ) -> PayloadWriter:
+        """Begin a payload. It stays invisible until `PayloadWriter.publish`.
+
+        Args:
+            is_hashed: whether to compute its BLAKE3.
+            is_cached: false if it will not be read soon.
+        """
         file = self.disk.create(self.folder(write_id))
-        return PayloadWriter(self.disk, file, self.path(write_id))
+        if not is_cached:
+            file.avoid_cache()
+        return PayloadWriter(self.disk, file, self.path(write_id), is_hashed)
 
     def has(self, write_id: bytes) -> bool:
         """Tell whether a file with this name exists, in whatever state."""
@@ -138,12 +147,12 @@ class PayloadFolder:
 class PayloadWriter:
     """Writes one payload. All methods block. Each may run in a thread, but only one at a time."""
 
-    def __init__(self, disk: Disk, file: File, path: Path) -> None:
+    def __init__(self, disk: Disk, file: File, path: Path, is_hashed: bool) -> None:
         self._disk = disk
         self._file = file
         self._path = path
         self._table = bytearray()
-        self._identity = blake3()
+        self._digest = blake3() if is_hashed else None
         self._partial = b""
         self._size_bytes = 0
         self._flushed_bytes = 0
@@ -161,11 +170,12 @@ class PayloadWriter:
         if self._size_bytes - self._flushed_bytes >= FLUSH_SIZE_BYTES:
             self._flushed_bytes = self._size_bytes
             self._file.flush_soon()
-        self._identity.update(view)  # while the disk writes
-        self._sum_up(view)
+        self._sum_up(view)  # while the disk writes
 
     def _sum_up(self, view: memoryview) -> None:
         """Add the checksums of the blocks that are complete now; keep the rest for later."""
+        if self._digest is not None:
+            self._digest.update(view)
         if self._partial:
             missing = BLOCK_SIZE_BYTES - len(self._partial)
             self._partial += view[:missing]
@@ -178,16 +188,20 @@ class PayloadWriter:
             self._table += _block_digest(view[start : start + BLOCK_SIZE_BYTES])
         self._partial = bytes(view[whole:])
 
-    def publish(self, description: dict[str, Any]) -> tuple[bytes, bytes]:
-        """Finish the file, make its bytes durable and give it its name.
+    def publish(self, description: dict[str, Any], last: Buffer = b"") -> tuple[bytes, bytes]:
+        """Append the last data, finish the file, make its bytes durable and give it its name.
 
         The name itself is durable once the disk process has synced the folder. If a file with this
         name exists, is intact and has the same content, it stays, because a record may rely on it
         already. Any other file was left by an unfinished write or copy, and is replaced.
 
         Returns:
-            The seal for the record, and the payload's BLAKE3.
+            The seal for the record, and the payload's BLAKE3 if it is computed.
         """
+        if view := memoryview(last):
+            self._file.write(view)
+            self._size_bytes += len(view)
+            self._sum_up(view)
         if self._partial:
             self._table += _block_digest(self._partial)
         about = msgpack.packb(description)
@@ -205,7 +219,7 @@ class PayloadWriter:
                 self._file.link(self._path)
         self._file.sync()  # see `File.link`
         self._file.close()
-        return seal, self._identity.digest()
+        return seal, b"" if self._digest is None else self._digest.digest()
 
     def abandon(self) -> None:
         """Close the file; if it is not published, it vanishes."""

@@ -149,7 +149,7 @@ class Fragment(NamedTuple):
         parity_count: m.
         piece_bytes: see `Layout`.
         size_bytes: the size of the whole payload.
-        identity: BLAKE3 of the archive.
+        identity: BLAKE3 of the archive, from older versions only. No version reads it.
         is_damaged: whether the archive failed its check and is in quarantine.
     """
 
@@ -162,8 +162,8 @@ class Fragment(NamedTuple):
     parity_count: int
     piece_bytes: int
     size_bytes: int
-    seal: bytes
-    identity: bytes
+    seal: bytes = b""
+    identity: bytes = b""
     is_damaged: bool = False
 
     @property

@@ -5,9 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NoReturn
 
+from typing_extensions import Buffer
+
+from storage.model.fragments import Fragment
 from storage.model.mutation import Mutation, Outcome
 from storage.model.object import ObjectRecord
-from storage.replica.interface import ReplicaFailedError, StoredPayload, Upload
+from storage.replica.interface import ReplicaFailedError, StoredPayload, Upload, UploadMode
 from storage.replica.reads import Answer, Arguments, Read
 from storage.writer.client import DeviceUnavailableError
 
@@ -65,7 +68,13 @@ class AbsentReplica:
         """Refuse."""
         self._refuse()
 
-    async def create_payload(self, write_id: bytes) -> Upload:
+    async def create_payload(self, write_id: bytes, mode: UploadMode = UploadMode.HASHED) -> Upload:
+        """Refuse."""
+        self._refuse()
+
+    async def put_fragment(
+        self, fragment: Fragment, description: dict[str, str], archive: Buffer, deadline_s: float
+    ) -> None:
         """Refuse."""
         self._refuse()
 

@@ -7,11 +7,13 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from enum import IntEnum
 from typing import Protocol
 
 from typing_extensions import Buffer
 
 from storage.model.errors import UnavailableError
+from storage.model.fragments import Fragment
 from storage.model.mutation import Mutation, Outcome
 from storage.model.object import Location, ObjectRecord
 from storage.replica.reads import Answer, Arguments, Read
@@ -46,22 +48,34 @@ class StoredPayload(Protocol):
         """Close the payload."""
 
 
+class UploadMode(IntEnum):
+    """What a device does with a payload besides storing it. The numbers are sent to other nodes."""
+
+    HASHED = 0
+    """It computes the BLAKE3, by which the sender verifies a copy."""
+    PLAIN = 1
+    UNCACHED = 2
+    """It may bypass the page cache, because the payload will not be read soon."""
+
+
 class Upload(Protocol):
     """A payload that is being written to one device."""
 
     async def write(self, data: Buffer) -> None:
-        """Append data.
+        """Append data, which must never change afterwards: it may be sent or written later.
 
         Raises:
             DiskFullError: no room.
             DiskError: the disk failed.
         """
 
-    async def publish(self, description: dict[str, str]) -> tuple[Location, bytes]:
-        """Make the payload durable, under its final name.
+    async def publish(
+        self, description: dict[str, str], last: Buffer = b""
+    ) -> tuple[Location, bytes]:
+        """Append the last data, and make the payload durable under its final name.
 
         Returns:
-            Its location and its BLAKE3.
+            Its location and its BLAKE3, which may be empty unless the mode is `HASHED`.
 
         Raises:
             DiskFullError: no room.
@@ -121,7 +135,7 @@ class Replica(Protocol):
             FileNotFoundError: the device has no such fragment, or knows already that it is damaged.
         """
 
-    async def create_payload(self, write_id: bytes) -> Upload:
+    async def create_payload(self, write_id: bytes, mode: UploadMode = UploadMode.HASHED) -> Upload:
         """Begin a payload file, named by a write id or by `fragments.file_name`.
 
         Raises:
@@ -129,6 +143,11 @@ class Replica(Protocol):
             DiskFullError: no room.
             DiskError: the disk failed.
         """
+
+    async def put_fragment(
+        self, fragment: Fragment, description: dict[str, str], archive: Buffer, deadline_s: float
+    ) -> None:
+        """Store a whole fragment with one request; see `storage.replica.fragment_upload`."""
 
     async def take(self, group: Sequence[Mutation], deadline_s: float) -> list[Outcome]:
         """Store what other replicas hold. This is not a vote. Raises the errors of `commit`."""

@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import Any, Final, TypeVar
 
 import trio
+from typing_extensions import Buffer
 
 from atoll.world import DiskError, World
 from storage.device.comparison import (
@@ -20,6 +21,7 @@ from storage.device.payload import (
 from storage.model.due import TABLE as DUE
 from storage.model.due import owed_row_key
 from storage.model.fragments import (
+    Fragment,
     file_name,
     fragment_key,
     read_fragment,
@@ -46,7 +48,8 @@ from storage.model.object import (
     ObjectRecord,
 )
 from storage.model.seal import DamagedError, unpack, unseal
-from storage.replica.interface import ReplicaFailedError
+from storage.replica.fragment_upload import upload_fragment
+from storage.replica.interface import ReplicaFailedError, UploadMode
 from storage.replica.local_files import LocalPayload, LocalUpload, open_payload
 from storage.replica.page_cache import CachedReads
 from storage.replica.reads import SHARED_DIGESTS, Answer, Arguments, Read
@@ -200,15 +203,23 @@ class LocalReplica:
             raise ReplicaFailedError(self._number, str(error) or HANGS) from error
         return LocalPayload(self._number, reader, self._world)
 
-    async def create_payload(self, write_id: bytes) -> LocalUpload:
+    async def create_payload(
+        self, write_id: bytes, mode: UploadMode = UploadMode.HASHED
+    ) -> LocalUpload:
         """Begin a payload file."""
         if self.failed is not None:
             raise ReplicaFailedError(self._number, self.failed)
         if self._hangs():
             raise ReplicaFailedError(self._number, HANGS)
         return LocalUpload(
-            self._payloads, write_id, self._world, self._upload_steps, self._reserve_bytes
+            self._payloads, write_id, self._world, self._upload_steps, self._reserve_bytes, mode
         )
+
+    async def put_fragment(
+        self, fragment: Fragment, description: dict[str, str], archive: Buffer, deadline_s: float
+    ) -> None:
+        """Store a whole fragment."""
+        await upload_fragment(self, fragment, description, archive, deadline_s)
 
     def _hangs(self) -> bool:
         """Tell whether a step of an upload has taken too long."""

@@ -12,7 +12,7 @@ from atoll.world import DiskError, ExhaustedError, World
 from storage.device.payload import PayloadFolder, PayloadReader, PayloadWriter
 from storage.device.space import SEGMENT_BYTES_MAX, check_upload, may_use_reserve
 from storage.model.object import Location, Where
-from storage.replica.interface import ReplicaFailedError
+from storage.replica.interface import ReplicaFailedError, UploadMode
 from storage.replica.page_cache import CachedReads
 
 ROOM_S_MAX: Final = 5.0
@@ -89,8 +89,8 @@ class LocalUpload:
     """
 
     __slots__ = (
-        "_free", "_is_abandoned", "_is_begun", "_payloads", "_reserve_bytes", "_size_bytes",
-        "_steps", "_world", "_write_id",
+        "_free", "_is_abandoned", "_is_begun", "_mode", "_payloads", "_reserve_bytes",
+        "_size_bytes", "_steps", "_world", "_write_id",
     )  # fmt: skip
 
     def __init__(
@@ -100,7 +100,9 @@ class LocalUpload:
         world: World,
         steps: dict[bytes, float],
         reserve_bytes: int = 0,
+        mode: UploadMode = UploadMode.HASHED,
     ) -> None:
+        self._mode = mode
         self._payloads = payloads
         self._write_id = write_id
         self._world = world
@@ -117,11 +119,13 @@ class LocalUpload:
         # Only the description at its end tells whose payload it is, unless it is too large.
         await self._do(lambda writer: writer.write(data), self._size_bytes > SEGMENT_BYTES_MAX)
 
-    async def publish(self, description: dict[str, str]) -> tuple[Location, bytes]:
+    async def publish(
+        self, description: dict[str, str], last: Buffer = b""
+    ) -> tuple[Location, bytes]:
         """Make the payload durable under its final name."""
         owner = description.get("account", ""), description.get("container", "")
         is_data = not may_use_reserve(*owner)
-        seal, identity = await self._do(lambda writer: writer.publish(description), is_data)
+        seal, identity = await self._do(lambda writer: writer.publish(description, last), is_data)
         return Location(Where.FILE, seal), identity
 
     async def _do(self, step: Callable[[PayloadWriter], T], is_data: bool) -> T:
@@ -142,7 +146,7 @@ class LocalUpload:
                 payloads = self._payloads
                 check_upload(payloads.disk, payloads.root, self._reserve_bytes, is_data=is_data)
             if not self._is_begun:
-                self._free.append(self._payloads.create(self._write_id))
+                self._free.append(self._create())
                 self._is_begun = True
             writer = self._free.pop()  # only whoever takes it out of the list may use it
             try:
@@ -153,6 +157,10 @@ class LocalUpload:
             self._steps.pop(self._write_id, None)
             if self._is_abandoned:
                 self._close()
+
+    def _create(self) -> PayloadWriter:
+        is_hashed, is_cached = self._mode is UploadMode.HASHED, self._mode != UploadMode.UNCACHED
+        return self._payloads.create(self._write_id, is_hashed=is_hashed, is_cached=is_cached)
 
     def abandon(self) -> None:
         """Close the unnamed file, now or once the disk has finished the current step."""

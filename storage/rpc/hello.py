@@ -25,7 +25,14 @@ A program that knows only 2 would take a container with shards for an empty one.
 """
 STORED_SUMS = "stored_sums"
 """The node can send blocks unverified, with their stored checksums; see `remote_payload`."""
-FEATURES = frozenset((STORED_SUMS,))
+UPLOAD_MODES = "upload_modes"
+"""The node has the method `put_fragment`, and its `create_payload` takes an `UploadMode`."""
+FEATURES = frozenset(
+    (
+        UPLOAD_MODES,
+        STORED_SUMS,
+    )
+)
 """Additions to the protocol that this program serves. Use one only if the other side has it."""
 NONCE_SIZE_BYTES = 32
 PROOF_SIZE_BYTES = 32

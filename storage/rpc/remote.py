@@ -7,17 +7,21 @@ from pathlib import Path
 from typing import Any
 
 import trio
+from typing_extensions import Buffer
 
 from storage.device.payload import PayloadDamagedError
 from storage.model.blocks import BLOCK_SIZE_BYTES
+from storage.model.fragments import Fragment
 from storage.model.mutation import Mutation, Outcome, pack_group, unpack_outcomes
 from storage.model.object import ObjectRecord
 from storage.placement.epochs import Epochs
 from storage.replica.decoding import Decode, plain
-from storage.replica.interface import ReplicaFailedError
+from storage.replica.fragment_upload import upload_fragment
+from storage.replica.interface import ReplicaFailedError, UploadMode
 from storage.replica.reads import Answer, Arguments, Read
 from storage.rpc import errors
 from storage.rpc.connection import Reply
+from storage.rpc.hello import UPLOAD_MODES
 from storage.rpc.peer import Peer
 from storage.rpc.remote_payload import ReadAhead, RemotePayload
 from storage.rpc.remote_upload import RemoteUpload, disk_error
@@ -132,14 +136,18 @@ class RemoteReplica:
         await payload.open(blocks)
         return payload
 
-    async def create_payload(self, write_id: bytes) -> RemoteUpload:
+    async def create_payload(
+        self, write_id: bytes, mode: UploadMode = UploadMode.HASHED
+    ) -> RemoteUpload:
         """Begin a payload file on the device. When its connection ends, it is discarded."""
         place = self._place
         try:
             connection = await self._peer.bulk(self._write_deadline_s)
             connection.users += 1
             try:
-                arguments = (self._number, self._device_id, write_id)
+                arguments: tuple[Any, ...] = (self._number, self._device_id, write_id)
+                if UPLOAD_MODES in connection.hello.features:
+                    arguments += (int(mode),)
                 reply = await connection.call("create_payload", arguments, self._write_deadline_s)
             except BaseException:
                 connection.users -= 1
@@ -149,6 +157,23 @@ class RemoteReplica:
         except errors.RpcError as error:
             raise self._failed(error) from error
         return RemoteUpload(connection, reply.value, place, self._write_deadline_s)
+
+    async def put_fragment(
+        self, fragment: Fragment, description: dict[str, str], archive: Buffer, deadline_s: float
+    ) -> None:
+        """Store a whole fragment: with one call, or step by step on an older node."""
+        try:
+            connection = await self._peer.bulk(self._write_deadline_s)
+            if UPLOAD_MODES not in connection.hello.features:
+                await upload_fragment(self, fragment, description, archive, deadline_s)
+                return
+            device = (self._number, self._device_id, self._epochs.asking)
+            arguments = (*device, fragment, description, deadline_s)
+            await connection.call("put_fragment", arguments, self._write_deadline_s, archive)
+        except errors.NoRoomError as error:
+            raise disk_error("write", self._place, error) from error
+        except errors.RpcError as error:
+            raise self._failed(error) from error
 
     # writes
 

@@ -44,7 +44,7 @@ class RemoteUpload:
             DiskFullError: the device has no room for this piece or an earlier one.
             DiskError: the disk or the node failed.
         """
-        piece = data if isinstance(data, bytes) else bytes(data)  # a copy that nobody can change
+        piece = memoryview(data)
         try:
             while len(self._pieces) >= WINDOW_PIECES:
                 await self._settle()
@@ -58,16 +58,20 @@ class RemoteUpload:
         self._pieces.append(call)
         self._size_bytes += len(piece)
 
-    async def publish(self, description: dict[str, str]) -> tuple[Location, bytes]:
+    async def publish(
+        self, description: dict[str, str], last: Buffer = b""
+    ) -> tuple[Location, bytes]:
         """Make the payload durable on the device; see `Upload.publish`."""
+        if memoryview(last):
+            await self.write(last)
         try:
-            while self._pieces:
+            # The other side waits for the pieces itself. Their errors are more precise.
+            deadline = trio.current_time() + self._deadline_s
+            arguments = (self._number, self._size_bytes, description)
+            self._pieces.append(self._connection.start("publish_payload", arguments, deadline))
+            while len(self._pieces) > 1:
                 await self._settle()
-            reply = await self._connection.call(
-                "publish_payload",
-                (self._number, self._size_bytes, description),
-                self._deadline_s,
-            )
+            reply = await self._pieces.popleft().wait()
             location, identity = reply.value
             where, seal = location
         except RpcError as error:

@@ -10,11 +10,12 @@ from atoll.world import DiskError, DiskFullError
 from storage.device.payload import PayloadDamagedError
 from storage.model.blocks import BLOCK_SIZE_BYTES
 from storage.model.errors import StoreError
+from storage.model.fragments import Fragment
 from storage.model.mutation import pack_outcomes, unpack_group
 from storage.placement.epochs import Epochs
 from storage.replica import reads
 from storage.replica.decoding import Decode
-from storage.replica.interface import Replica, ReplicaFailedError, StoredPayload
+from storage.replica.interface import Replica, ReplicaFailedError, StoredPayload, UploadMode
 from storage.replica.local import LocalReplica
 from storage.rpc import errors
 from storage.rpc.connection import Reply
@@ -65,6 +66,7 @@ class ReplicaService:
             "create_payload": Handler(self._create_payload, is_at_once=True),
             "write_payload": Handler(self._write_payload),
             "publish_payload": Handler(self._publish_payload),
+            "put_fragment": Handler(self._put_fragment),
             "abandon_payload": Handler(self._abandon_payload, is_at_once=True),
         }
         return found
@@ -186,9 +188,10 @@ class ReplicaService:
     async def _create_payload(
         self, session: Session, arguments: tuple[Any, ...], data: Data
     ) -> Reply:
-        number, device_id, write_id = arguments
+        number, device_id, write_id, *rest = arguments
+        mode = _readable(UploadMode, rest[0]) if rest else UploadMode.HASHED
         try:
-            upload = await self.replica(number, device_id).create_payload(write_id)
+            upload = await self.replica(number, device_id).create_payload(write_id, mode)
         except Exception as error:
             _tell(error)
         return Reply(session.hold(ServedUpload(upload)))
@@ -219,6 +222,18 @@ class ReplicaService:
         self, session: Session, arguments: tuple[Any, ...], data: Data
     ) -> Reply:
         session.release(arguments[0])
+        return Reply()
+
+    async def _put_fragment(
+        self, session: Session, arguments: tuple[Any, ...], data: Data
+    ) -> Reply:
+        number, device_id, epoch, fields, description, deadline_s = arguments
+        replica, fragment = self.voter(number, device_id, epoch), Fragment(*fields)
+        try:
+            with self.epochs.serving(epoch):
+                await replica.put_fragment(fragment, description, data, deadline_s)
+        except Exception as error:
+            _tell(error)
         return Reply()
 
     # groups of mutations

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from functools import lru_cache
 
-from typing_extensions import Buffer
-
+from atoll.buffers import allocate
 from native import ReedSolomon
+from storage.model.fragments import Layout
 
-THREAD_SIZE_BYTES_MIN = 256 * 1024
 CODES_KNOWN_MAX = 64
 
 
@@ -18,17 +18,32 @@ def code(data_count: int, parity_count: int) -> ReedSolomon:
     return ReedSolomon(data_count, parity_count)
 
 
-def encode(segment: bytes, data_count: int, parity_count: int) -> list[Buffer]:
-    """Return the pieces of a segment, data first. Data is sliced without copying where possible.
+def split(chunks: Sequence[memoryview], layout: Layout) -> list[memoryview]:
+    """Return k + m buffers. The first k have the data pieces of some segments; see `add_parity`.
 
     Args:
-        segment: at least one byte.
-        data_count: k.
-        parity_count: m.
+        chunks: the bytes of whole segments, or of the last segment, cut anywhere.
+        layout: with their total size.
     """
-    size = -(-len(segment) // data_count)
-    if len(segment) < size * data_count:
-        segment = segment.ljust(size * data_count, b"\0")
-    view = memoryview(segment)
-    data: list[Buffer] = [view[at * size : (at + 1) * size] for at in range(data_count)]
-    return [*data, *code(data_count, parity_count).encode(data)]
+    data_count, piece_bytes, size_bytes = (
+        layout.data_count,
+        layout.piece_bytes_of(0),
+        layout.archive_bytes,
+    )
+    buffers = [allocate(size_bytes) for _ in range(layout.fragment_count)]
+    at = 0
+    for chunk in (*chunks, memoryview(bytes(data_count * size_bytes - layout.size_bytes))):
+        rest = chunk
+        while rest:
+            piece, offset = divmod(at, piece_bytes)
+            segment, number = divmod(piece, data_count)
+            start, count = segment * piece_bytes + offset, min(len(rest), piece_bytes - offset)
+            buffers[number][start : start + count] = rest[:count]
+            rest, at = rest[count:], at + count
+    return buffers
+
+
+def add_parity(buffers: Sequence[memoryview], data_count: int) -> None:
+    """Fill the last m buffers with the parity of the first k."""
+    parity = buffers[data_count:]
+    code(data_count, len(parity)).encode_into(buffers[:data_count], parity)

@@ -18,6 +18,7 @@ from atoll.branch import Branch
 from atoll.world import World, wall_ms
 from storage.model.errors import UnavailableError
 from storage.model.fragments import (
+    FRAGMENT_VERSION,
     Fragment,
     FragmentDebt,
     FragmentMap,
@@ -35,10 +36,10 @@ from storage.proxy.agreement.name import Name
 from storage.proxy.agreement.quorum import majority
 from storage.proxy.agreement.voters import Voters
 from storage.proxy.erasure.reading import FragmentReader, TooFewFragmentsError
-from storage.proxy.erasure.striping import announce
 from storage.proxy.payloads.fanout import FAILURES
 from storage.replica import reads
-from storage.replica.interface import ReplicaFailedError, Upload
+from storage.replica.fragment_upload import publish_fragment
+from storage.replica.interface import ReplicaFailedError, Upload, UploadMode
 
 _MADE_AGAIN = Branch("fragments: a missing one was made again")
 _ON_HANDOFF = Branch("fragments: one was put on a handoff, for its own device is away")
@@ -223,7 +224,8 @@ class Repairs:
         """Begin a fragment's file, after removing the remains of an earlier attempt."""
         await self._ask(device, DropFragments(name.policy, name.hash, write_id, number))
         try:
-            return await self._voters.replicas[device].create_payload(file_name(write_id, number))
+            replica = self._voters.replicas[device]
+            return await replica.create_payload(file_name(write_id, number), UploadMode.UNCACHED)
         except FAILURES:
             return None
 
@@ -253,17 +255,14 @@ class Repairs:
         uploads: Mapping[int, Upload],
     ) -> set[int]:
         made: set[int] = set()
+        description = describe_payload(name.prefix, record)
         for number, upload in uploads.items():
+            device = self._voters.replicas[targets[number]]
+            fragment = Fragment(
+                FRAGMENT_VERSION, name.policy, name.hash, record.payload_id, number, *layout
+            )
             try:
-                await announce(
-                    self._voters.replicas[targets[number]],
-                    upload,
-                    name,
-                    (record.payload_id, number),
-                    layout,
-                    describe_payload(name.prefix, record),
-                    self._deadline_s,
-                )
+                await publish_fragment(device, upload, fragment, description, self._deadline_s)
             except (*FAILURES, FileExistsError):  # another keeper was faster
                 continue
             _MADE_AGAIN.reached()

@@ -32,7 +32,7 @@ class StoredPayloads:
         self.intakes = Intakes(context.world, context.settings)
 
     def spread(self, name: Name, write_id: bytes) -> Spread:
-        """Return the writer of a large payload. No device is asked before it is opened."""
+        """Return the writer of a large payload. No device is contacted before a write."""
         policy = self._placement.erasure(name.policy)
         if policy is None:
             return Copies(self._context, name, write_id)

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import NamedTuple, Protocol
 
 import trio
+from blake3 import blake3
 
 from storage.model.mutation import DiscardPayload
 from storage.model.object import Location
@@ -13,7 +14,7 @@ from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.name import Name
 from storage.proxy.agreement.quorum import majority
 from storage.proxy.payloads.fanout import SideBySide
-from storage.replica.interface import Upload
+from storage.replica.interface import Upload, UploadMode
 
 DISCARD_DEADLINE_S = 5.0
 
@@ -39,9 +40,6 @@ class Spread(Protocol):
     UnavailableError if too few devices work.
     """
 
-    async def open(self) -> None:
-        """Begin a file on each device."""
-
     async def write(self, piece: bytes) -> None:
         """Append bytes."""
 
@@ -58,36 +56,40 @@ class Spread(Protocol):
 class Copies:
     """Writes whole copies of a payload to several devices; a majority is enough."""
 
-    __slots__ = ("_name", "_payload_digest", "_uploads", "_voters", "_write_id")
+    __slots__ = ("_digest", "_name", "_uploads", "_voters", "_write_id")
 
     def __init__(self, context: EngineContext, name: Name, write_id: bytes) -> None:
         self._voters = context.voters
         self._name = name
         self._write_id = write_id
         self._uploads = SideBySide(majority(len(name.voters)), context.settings.device_patience_s)
-        self._payload_digest = b""
+        self._digest = blake3()
 
-    async def open(self) -> None:
+    async def _open(self) -> None:
         """Begin a file on each device that is still in the cluster."""
         known = self._voters.replicas
         replicas = {number: known[number] for number in self._name.voters if number in known}
         await self._uploads.begin(
-            list(replicas), lambda number: replicas[number].create_payload(self._write_id)
+            list(replicas),
+            lambda number: replicas[number].create_payload(self._write_id, UploadMode.PLAIN),
         )
 
     async def write(self, piece: bytes) -> None:
         """Append bytes to all files at once."""
+        if not self._uploads.going:
+            await self._open()
         await self._uploads.each(lambda _, upload: upload.write(piece))
+        self._digest.update(piece)  # while the disks write
 
     async def publish(self, description: dict[str, str]) -> Published:
         """Make all files durable."""
         locations: dict[int, Location] = {}
 
         async def publish(number: int, upload: Upload) -> None:
-            locations[number], self._payload_digest = await upload.publish(description)
+            locations[number], _ = await upload.publish(description)
 
         await self._uploads.each(publish)
-        return Published(self._payload_digest, locations, {})
+        return Published(self._digest.digest(), locations, {})
 
     async def discard(self) -> None:
         """Remove the files."""

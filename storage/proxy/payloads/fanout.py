@@ -50,27 +50,28 @@ class SideBySide:
         async def begin(number: int) -> None:
             self.going[number] = await create(number)
 
-        await self._each(numbers, begin)
+        await self.run(numbers, begin)
 
-    async def each(self, work: Callable[[int, Upload], Awaitable[None]]) -> None:
-        """Do one step of all uploads in parallel.
+    async def each(self, step: Callable[[int, Upload], Awaitable[None]]) -> set[int]:
+        """Do one step of all uploads in parallel; return the numbers of those that succeeded.
 
         Raises:
             StoreFullError: too few devices had room.
             UnavailableError: too few devices work.
         """
         going = dict(self.going)
-        await self._each(list(going), lambda number: work(number, going[number]))
+        return await self.run(list(going), lambda number: step(number, going[number]))
 
-    async def _each(self, numbers: Sequence[int], work: Callable[[int], Awaitable[None]]) -> None:
+    async def run(self, numbers: Sequence[int], step: Callable[[int], Awaitable[None]]) -> set[int]:
+        """Like `each`, for a step that needs no upload."""
         finished: set[int] = set()
         if len(numbers) == 1:  # avoids the cost of a nursery
-            await self._attempt(numbers[0], work, finished)
+            await self._attempt(numbers[0], step, finished)
         else:
             async with trio.open_nursery() as nursery:
 
                 async def attempt(number: int) -> None:
-                    await self._attempt(number, work, finished)
+                    await self._attempt(number, step, finished)
                     scope = nursery.cancel_scope
                     if len(finished) == self._needed and scope.deadline == math.inf:
                         scope.deadline = trio.current_time() + self._patience_s
@@ -83,6 +84,7 @@ class SideBySide:
                 self._give_up(number)
         if len(finished) < self._needed:
             raise too_few(self._failures)
+        return finished
 
     async def _attempt(
         self, number: int, work: Callable[[int], Awaitable[None]], finished: set[int]

@@ -17,7 +17,9 @@ from storage.proxy.payloads.hashing import Hashes, HashLanes, HashQueue, hash_to
 from storage.proxy.settings import EngineSettings
 
 PIECE_SIZE_BYTES_MIN = 64 * 1024
-PIECE_SIZE_BYTES_MAX = 1024 * 1024
+PIECE_SIZE_BYTES_MAX = 4 * 1024 * 1024
+"""Each piece costs messages and thread switches on every node, whatever its size."""
+FIRST_PIECE_BYTES_MAX = 1024 * 1024
 
 
 @dataclass(slots=True)
@@ -87,13 +89,11 @@ class Intakes:
         """Receive, hash and write, each in a task of its own, so that none waits for the others."""
         hashes, inline_size_bytes_max = Hashes(), self.inline_size_bytes_max
         hashes.take_over(body)
-        first = await _receive(
-            body, max(inline_size_bytes_max + 1, self._piece_bytes() if is_large else 0)
-        )
+        first_bytes = min(self._piece_bytes(), FIRST_PIECE_BYTES_MAX) if is_large else 0
+        first = await _receive(body, max(inline_size_bytes_max + 1, first_bytes))
         if len(first) <= inline_size_bytes_max:
             hash_together([(hashes, first)])
             return Intake(len(first), hashes.md5.hexdigest(), blake3(first).digest(), first)
-        await spread.open()
         to_write, unwritten = trio.open_memory_channel[bytes](0)
         failures: list[Exception] = []  # to raise it as it is, not in a group
         async with trio.open_nursery() as nursery:

@@ -175,7 +175,7 @@ async def test_the_slow_side_sets_the_pace_of_an_upload(autojump_clock: Clock) -
         class Slow:
             number = 0
 
-            async def create_payload(self, write_id: bytes) -> Any:
+            async def create_payload(self, write_id: bytes, mode: int) -> Any:
                 return SlowUpload()
 
         seen.exports[0] = Export(DEVICE_ID, Slow())  # type: ignore[arg-type]

@@ -1,0 +1,73 @@
+"""Makes a fragment durable on a device: first its file, then its entry in the index."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from typing_extensions import Buffer
+
+from atoll.world import DiskFullError
+from storage.model.fragments import Fragment
+from storage.model.mutation import PutFragment, Status
+from storage.replica.interface import Replica, ReplicaFailedError, Upload, UploadMode
+
+_INDEX = Path("index")
+
+
+def fragment_mode(number: int, data_count: int) -> UploadMode:
+    """Return how to upload a fragment. Parity is seldom read."""
+    return UploadMode.PLAIN if number < data_count else UploadMode.UNCACHED
+
+
+async def upload_fragment(
+    device: Replica,
+    fragment: Fragment,
+    description: dict[str, str],
+    archive: Buffer,
+    deadline_s: float,
+) -> None:
+    """Create the file of a fragment that is in memory, and publish it; see `publish_fragment`."""
+    mode = fragment_mode(fragment.number, fragment.data_count)
+    upload = await device.create_payload(fragment.file_name, mode)
+    try:
+        await publish_fragment(device, upload, fragment, description, deadline_s, archive)
+    finally:
+        upload.abandon()
+
+
+async def publish_fragment(
+    device: Replica,
+    upload: Upload,
+    fragment: Fragment,
+    description: dict[str, str],
+    deadline_s: float,
+    last: Buffer = b"",
+) -> None:
+    """Publish a fragment's file and name it in the device's index.
+
+    On cancel: the file, or the file and its entry, may remain; the sweep removes them.
+
+    Args:
+        fragment: its entry, still without a seal.
+        description: the description of the object. The file omits what an amendment may change, so
+            that a file that is written again is identical.
+        deadline_s: for the index.
+        last: the data that the upload still lacks.
+
+    Raises:
+        DiskFullError: no room.
+        DiskError: the disk failed.
+        ReplicaFailedError: the device refused.
+        DeviceUnavailableError: the request was not sent.
+        CommitUnknownError: the device did not answer in time.
+    """
+    about = {key: value for key, value in description.items() if key != "content-type"}
+    about["fragment"] = f"{fragment.number} of {fragment.data_count}+{fragment.parity_count}"
+    about["size"] = str(fragment.size_bytes)
+    location, _ = await upload.publish(about, last)
+    entry = fragment._replace(seal=location.seal)
+    [outcome] = await device.commit([PutFragment(entry)], deadline_s)
+    if outcome.status == Status.FULL:
+        raise DiskFullError("commit", _INDEX, "no room for a fragment")
+    if outcome.status != Status.ACCEPTED:
+        raise ReplicaFailedError(device.number, f"refused a fragment ({outcome.status})")
