@@ -44,6 +44,7 @@ SETTINGS = (
     StorageSettings(
         write_deadline_s=WRITE_DEADLINE_S,
         request_deadline_s=REQUEST_DEADLINE_S,
+        upload_memory_bytes_max=2 * 1024 * 1024,  # the fragments of larger payloads are streamed
         reclaim_age_s=RECLAIM_AGE_S,
         keeper_interval_s=1.0,
         audit_interval_s=10.0,

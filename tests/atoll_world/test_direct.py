@@ -8,6 +8,7 @@ from contextlib import closing
 
 import pytest
 
+from atoll.buffers import allocate
 from atoll.world import DiskFullError
 from atoll.world.direct import BUFFER_BYTES, DIRECT_BYTES_MIN, DirectDisk
 
@@ -17,6 +18,19 @@ real_write, real_fcntl = os.write, fcntl.fcntl
 
 def is_direct(descriptor):
     return bool(real_fcntl(descriptor, fcntl.F_GETFL) & os.O_DIRECT)
+
+
+def aligned(data):
+    buffer = allocate(len(data))
+    buffer[:] = data
+    return buffer
+
+
+def skip_without_direct_writes(folder):
+    try:
+        os.close(os.open(folder / "trial", os.O_WRONLY | os.O_CREAT | os.O_DIRECT))
+    except OSError:
+        pytest.skip("this file system has no direct writes")
 
 
 def refuse_flag(descriptor, command, flags):
@@ -55,7 +69,7 @@ def test_any_pieces_make_the_same_file(oddity, tmp_path, monkeypatch):
         path, linked_at = tmp_path / str(number), rng.randrange(len(pieces))
         with closing(DirectDisk(crowd_min=1).create(tmp_path)) as file:
             for at, piece in enumerate(pieces):
-                file.write(piece)
+                file.write(aligned(piece) if rng.random() < 0.5 else piece)
                 assert file.size() == sum(map(len, pieces[: at + 1]))
                 if at == linked_at:
                     file.link(path)
@@ -63,10 +77,7 @@ def test_any_pieces_make_the_same_file(oddity, tmp_path, monkeypatch):
 
 
 def test_a_crowd_passes_the_cache_and_a_sync_covers_the_ends(tmp_path, monkeypatch):
-    try:
-        os.close(os.open(tmp_path / "trial", os.O_WRONLY | os.O_CREAT | os.O_DIRECT))
-    except OSError:
-        pytest.skip("this file system has no direct writes")
+    skip_without_direct_writes(tmp_path)
     written, synced = {True: 0, False: 0}, []
 
     def write(descriptor, data):
@@ -85,6 +96,21 @@ def test_a_crowd_passes_the_cache_and_a_sync_covers_the_ends(tmp_path, monkeypat
         assert written == {True: 3 * 2**20, False: 3}
         file.write(piece)
         assert written == {True: 3 * 2**20, False: 3 + len(piece)}, "it is alone again"
+
+
+def test_an_uncached_file_is_written_from_an_aligned_buffer_without_a_copy(tmp_path, monkeypatch):
+    skip_without_direct_writes(tmp_path)
+    piece, writes = aligned(bytes(2 * BUFFER_BYTES)), []
+
+    def write(descriptor, data):
+        writes.append((is_direct(descriptor), data.obj is piece.obj, len(data)))
+        return real_write(descriptor, data)
+
+    with closing(DirectDisk().create(tmp_path)) as file, monkeypatch.context() as patch:
+        patch.setattr(os, "write", write)
+        file.avoid_cache()
+        file.write(piece)
+    assert writes == [(True, True, len(piece))]
 
 
 def test_a_full_disk_is_told(tmp_path, monkeypatch):

@@ -4,7 +4,7 @@ A fragment is durable once its file is synced and its device's index names it. D
 are slow are given up. The write goes on while enough devices are left, and the record says which
 fragments are missing.
 
-A payload of one segment takes one request to each device. A longer one is streamed.
+A short payload takes one request to each device. A longer one is streamed.
 """
 
 from __future__ import annotations
@@ -40,6 +40,8 @@ STAND_IN_S = 1.0
 """A device that does not begin within this time is replaced by a handoff, if there is one."""
 SEGMENTS_MAX = 4
 """How many segments are encoded and sent together."""
+UNSTREAMED_SHARES = 32
+"""A payload is streamed if it exceeds a segment, or one such share of the memory for uploads."""
 T = TypeVar("T")
 _STOOD_IN = Branch("fragments: a handoff took one for a device that did not")
 _SHORT = Branch("fragments: a write was finished without all of its fragments")
@@ -70,9 +72,10 @@ class Striping:
         self._size_bytes += len(piece)
         self._pending.append(memoryview(piece))
         self._pending_bytes += len(piece)
+        share_bytes = self._context.settings.pieces_bytes_max // UNSTREAMED_SHARES
+        if not self._uploads.going and self._size_bytes > min(share_bytes, self._segment_bytes):
+            await self._uploads.begin(range(len(self._devices)), self._create)
         while self._pending_bytes > self._segment_bytes:
-            if not self._uploads.going:
-                await self._uploads.begin(range(len(self._devices)), self._create)
             await self._send(min((self._pending_bytes - 1) // self._segment_bytes, SEGMENTS_MAX))
 
     async def _create(self, number: int) -> Upload:
@@ -95,13 +98,14 @@ class Striping:
         last = await self._encode(self._pending_bytes)
         name, layout = self._name, self._layout(self._size_bytes)
         deadline_s = self._context.settings.write_deadline_s
+        streamed = dict(self._uploads.going)
 
         async def publish(number: int) -> None:
             self._offered.add(number)
             fragment = Fragment(
                 FRAGMENT_VERSION, name.policy, name.hash, self._write_id, number, *layout
             )
-            if layout.segments == 1:
+            if not streamed:
                 await self._with_handoffs(
                     number,
                     lambda device: device.put_fragment(
@@ -109,12 +113,12 @@ class Striping:
                     ),
                 )
             else:
-                device, upload = self._devices[number], self._uploads.going[number]
+                device, upload = self._devices[number], streamed[number]
                 await publish_fragment(
                     device, upload, fragment, description, deadline_s, last[number]
                 )
 
-        numbers = list(self._uploads.going or range(layout.fragment_count))
+        numbers = list(streamed or range(layout.fragment_count))
         stored = await self._uploads.run(numbers, publish)
         if len(stored) < layout.fragment_count:
             _SHORT.reached()

@@ -6,6 +6,7 @@ import hashlib
 
 import pytest
 import trio
+from blake3 import blake3
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -72,6 +73,21 @@ async def test_a_body_of_unknown_size_in_uneven_pieces() -> None:
         body = BytesBody(data, 100_003)
         await store.memory.store.put_object(store.container, "o", PLAIN, body)
         assert await store.get("o") == data
+
+
+@pytest.mark.parametrize("chunk_bytes", [MIB, 7 * MIB])
+async def test_segments_that_are_encoded_together_have_the_stored_layout(chunk_bytes: int) -> None:
+    async with coded("ec:2+1") as store:
+        data = some_bytes(6 * MIB + 3)
+        body = BytesBody(data, chunk_bytes)
+        record = await store.memory.store.put_object(store.container, "o", PLAIN, body)
+        assert record.payload_digest == blake3(data).digest()
+        halves = [data[at : at + MIB // 2] for at in range(0, 6 * MIB, MIB // 2)]
+        first = b"".join(halves[::2]) + data[-3:-1]
+        second = b"".join(halves[1::2]) + data[-1:] + b"\0"
+        parity = (int.from_bytes(first) ^ int.from_bytes(second)).to_bytes(len(first))
+        archives = store.archives(record.write_id)
+        assert [archives[number][: len(first)] for number in range(3)] == [first, second, parity]
 
 
 async def damage(store: Coded, write_id: bytes, how: str, numbers: tuple[int, ...]) -> None:
@@ -278,17 +294,27 @@ def test_what_is_no_map(text: str) -> None:
         FragmentMap.parse(text)
 
 
-async def test_handoffs_stand_in_for_devices_that_are_away() -> None:
+@pytest.mark.parametrize("size", [MIB, MIB + 1])
+async def test_handoffs_stand_in_for_devices_that_are_away(size: int) -> None:
     async with coded(devices=8) as store:
         away = store.devices("o")[3:5]
         for number in away:
             store.memory.devices[number].replica.failed = "as a test wants it"
-        record = await store.put("o", some_bytes(MIB))
+        record = await store.put("o", some_bytes(size))
         fragments = map_of(record)
         assert fragments is not None
         assert len(set(fragments.devices) - {None}) == 6
         assert not set(away) & set(fragments.devices)
-        assert await store.get("o") == some_bytes(MIB)
+        assert await store.get("o") == some_bytes(size)
+
+
+async def test_a_device_that_hangs_in_its_only_request_is_left_out(autojump_clock) -> None:
+    async with coded() as store:
+        *working, hanging = store.devices("o")
+        store.memory.devices[hanging].replica.put_fragment = lambda *_: trio.sleep_forever()
+        record = await store.put("o", some_bytes(5000))
+        assert map_of(record).devices == (*working, None)
+        assert await store.get("o") == some_bytes(5000)
 
 
 async def test_devices_without_a_vote_take_fragments() -> None:

@@ -13,7 +13,7 @@ from storage.proxy.engine import Attributes
 from tests.storage.memory_store import BytesBody, MemoryStore, memory_store
 
 PLAIN = Attributes("text/plain", {}, {})
-DATA = random.Random(1).randbytes(700_000)
+DATA = random.Random(1).randbytes(1_100_000)
 WAIT_S_MAX = 3.0
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 import socket
 from collections.abc import Callable
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
@@ -14,6 +15,7 @@ import trustme
 from atoll.node_tls import client_tls, server_tls
 from atoll.world import real_world
 from atoll.world.simulated import simulated_world
+from atoll.world.tls import secure
 from storage.rpc.errors import NotSentError
 from storage.rpc.handshake import ANOTHER_KEY
 from storage.rpc.hello import handshake_key
@@ -72,6 +74,26 @@ async def test_tls(issue, authority, world) -> None:  # type: ignore[no-untyped-
             for size in (0, 100, 3_000_000):
                 reply = await made.peer.call("echo", (size,), 5.0, bytes(size))
                 assert (reply.value, len(reply.data)) == ((size,), size)
+
+
+@pytest.mark.parametrize("is_damaged", [False, True])
+async def test_tls_records_that_arrive_together(issue, authority, is_damaged) -> None:
+    files, network = issue(authority, authority), simulated_world(1).network
+    listener = await network.listen("/tls")
+    plain, data = await network.connect("/tls"), random.Random(1).randbytes(100_000)
+
+    async def send() -> None:
+        stream = await secure(plain, client_tls(*files))
+        if is_damaged:
+            forward = plain.send
+            plain.send = lambda records: forward(records[:-20] + bytes(20))
+        await stream.send(data)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(send)
+        stream = await secure(await listener.accept(), server_tls(*files), server_side=True)
+        with pytest.raises(ConnectionResetError) if is_damaged else nullcontext():
+            assert await stream.receive() == data
 
 
 @pytest.mark.parametrize("side", ["server", "caller", "none"])
