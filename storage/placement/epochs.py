@@ -65,11 +65,19 @@ class Epochs:
     @contextmanager
     def serving(self, epoch: int) -> Iterator[None]:
         """Register a call from another node, with that node's epoch, while the context is open."""
-        self._served[epoch] = self._served.get(epoch, 0) + 1
+        self.begin_serving(epoch)
         try:
             yield
         finally:
-            _leave(self._served, epoch)
+            self.end_serving(epoch)
+
+    def begin_serving(self, epoch: int) -> None:
+        """Register a call from another node until `end_serving` is called."""
+        self._served[epoch] = self._served.get(epoch, 0) + 1
+
+    def end_serving(self, epoch: int) -> None:
+        """End a call from another node."""
+        _leave(self._served, epoch)
 
 
 def _leave(held: dict[int, int], epoch: int) -> bool:

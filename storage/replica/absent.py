@@ -12,7 +12,7 @@ from storage.model.mutation import Mutation, Outcome
 from storage.model.object import ObjectRecord
 from storage.replica.interface import ReplicaFailedError, StoredPayload, Upload, UploadMode
 from storage.replica.reads import Answer, Arguments, Read
-from storage.writer.client import DeviceUnavailableError
+from storage.writer.client import DeviceUnavailableError, GiveUp, OnResult
 
 
 class AbsentReplica:
@@ -81,6 +81,12 @@ class AbsentReplica:
     async def take(self, group: Sequence[Mutation], deadline_s: float) -> list[Outcome]:
         """Refuse; nothing is stored."""
         raise DeviceUnavailableError(self._reason)
+
+    def start_commit(
+        self, group: Sequence[Mutation], deadline_s: float, on_result: OnResult
+    ) -> GiveUp | None:
+        """Send nothing; `commit` reports the reason."""
+        return None
 
     async def commit(self, group: Sequence[Mutation], deadline_s: float) -> list[Outcome]:
         """Refuse; nothing is stored."""

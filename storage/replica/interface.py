@@ -17,6 +17,7 @@ from storage.model.fragments import Fragment
 from storage.model.mutation import Mutation, Outcome
 from storage.model.object import Location, ObjectRecord
 from storage.replica.reads import Answer, Arguments, Read
+from storage.writer.client import GiveUp, OnResult
 
 
 class ReplicaFailedError(UnavailableError):
@@ -158,6 +159,16 @@ class Replica(Protocol):
         Raises:
             DeviceUnavailableError: it was not sent.
             OutcomeUnknownError: it was sent, but not answered in time.
+        """
+
+    def start_commit(
+        self, group: Sequence[Mutation], deadline_s: float, on_result: OnResult
+    ) -> GiveUp | None:
+        """Do what `commit` does, without a task that waits; `on_result` is called later.
+
+        Returns:
+            None if the group cannot be sent immediately. The caller then uses `commit`, which waits
+            or reports the reason.
         """
 
 

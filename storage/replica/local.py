@@ -53,7 +53,7 @@ from storage.replica.interface import ReplicaFailedError, UploadMode
 from storage.replica.local_files import LocalPayload, LocalUpload, open_payload
 from storage.replica.page_cache import CachedReads
 from storage.replica.reads import SHARED_DIGESTS, Answer, Arguments, Read
-from storage.writer.client import DeviceUnavailableError, DiskClient
+from storage.writer.client import DeviceUnavailableError, DiskClient, GiveUp, OnResult
 
 THREADS_MAX: Final = 32
 """How many threads of a process may wait for one disk; a disk that hangs keeps them."""
@@ -233,6 +233,14 @@ class LocalReplica:
         if not self.is_filled and not all(_is_no_vote(one) for one in group):
             raise DeviceUnavailableError(NOT_FILLED)
         return await self._client.commit(group, deadline_s)
+
+    def start_commit(
+        self, group: Sequence[Mutation], deadline_s: float, on_result: OnResult
+    ) -> GiveUp | None:
+        """Send a group to the disk process, if it is connected and the device has a vote."""
+        if not self.is_reachable:
+            return None
+        return self._client.start_commit(group, deadline_s, on_result)
 
     async def commit_each(
         self, groups: Sequence[Sequence[Mutation]], deadline_s: float

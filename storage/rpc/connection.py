@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
 import trio
@@ -43,8 +44,15 @@ class Reply(NamedTuple):
     is_summed: bool = False
 
 
+_NO_REPLY: Final = Reply()
+
+
 class Call:
-    """A call under way; see `Connection.start`."""
+    """A call under way; see `Connection.start`.
+
+    Attributes:
+        on_end: if set, it is called when the call has its reply or error. It must not raise.
+    """
 
     __slots__ = (
         "_connection",
@@ -53,6 +61,7 @@ class Call:
         "error",
         "late_s",
         "number",
+        "on_end",
         "reply",
         "size_bytes",
     )
@@ -64,7 +73,8 @@ class Call:
         self.late_s = 0.0
         self.done = trio.Event()
         self.error: RpcError | None = None
-        self.reply = Reply()
+        self.on_end: Callable[[Call], None] | None = None
+        self.reply = _NO_REPLY
         self.size_bytes = 0
 
     async def wait(self) -> Reply:
@@ -88,10 +98,12 @@ class Call:
         """Tell the other side that nobody waits for the answer any more."""
         self._connection.give_up(self)
 
-    def end(self, error: RpcError) -> None:
-        """End the call with an error."""
+    def end(self, error: RpcError | None = None) -> None:
+        """End the call with an error, or with the reply that it has."""
         self.error = error
         self.done.set()
+        if self.on_end is not None:
+            self.on_end(self)
 
 
 class Connection:
@@ -119,6 +131,7 @@ class Connection:
         self._bytes_in_flight = 0
         self._waiting = trio.lowlevel.ParkingLot()
         self._has_ended = False
+        self._is_alone = True  # whether the last reply was the only one awaited
         self.hello = hello
         self.is_open = True
         self.closing = trio.Event()
@@ -161,7 +174,8 @@ class Connection:
         call = Call(self, self._number, deadline)
         deadline_ms = max(0, math.ceil((deadline - now) * 1000))
         head = (method, deadline_ms, arguments)
-        call.size_bytes = self._wire.post(CALL, call.number, head, data)
+        is_last = self._is_alone and not self._calls
+        call.size_bytes = self._wire.post(CALL, call.number, head, data, is_last=is_last)
         self._bytes_in_flight += call.size_bytes
         self._calls[call.number] = call
         self.used_at = now
@@ -259,7 +273,9 @@ class Connection:
 
     async def _receive(self) -> None:
         while True:
-            for message in await self._wire.receive():
+            messages = await self._wire.receive()
+            self._is_alone = len(self._calls) <= 1
+            for message in messages:
                 self._take(message)
 
     def _take(self, message: Message) -> None:
@@ -270,7 +286,7 @@ class Connection:
                 return  # the caller had given up
             if kind == RESULT:
                 call.reply = Reply(message.head, message.data)
-                call.done.set()
+                call.end()
             else:
                 call.end(_error(message.head))
         elif kind == GOODBYE:

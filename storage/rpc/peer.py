@@ -61,6 +61,14 @@ class Peer:
         return connection is not None and connection.has_mail
 
     @property
+    def ready(self) -> Connection | None:
+        """The connection for small calls, if one more can start without waiting."""
+        connection = self._small.connection
+        if connection is None or not connection.is_open or connection.is_full:
+            return None
+        return connection
+
+    @property
     def hello(self) -> Hello | None:
         """The last hello of the other side; None before the first connection."""
         return self._small.hello

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -20,12 +21,18 @@ from storage.replica.fragment_upload import upload_fragment
 from storage.replica.interface import ReplicaFailedError, UploadMode
 from storage.replica.reads import Answer, Arguments, Read
 from storage.rpc import errors
-from storage.rpc.connection import Reply
+from storage.rpc.connection import Call, Reply
 from storage.rpc.hello import UPLOAD_MODES
 from storage.rpc.peer import Peer
 from storage.rpc.remote_payload import ReadAhead, RemotePayload
 from storage.rpc.remote_upload import RemoteUpload, disk_error
-from storage.writer.client import CommitUnknownError, DeviceUnavailableError
+from storage.writer.client import (
+    CommitResult,
+    CommitUnknownError,
+    DeviceUnavailableError,
+    GiveUp,
+    OnResult,
+)
 
 READ_DEADLINE_S = 5.0
 WRITE_DEADLINE_S = 30.0
@@ -185,23 +192,51 @@ class RemoteReplica:
         """Store on the device what other replicas hold. This is not a vote."""
         return await self._commit(group, deadline_s, is_vote=False)
 
+    def start_commit(
+        self, group: Sequence[Mutation], deadline_s: float, on_result: OnResult
+    ) -> GiveUp | None:
+        """Send a group without waiting, if the connection has capacity for it."""
+        connection = self._peer.ready
+        if connection is None:
+            return None
+        arguments, data = self._commit_arguments(deadline_s, True), pack_group(0, list(group))
+        try:
+            call = connection.start("commit", arguments, trio.current_time() + deadline_s, data)
+        except errors.RpcError:
+            return None
+        call.on_end = partial(self._deliver, on_result)
+        return call.give_up
+
     async def _commit(
         self, group: Sequence[Mutation], deadline_s: float, *, is_vote: bool
     ) -> list[Outcome]:
+        arguments, data = self._commit_arguments(deadline_s, is_vote), pack_group(0, list(group))
         try:
-            reply = await self._peer.call(
-                "commit",
-                (self._number, self._device_id, self._epochs.asking, deadline_s, is_vote),
-                deadline_s,
-                pack_group(0, list(group)),
-            )
+            result = self._result_of(await self._peer.call("commit", arguments, deadline_s, data))
+        except errors.RpcError as error:
+            raise self._commit_error(error) from error
+        if isinstance(result, list):
+            return result
+        raise result
+
+    def _commit_arguments(self, deadline_s: float, is_vote: bool) -> tuple[Any, ...]:
+        return self._number, self._device_id, self._epochs.asking, deadline_s, is_vote
+
+    def _deliver(self, on_result: OnResult, call: Call) -> None:
+        error = call.error
+        on_result(self._result_of(call.reply) if error is None else self._commit_error(error))
+
+    def _result_of(self, reply: Reply) -> CommitResult:
+        try:
             return unpack_outcomes(bytes(reply.data))[1]
-        except _NOTHING_HAPPENED as error:
-            self._doubt()
-            raise DeviceUnavailableError(f"{self._place}: {error}") from error
-        except (errors.RpcError, ValueError, TypeError) as error:
-            self._doubt()
-            raise CommitUnknownError(f"{self._place}: {error}") from error
+        except (ValueError, TypeError) as error:
+            return self._commit_error(error)
+
+    def _commit_error(self, error: Exception) -> DeviceUnavailableError | CommitUnknownError:
+        self._doubt()
+        if isinstance(error, _NOTHING_HAPPENED):
+            return DeviceUnavailableError(f"{self._place}: {error}")
+        return CommitUnknownError(f"{self._place}: {error}")
 
     # how
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 from collections import deque
 from collections.abc import Callable, Coroutine, Mapping
+from functools import partial
 from typing import Any, NamedTuple
 
 import trio
@@ -37,6 +38,8 @@ _NO_ARGUMENTS: tuple[Any, ...] = ()
 log = get_logger()
 
 Handle = Callable[[Session, tuple[Any, ...], bytes | memoryview], Coroutine[Any, Any, Reply]]
+Respond = Callable[[Reply | RpcError], None]
+Start = Callable[[tuple[Any, ...], bytes | memoryview, Respond], Callable[[], None] | None]
 
 
 class Handler(NamedTuple):
@@ -47,11 +50,15 @@ class Handler(NamedTuple):
             an `RpcError`, the caller gets the same error.
         is_at_once: whether it never waits; then it runs directly, without a task of its own.
         unless: tells whether such a method would wait this time, after all.
+        start: is tried before `handle`, and saves its task. It returns None to leave the call to
+            `handle`. Otherwise it returns a function that cancels the call, and responds later,
+            within the call's deadline, unless it was cancelled.
     """
 
     handle: Handle
     is_at_once: bool = False
     unless: Callable[[], bool] | None = None
+    start: Start | None = None
 
 
 class RpcServer:
@@ -167,10 +174,14 @@ class RpcServer:
 
 
 class _Job:
-    """A call that a task works on, or will work on."""
+    """A call that was not answered immediately.
 
-    __slots__ = ("arguments", "data", "deadline", "handle", "is_cancelled", "method", "number",
-                 "scope")  # fmt: skip
+    Attributes:
+        give_up: cancels it if `Handler.start` has taken it; otherwise a task works on it.
+    """
+
+    __slots__ = ("arguments", "data", "deadline", "give_up", "handle", "is_cancelled", "method",
+                 "number", "scope")  # fmt: skip
 
     def __init__(self, number: int, method: str, handle: Handle, deadline: float) -> None:
         self.number = number
@@ -179,14 +190,9 @@ class _Job:
         self.deadline = deadline
         self.arguments = _NO_ARGUMENTS
         self.data: bytes | memoryview = b""
+        self.give_up: Callable[[], None] | None = None
         self.is_cancelled = False
         self.scope: trio.CancelScope | None = None
-
-    def cancel(self) -> None:
-        """Stop the work, because nobody waits for the answer."""
-        self.is_cancelled = True
-        if self.scope is not None:
-            self.scope.cancel()
 
 
 class _Served:
@@ -220,6 +226,8 @@ class _Served:
                 for work in (self._wire.run, self._watch, self._receive):
                     nursery.start_soon(until_end, work, reasons, nursery.cancel_scope)
         finally:
+            for job in list(self._jobs.values()):
+                self._cancel(job)
             self.session.close()
             await self._wire.aclose()
         return reasons[0] if reasons else ""
@@ -250,7 +258,7 @@ class _Served:
         elif kind == CANCEL:
             job = self._jobs.get(message.call)
             if job is not None:
-                job.cancel()
+                self._cancel(job)
         elif kind == PING:
             self._wire.post(PONG)
         else:
@@ -276,7 +284,45 @@ class _Served:
             deadline = trio.current_time() + deadline_ms / 1000
             job = _Job(message.call, method, handler.handle, deadline)
             job.arguments, job.data = arguments, message.data
-            self._schedule(job)
+            self._jobs[job.number] = job
+            self._data_bytes += len(job.data)
+            if handler.start is None:
+                self._schedule(job)
+            else:
+                self._start(job, handler.start)
+
+    def _start(self, job: _Job, start: Start) -> None:
+        try:
+            job.give_up = start(job.arguments, job.data, partial(self._respond, job))
+        except RpcError as error:
+            self._respond(job, error)
+        except Exception as error:
+            self._forget(job)
+            self._fault(job.number, job.method, error)
+        else:
+            if job.give_up is None:
+                self._schedule(job)
+
+    def _respond(self, job: _Job, result: Reply | RpcError) -> None:
+        self._forget(job)
+        if isinstance(result, RpcError):
+            self._fail(job.number, result)
+        else:
+            self._answer(job.number, job.method, result, not self._jobs)
+
+    def _cancel(self, job: _Job) -> None:
+        """Stop a call, because nobody waits for the answer."""
+        job.is_cancelled = True
+        if job.scope is not None:
+            job.scope.cancel()
+        elif job.give_up is not None:
+            job.give_up()
+            self._forget(job)
+
+    def _forget(self, job: _Job) -> None:
+        del self._jobs[job.number]
+        self._data_bytes -= len(job.data)
+        job.give_up = None  # it refers back to the job
 
     @property
     def _is_full(self) -> bool:
@@ -299,7 +345,7 @@ class _Served:
         try:
             call.send(None)
         except StopIteration as done:
-            self._answer(number, method, done.value)
+            self._answer(number, method, done.value, False)
         except RpcError as error:
             self._fail(number, error)
         except Exception as error:
@@ -310,8 +356,6 @@ class _Served:
 
     def _schedule(self, job: _Job) -> None:
         """Give a call to an idle task, or to a new one."""
-        self._jobs[job.number] = job
-        self._data_bytes += len(job.data)
         self._waiting.append(job)
         if self._idle_count:
             self._idle_count -= 1
@@ -328,8 +372,7 @@ class _Served:
                     if not job.is_cancelled:
                         await self._do(job)
                 finally:
-                    del self._jobs[job.number]
-                    self._data_bytes -= len(job.data)
+                    self._forget(job)
             self._idle_count += 1
             await self._idle.park()
 
@@ -338,7 +381,7 @@ class _Served:
         try:
             with scope:
                 reply = await job.handle(self.session, job.arguments, job.data)
-                self._answer(job.number, job.method, reply)
+                self._answer(job.number, job.method, reply, len(self._jobs) == 1)
                 return
         except RpcError as error:
             self._fail(job.number, error)
@@ -349,9 +392,11 @@ class _Served:
         if not job.is_cancelled:
             self._fail(job.number, TimedOutError(f"{job.method} took too long"))
 
-    def _answer(self, number: int, method: str, reply: Reply) -> None:
+    def _answer(self, number: int, method: str, reply: Reply, is_last: bool) -> None:
         try:
-            self._wire.post(RESULT, number, reply.value, reply.data, is_summed=reply.is_summed)
+            self._wire.post(
+                RESULT, number, reply.value, reply.data, is_summed=reply.is_summed, is_last=is_last
+            )
         except CallRefusedError as error:
             self._fail(number, error)
         except (TypeError, ValueError, OverflowError) as error:

@@ -11,7 +11,7 @@ from storage.device.payload import PayloadDamagedError
 from storage.model.blocks import BLOCK_SIZE_BYTES
 from storage.model.errors import StoreError
 from storage.model.fragments import Fragment
-from storage.model.mutation import pack_outcomes, unpack_group
+from storage.model.mutation import Mutation, pack_outcomes, unpack_group
 from storage.placement.epochs import Epochs
 from storage.replica import reads
 from storage.replica.decoding import Decode
@@ -20,9 +20,9 @@ from storage.replica.local import LocalReplica
 from storage.rpc import errors
 from storage.rpc.connection import Reply
 from storage.rpc.served_payloads import OpenPayloads, ServedUpload
-from storage.rpc.server import Handler
+from storage.rpc.server import Handler, Respond
 from storage.rpc.session import Session
-from storage.writer.client import CommitUnknownError, DeviceUnavailableError
+from storage.writer.client import CommitResult, CommitUnknownError, DeviceUnavailableError, GiveUp
 
 READ_BLOCKS_MAX = 16
 """Maximum for one answer: 1 MiB."""
@@ -60,7 +60,7 @@ class ReplicaService:
         }
         found |= {
             "inline_payload": Handler(self._inline_payload, is_at_once=True, unless=self._is_cold),
-            "commit": Handler(self._commit),
+            "commit": Handler(self._commit, start=self._start_commit),
             "read_payload": Handler(self._read_payload),
             "read_fragment": Handler(self._read_fragment),
             "create_payload": Handler(self._create_payload, is_at_once=True),
@@ -240,11 +240,7 @@ class ReplicaService:
 
     async def _commit(self, session: Session, arguments: tuple[Any, ...], data: Data) -> Reply:
         number, device_id, epoch, deadline_s, is_vote = arguments
-        replica = self.voter(number, device_id, epoch)
-        try:
-            group = unpack_group(bytes(data))[1]
-        except (ValueError, TypeError, IndexError) as error:
-            raise errors.CallRefusedError(f"no group of mutations: {error}") from error
+        replica, group = self.voter(number, device_id, epoch), _group(data)
         try:
             apply = replica.commit if is_vote else replica.take
             with self.epochs.serving(epoch):
@@ -252,6 +248,48 @@ class ReplicaService:
         except Exception as error:
             _tell(error)
         return Reply(None, pack_outcomes(0, outcomes))
+
+    def _start_commit(
+        self, arguments: tuple[Any, ...], data: Data, respond: Respond
+    ) -> GiveUp | None:
+        number, device_id, epoch, deadline_s, is_vote = arguments
+        if not is_vote:
+            return None
+        replica, vote = self.voter(number, device_id, epoch), _Vote(self.epochs, epoch, respond)
+        give_up = replica.start_commit(_group(data), deadline_s, vote.deliver)
+        if give_up is None:
+            return None
+        self.epochs.begin_serving(epoch)
+        return partial(vote.cancel, give_up)
+
+
+class _Vote:
+    """A commit for another node, which uses that node's epoch until it ends."""
+
+    def __init__(self, epochs: Epochs, epoch: int, respond: Respond) -> None:
+        self._epochs = epochs
+        self._epoch = epoch
+        self._respond = respond
+
+    def deliver(self, result: CommitResult) -> None:
+        self._epochs.end_serving(self._epoch)
+        if isinstance(result, list):
+            self._respond(Reply(None, pack_outcomes(0, result)))
+        elif isinstance(result, DeviceUnavailableError):
+            self._respond(errors.NotSentError(str(result)))
+        else:
+            self._respond(errors.BrokenError(str(result)))
+
+    def cancel(self, give_up: GiveUp) -> None:
+        self._epochs.end_serving(self._epoch)
+        give_up()
+
+
+def _group(data: Data) -> list[Mutation]:
+    try:
+        return unpack_group(bytes(data))[1]
+    except (ValueError, TypeError, IndexError) as error:
+        raise errors.CallRefusedError(f"no group of mutations: {error}") from error
 
 
 def _upload(session: Session, number: Any) -> ServedUpload:

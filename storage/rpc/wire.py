@@ -63,8 +63,13 @@ class Wire:
         data: Buffer = b"",
         *,
         is_summed: bool = False,
+        is_last: bool = False,
     ) -> int:
         """Queue a message; `run` sends it. Return its size. See `encode` for the arguments.
+
+        Args:
+            is_last: whether no other message is expected to share the write. It is then sent
+                immediately if possible, which saves a turn of the event loop.
 
         Raises:
             CallRefusedError: the message is too large.
@@ -77,9 +82,18 @@ class Wire:
             self._pieces.append(body)
             size += memoryview(body).nbytes
         self.queued_bytes += size
-        if not self._is_held:
+        if not self._is_held and not (is_last and self._send_now()):
             self._has_pieces.set()
         return size
+
+    def _send_now(self) -> bool:
+        """Send as much as the socket takes without waiting; return whether that was everything."""
+        if self._socket is None or self.sending_since != math.inf:
+            return False
+        count = self._socket.send_parts(self._pieces)
+        self._count_sent(count)
+        self._pieces = _skip(self._pieces, count) if self.queued_bytes else []
+        return not self._pieces
 
     @property
     def has_mail(self) -> bool:
@@ -118,18 +132,13 @@ class Wire:
         if self.sending_since != math.inf:
             return
         try:
-            while self._pieces:
+            while self._pieces and not self._send_now():
                 pieces, self._pieces = self._pieces, []
-                if self._socket is not None:
-                    count = self._socket.send_parts(pieces)
-                    self._count_sent(count)
-                    if not self.queued_bytes:
-                        return
-                    pieces = _skip(pieces, count)
                 for buffer in _gather(pieces):
                     self.sent_at = self.sending_since = trio.current_time()
                     await self._stream.send(buffer)
                     self._count_sent(len(buffer))
+                self.sending_since = math.inf
         finally:
             self.sending_since = math.inf
 

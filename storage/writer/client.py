@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
-from typing import Final
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Final, TypeAlias
 
 import trio
 
@@ -30,15 +31,29 @@ class CommitUnknownError(Exception):
     """The group was sent but not answered, so it may have been applied."""
 
 
-class _Call:
-    __slots__ = ("deadline", "done", "is_late", "number", "outcomes")
+CommitResult: TypeAlias = list[Outcome] | DeviceUnavailableError | CommitUnknownError
+OnResult: TypeAlias = Callable[[CommitResult], None]
+"""Receives the result of a commit, in the task that reads the connection. It must not raise."""
+GiveUp: TypeAlias = Callable[[], None]
+"""Stops waiting for a commit: its result is not delivered any more. Does nothing after that."""
 
-    def __init__(self, number: int, deadline: float) -> None:
-        self.number = number
-        self.deadline = deadline
-        self.done = trio.Event()
-        self.is_late = False
-        self.outcomes: list[Outcome] | None = None
+
+class _Waiter:
+    """Passes the result of a commit to the task that waits for it."""
+
+    def __init__(self) -> None:
+        self._done = trio.Event()
+        self._result: CommitResult = []
+
+    def set(self, result: CommitResult) -> None:
+        self._result = result
+        self._done.set()
+
+    async def wait(self) -> list[Outcome]:
+        await self._done.wait()
+        if isinstance(self._result, list):
+            return self._result
+        raise self._result
 
 
 class DiskClient:
@@ -55,7 +70,7 @@ class DiskClient:
     def __init__(self, world: World, address: str) -> None:
         self._world = world
         self._address = address
-        self._calls: dict[int, _Call] = {}
+        self._calls: dict[int, tuple[float, OnResult]] = {}  # each with its deadline
         self._number = 0
         self._outgoing = Outgoing()
         self._is_alone = True
@@ -83,8 +98,10 @@ class DiskClient:
                 self._connected = trio.Event()
                 self._lost = trio.current_time()
                 self._outgoing = Outgoing()
-                for call in self._calls.values():
-                    call.done.set()
+                for number in list(self._calls):
+                    self._end(
+                        number, CommitUnknownError(f"the connection to {self._address} broke")
+                    )
                 with trio.CancelScope(shield=True):
                     await stream.aclose()
 
@@ -100,11 +117,21 @@ class DiskClient:
         deadline = trio.current_time() + deadline_s
         if not self._connected.is_set():
             await self._reconnected(deadline)
-        call = self._send_group(group, deadline, self._is_alone and not self._calls)
+        waiter = _Waiter()
+        number = self._send_group(group, deadline, waiter.set, self._is_alone)
         try:
-            return await self._answer(call)
+            return await waiter.wait()
         finally:
-            del self._calls[call.number]
+            self._forget(number)
+
+    def start_commit(
+        self, group: Sequence[Mutation], deadline_s: float, on_result: OnResult
+    ) -> GiveUp | None:
+        """Send a group without waiting. Without a connection, send nothing and return None."""
+        if not self._connected.is_set():
+            return None
+        deadline = trio.current_time() + deadline_s
+        return partial(self._forget, self._send_group(group, deadline, on_result, self._is_alone))
 
     async def commit_each(
         self, groups: Sequence[Sequence[Mutation]], deadline_s: float
@@ -116,12 +143,16 @@ class DiskClient:
         deadline = trio.current_time() + deadline_s
         if not self._connected.is_set():
             await self._reconnected(deadline)
-        calls = [self._send_group(group, deadline, False) for group in groups]
+        waiters = [_Waiter() for _ in groups]
+        numbers = [
+            self._send_group(group, deadline, waiter.set, False)
+            for group, waiter in zip(groups, waiters, strict=True)
+        ]
         try:
-            return [await self._answer(call) for call in calls]
+            return [await waiter.wait() for waiter in waiters]
         finally:
-            for call in calls:
-                del self._calls[call.number]
+            for number in numbers:
+                self._forget(number)
 
     async def _reconnected(self, deadline: float) -> None:
         with trio.move_on_at(min(deadline, self._lost + RECONNECT_PATIENCE_S)):
@@ -129,19 +160,22 @@ class DiskClient:
         if not self._connected.is_set():
             raise DeviceUnavailableError(f"no disk process at {self._address}")
 
-    def _send_group(self, group: Sequence[Mutation], deadline: float, is_alone: bool) -> _Call:
+    def _send_group(
+        self, group: Sequence[Mutation], deadline: float, on_result: OnResult, is_alone: bool
+    ) -> int:
         self._number += 1
-        call = self._calls[self._number] = _Call(self._number, deadline)
-        self._outgoing.post(frame(pack_group(call.number, list(group))), is_last=is_alone)
-        return call
+        data = frame(pack_group(self._number, list(group)))
+        self._outgoing.post(data, is_last=is_alone and not self._calls)
+        self._calls[self._number] = deadline, on_result
+        return self._number
 
-    async def _answer(self, call: _Call) -> list[Outcome]:
-        await call.done.wait()
-        if call.outcomes is not None:
-            return call.outcomes
-        if call.is_late:
-            raise CommitUnknownError(f"{self._address} did not answer in time")
-        raise CommitUnknownError(f"the connection to {self._address} broke")
+    def _forget(self, number: int) -> None:
+        self._calls.pop(number, None)
+
+    def _end(self, number: int, result: CommitResult) -> None:
+        call = self._calls.pop(number, None)
+        if call is not None:
+            call[1](result)
 
     async def _converse(self, stream: Stream) -> None:
         self._connected.set()
@@ -162,10 +196,8 @@ class DiskClient:
         while True:
             await rest(EXPIRY_INTERVAL_S)
             now = trio.current_time()
-            for call in self._calls.values():
-                if call.deadline <= now:
-                    call.is_late = True
-                    call.done.set()
+            for number in [number for number, call in self._calls.items() if call[0] <= now]:
+                self._end(number, CommitUnknownError(f"{self._address} did not answer in time"))
 
     async def _receive(self, stream: Stream) -> None:
         decoder = FrameDecoder()
@@ -173,7 +205,4 @@ class DiskClient:
             self._is_alone = len(self._calls) == 1
             for body in decoder.feed(data):
                 number, outcomes = unpack_outcomes(body)
-                call = self._calls.get(number)
-                if call is not None:
-                    call.outcomes = outcomes
-                    call.done.set()
+                self._end(number, outcomes)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Final, TypeVar
 
 import trio
@@ -15,7 +16,7 @@ from storage.proxy.agreement.quorum import Tally, Verdict, majority, strongest, 
 from storage.replica.interface import Replica, ReplicaFailedError
 from storage.replica.local import LocalReplica
 from storage.replica.reads import Read
-from storage.writer.client import CommitUnknownError, DeviceUnavailableError
+from storage.writer.client import CommitResult, CommitUnknownError, DeviceUnavailableError, GiveUp
 
 GRACE_S_MIN: Final = 0.02
 GRACE_S_MAX: Final = 0.25
@@ -81,6 +82,46 @@ class Votes:
     def is_surely_nowhere(self, asked: Iterable[int]) -> bool:
         """Tell whether every device that was asked refused the write or was never reached."""
         return not self.taken_by(asked)
+
+
+class _Collector:
+    """Collects the votes on one write, and limits the wait once the verdict is known."""
+
+    def __init__(self, tallies: list[Tally], count: int) -> None:
+        self._tallies = tallies
+        self._missing = count
+        self._began = trio.current_time()
+        self.votes = Votes(together(tallies))
+        self.complete = trio.Event()
+        self.scope = trio.CancelScope()
+        if self.votes.verdict is not Verdict.WAIT:  # earlier votes settled it
+            self.scope.deadline = self._began + GRACE_S_MAX
+
+    def add(self, number: int, result: CommitResult) -> None:
+        """Count a device's result."""
+        _count(self.votes, self._tallies, number, result)
+        self._missing -= 1
+        if not self._missing:
+            self.complete.set()
+        elif self.votes.verdict is not Verdict.WAIT:
+            now = trio.current_time()
+            grace_s = min(max(now - self._began, GRACE_S_MIN), GRACE_S_MAX)
+            if self.votes.verdict is Verdict.HOPELESS:
+                grace_s = GRACE_S_MAX  # only all answers tell the outcome of a write
+            self.scope.deadline = min(self.scope.deadline, now + grace_s)
+
+
+def _count(votes: Votes, tallies: list[Tally], number: int, result: CommitResult) -> None:
+    """Add a result to the votes. One with an unknown outcome is neither an answer nor unsent."""
+    is_accepted = False
+    if isinstance(result, list):
+        votes.answers[number] = result
+        is_accepted = all(one.status == Status.ACCEPTED for one in result)
+    elif isinstance(result, DeviceUnavailableError):
+        votes.unsent.add(number)
+    for tally in tallies:
+        tally.count(number, is_accepted)
+    votes.verdict = together(tallies)
 
 
 class Voters:
@@ -257,46 +298,49 @@ class Voters:
         On cancel: the outcome is unknown.
         """
         tallies = [one if isinstance(one, Tally) else Tally(one) for one in needed]
-        votes = Votes()
-        is_decided = together(tallies) is not Verdict.WAIT  # earlier votes settled it
-        if len(groups) == 1 and not is_decided:  # avoids the cost of a nursery
-            for number, group in groups.items():
-                await self._ask(number, group, votes, tallies)
-        else:
-            began = trio.current_time()
-            async with trio.open_nursery() as nursery:
-                if is_decided:
-                    nursery.cancel_scope.deadline = began + GRACE_S_MAX
-
-                async def ask(number: int, group: Sequence[Mutation]) -> None:
-                    await self._ask(number, group, votes, tallies)
-                    verdict = together(tallies)
-                    if verdict is not Verdict.WAIT:
-                        now = trio.current_time()
-                        grace_s = min(max(now - began, GRACE_S_MIN), GRACE_S_MAX)
-                        if verdict is Verdict.HOPELESS:
-                            grace_s = GRACE_S_MAX  # only all answers tell the outcome of a write
-                        scope = nursery.cancel_scope
-                        scope.deadline = min(scope.deadline, now + grace_s)
-
-                for number, group in groups.items():
-                    nursery.start_soon(ask, number, group)
-        votes.verdict = together(tallies)
+        if len(groups) > 1 or (groups and together(tallies) is not Verdict.WAIT):
+            return await self._collect(groups, _Collector(tallies, len(groups)))
+        votes = Votes(together(tallies))
+        for number, group in groups.items():  # a single group needs no timer
+            _count(votes, tallies, number, await self._commit(number, group))
         return votes
 
-    async def _ask(
-        self, number: int, group: Sequence[Mutation], votes: Votes, tallies: list[Tally]
-    ) -> None:
-        accepted = False
+    async def _collect(
+        self, groups: Mapping[int, Sequence[Mutation]], collector: _Collector
+    ) -> Votes:
+        """Send all groups. Only those that must wait for a connection get a task."""
+        started: list[GiveUp] = []
+        waiting: list[int] = []
         try:
-            if number not in self.replicas:
-                raise DeviceUnavailableError("it left the cluster")
-            outcomes = await self.replicas[number].commit(group, self._deadline_s)
-            votes.answers[number] = outcomes
-            accepted = all(one.status == Status.ACCEPTED for one in outcomes)
-        except DeviceUnavailableError:
-            votes.unsent.add(number)
-        except CommitUnknownError:
-            pass  # a missing answer tells `Votes` that the outcome is unknown
-        for tally in tallies:
-            tally.count(number, accepted)
+            for number, group in groups.items():
+                replica, give_up = self.replicas.get(number), None
+                if replica is not None:
+                    on_result = partial(collector.add, number)
+                    give_up = replica.start_commit(group, self._deadline_s, on_result)
+                if give_up is None:
+                    waiting.append(number)
+                else:
+                    started.append(give_up)
+            with collector.scope:
+                if waiting:
+                    async with trio.open_nursery() as nursery:
+                        for number in waiting:
+                            nursery.start_soon(self._vote, number, groups[number], collector)
+                await collector.complete.wait()
+        finally:
+            if not collector.complete.is_set():
+                for stop in started:
+                    stop()
+        return collector.votes
+
+    async def _vote(self, number: int, group: Sequence[Mutation], collector: _Collector) -> None:
+        collector.add(number, await self._commit(number, group))
+
+    async def _commit(self, number: int, group: Sequence[Mutation]) -> CommitResult:
+        replica = self.replicas.get(number)
+        if replica is None:
+            return DeviceUnavailableError("it left the cluster")
+        try:
+            return await replica.commit(group, self._deadline_s)
+        except (DeviceUnavailableError, CommitUnknownError) as error:
+            return error.with_traceback(None)

@@ -49,6 +49,7 @@ class Containers:
         self._registers = records.containers
         self._reachable = records.reachable
         self._key_locks = KeyLocks(records.context.settings.request_deadline_s)
+        self._late_rows = records.writes.late_rows
         self._router = records.router
         self._leases = records.router.leases
         self._reader = ShardReader(records, self.find, self.recent)
@@ -102,6 +103,7 @@ class Containers:
 
     async def counters_with_tiers(self, record: ContainerRecord) -> tuple[Counters, dict[int, int]]:
         """Return what `counters` does, and how many of the bytes are tier objects, by policy."""
+        await self._late_rows.flush()  # replicas that differ would have to count all their rows
         own = await self._reader.counters(record, of_versions=False)
         tiers: dict[int, int] = {}
         if is_reserved(record.name):

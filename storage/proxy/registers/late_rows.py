@@ -1,9 +1,9 @@
 """Sends rows that are listed already to the remaining voters of their container.
 
 If an object's devices are a majority of its container's devices, a majority has the row together
-with the record. The remaining voters need the row too, but no client waits for that. While some
-rows are being sent, the next ones are collected, and then share one commit. If a device refuses a
-row here, or a process ends before it sent one, replication delivers it
+with the record. The remaining voters need the row too, but no client waits for that. After some
+rows were sent, the next ones are collected for a moment, and then share one commit. If a device
+refuses a row here, or a process ends before it sent one, replication delivers it
 (`storage.replicator.row_repair`).
 """
 
@@ -18,6 +18,8 @@ from storage.proxy.agreement.quorum import Tally
 from storage.proxy.agreement.voters import Voters
 
 _Rows = dict[tuple[bytes, str], PutRow]  # by owner and name
+PAUSE_S = 0.05
+"""Long enough that even the writes of a single client share a message and a sync."""
 WAITING_ROWS_MAX = 1024
 """For one device. If more rows wait, writers send theirs themselves."""
 
@@ -59,13 +61,17 @@ class LateRows:
             while True:
                 await self._has_waiting.wait()
                 self._has_waiting = trio.Event()
-                waiting, self._waiting = self._waiting, {}
-                await self._send(waiting)
+                await self.flush()
+                await trio.sleep(PAUSE_S)
         finally:
             self._is_running = False
 
-    async def _send(self, waiting: dict[int, _Rows]) -> None:
-        """Send each device its rows as one group. If it refuses one, send each row by itself."""
+    async def flush(self) -> None:
+        """Send each device its rows now, as one group. If it refuses one, send each row by itself.
+
+        On cancel: replication delivers what was not sent.
+        """
+        waiting, self._waiting = self._waiting, {}
         nobody = Tally((), 0)
         groups = {number: list(rows.values()) for number, rows in waiting.items() if rows}
         votes = await self._voters.write(groups, nobody)

@@ -89,6 +89,9 @@ class Distant:
 
         return read
 
+    def start_commit(self, *_: object) -> None:
+        """Leave every group to `commit`."""
+
     async def commit(self, group: Sequence[Mutation], deadline_s: float) -> list[Outcome]:
         answers: list[list[Outcome]] = []
         answered = trio.Event()

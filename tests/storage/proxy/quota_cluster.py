@@ -40,6 +40,9 @@ class LossyReplica:
     def __getattr__(self, name: str) -> Any:
         return getattr(self._replica, name)
 
+    def start_commit(self, *_: object) -> None:
+        """Leave every group to `commit`."""
+
     async def commit(self, group: Sequence[Mutation], deadline_s: float) -> list[Outcome]:
         fate = self._chance.random()
         if fate < self._rate:

@@ -47,6 +47,7 @@ async def test_the_payload_of_a_record_that_was_sent_stays(
                     return outcomes
 
                 monkeypatch.setattr(replica, "commit", commit_and_hang_up)
+                monkeypatch.setattr(replica, "start_commit", lambda *_: None)
 
             for device in env.devices.values():
                 hang_up_after(device.replica)

@@ -137,6 +137,7 @@ async def test_a_round_finishes_one_record_and_no_other(
             return outcomes
 
         monkeypatch.setattr(replica, "commit", commit_unheard)
+        monkeypatch.setattr(replica, "start_commit", lambda *_: None)
 
     for device in env.devices.values():
         lose_answers(device.replica)
@@ -175,6 +176,7 @@ async def test_a_write_that_counted_is_not_forgotten_for_a_new_timestamp(
             return await commit(group, deadline_s)
 
         monkeypatch.setattr(device.replica, "commit", note)
+        monkeypatch.setattr(device.replica, "start_commit", lambda *_: None)
     assert (await read(env))[0] == NEW
     assert withdrawn == []
 

@@ -5,10 +5,11 @@ from __future__ import annotations
 import trio
 import trio.testing
 
+from atoll.branch import branches
 from storage.model.container import ContainerRecord
 from storage.model.mutation import PutRow
 from storage.proxy.engine import Attributes
-from storage.proxy.registers.late_rows import WAITING_ROWS_MAX, LateRows
+from storage.proxy.registers.late_rows import PAUSE_S, WAITING_ROWS_MAX, LateRows
 from storage.proxy.registers.rows import NameRows
 from storage.replica import reads
 from tests.storage.memory_store import BytesBody, MemoryStore, memory_store
@@ -40,7 +41,7 @@ async def listed_by(memory: MemoryStore, container: ContainerRecord) -> dict[int
     }
 
 
-async def test_all_voters_get_the_rows_in_the_end() -> None:
+async def test_all_voters_get_the_rows_in_the_end(autojump_clock) -> None:
     async with memory_store(devices=4, replicas=3) as memory:
         container = await container_of(memory, "c")
         late = memory.store.records.writes.late_rows
@@ -49,12 +50,25 @@ async def test_all_voters_get_the_rows_in_the_end() -> None:
             await trio.testing.wait_all_tasks_blocked()
             for name in NAMES:
                 await put(memory, container, name)
-            await trio.testing.wait_all_tasks_blocked()
+            assert set((await listed_by(memory, container)).values()) != {len(NAMES)}
+            await trio.sleep(2 * PAUSE_S)
             assert set((await listed_by(memory, container)).values()) == {len(NAMES)}
             nursery.cancel_scope.cancel()
 
 
-async def test_a_name_that_was_written_twice_is_counted_once() -> None:
+async def test_a_writer_that_reads_counters_causes_no_scan(autojump_clock) -> None:
+    async with memory_store(devices=4, replicas=3) as memory, trio.open_nursery() as nursery:
+        container = await container_of(memory, "c")
+        nursery.start_soon(memory.store.records.writes.late_rows.run)
+        for name in NAMES:
+            await put(memory, container, name)
+        repairs = branches()["rows: brought to replicas that lacked them"]
+        assert (await memory.store.counters(container)).objects == len(NAMES)
+        assert branches()["rows: brought to replicas that lacked them"] == repairs
+        nursery.cancel_scope.cancel()
+
+
+async def test_a_name_that_was_written_twice_is_counted_once(autojump_clock) -> None:
     async with memory_store(devices=4, replicas=3) as memory:
         container = await container_of(memory, "c")
         async with trio.open_nursery() as nursery:
@@ -63,7 +77,7 @@ async def test_a_name_that_was_written_twice_is_counted_once() -> None:
             async with trio.open_nursery() as writers:
                 for name in NAMES * 4:
                     writers.start_soon(put, memory, container, name)
-            await trio.testing.wait_all_tasks_blocked()
+            await trio.sleep(2 * PAUSE_S)
             assert set((await listed_by(memory, container)).values()) == {len(NAMES)}
             nursery.cancel_scope.cancel()
 

@@ -11,6 +11,7 @@ import trio
 
 from atoll.world import World, real_world
 from storage.model.mutation import ACCEPTED, Mutation
+from storage.placement.epochs import Epochs
 from storage.replica.interface import Replica
 from storage.replica.local import LocalReplica
 from storage.rpc.peer import Peer
@@ -38,6 +39,7 @@ class Seen:
         pair: the two nodes.
         exports: of the device's node.
         made: content to put there.
+        epochs: of the device's node.
     """
 
     local: LocalReplica
@@ -47,6 +49,7 @@ class Seen:
     exports: dict[int, Export]
     read_ahead: ReadAhead
     made: Samples
+    epochs: Epochs
 
     async def put(self, *group: Mutation, at: Replica | None = None) -> None:
         found = await (at or self.local).commit(group, DEADLINE_S)
@@ -67,8 +70,9 @@ async def replica_pair(
     async with memory_store() as memory:
         device = memory.devices[0]
         world = network or memory.world
+        epochs = Epochs()
         exports = {0: Export(DEVICE_ID, device.replica)}
-        server = RpcServer(world, identity(), ReplicaService(exports).handlers(), settings)
+        server = RpcServer(world, identity(), ReplicaService(exports, epochs).handlers(), settings)
         listener = await world.network.listen(address)
         peer = Peer(world, identity(), address, settings)
         stopping = trio.Event()
@@ -79,7 +83,7 @@ async def replica_pair(
             nursery.start_soon(peer.run)
             made = Samples()
             pair = Pair(world, server, peer, stopping, address)
-            seen = Seen(device.replica, remote, device, pair, exports, read_ahead, made)
+            seen = Seen(device.replica, remote, device, pair, exports, read_ahead, made, epochs)
             await seen.put(made.account(), made.container())
             yield seen
             nursery.cancel_scope.cancel()

@@ -98,6 +98,9 @@ async def test_a_commit_that_is_not_answered_is_unknown(autojump_clock: Clock) -
         class Stuck:
             number = 0
 
+            def start_commit(self, *_: object) -> None:
+                return None
+
             async def commit(self, group: Any, deadline_s: float) -> Any:
                 try:
                     await trio.sleep_forever()
