@@ -300,12 +300,11 @@ class Auditor:
     # Containers, accounts, and tables that have no sums
 
     async def _audit_collections(self, kind: Collections, number: int, report: AuditReport) -> bool:
-        found = await audit_collections(self._index, kind, number)
+        found = await audit_collections(self._index, kind, number, self._duty)
         report.collections += found.collections
         report.entries_damaged += found.damaged
         report.unproven += found.unproven
         report.failures += found.faults
-        await self._duty.spend(0, found.rows)
         return not (found.damaged or found.unproven or found.faults)
 
     async def _audit_seals(self, table: str, report: AuditReport) -> bool:

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 import trio
 
 from storage.device.comparison import leading_bytes, range_of
+from storage.duties.duty import Duty
 from storage.model.account import AccountRecord, account_digest, read_account
 from storage.model.collections import Collections
 from storage.model.container import ContainerRecord, container_digest, read_container
@@ -19,6 +20,7 @@ from storage.model.sums import Sum, read_sum
 from storage.model.version_rows import versions_id
 
 ROWS_A_SNAPSHOT = 2000
+ROWS_PER_OPERATION = 8
 ATTEMPTS_MAX = 3
 
 
@@ -41,13 +43,16 @@ class CollectionFindings:
     faults: list[str] = field(default_factory=list)
 
 
-async def audit_collections(index: Index, kind: Collections, number: int) -> CollectionFindings:
+async def audit_collections(
+    index: Index, kind: Collections, number: int, duty: Duty
+) -> CollectionFindings:
     """Audit the containers or accounts of a range, and all of their rows.
 
     On cancel: nothing has changed.
 
     Args:
         kind: containers or accounts.
+        duty: is charged page by page. One charge for a large container would stall all duties.
     """
     findings = CollectionFindings()
     owners: list[bytes] = []
@@ -70,7 +75,7 @@ async def audit_collections(index: Index, kind: Collections, number: int) -> Col
         except DamagedError:
             findings.damaged += 1
     for owner_id in owners:
-        await _audit_rows(index, kind, owner_id, findings)
+        await _audit_rows(index, kind, owner_id, findings, duty)
     return findings
 
 
@@ -113,13 +118,15 @@ def _rows_of(record: ContainerRecord) -> list[bytes]:
 
 
 async def _audit_rows(
-    index: Index, kind: Collections, owner_id: bytes, findings: CollectionFindings
+    index: Index, kind: Collections, owner_id: bytes, findings: CollectionFindings, duty: Duty
 ) -> None:
     """Count a collection's rows, page by page, and compare the result with its counters."""
     findings.collections += 1
-    for _ in range(ATTEMPTS_MAX):
+    for attempt in range(ATTEMPTS_MAX):
         try:
-            before, counted, after = await _count_rows(index, owner_id, findings)
+            before, counted, after = await _count_rows(
+                index, owner_id, findings, duty, stops_at_change=attempt > 0
+            )
         except DisorderError as error:
             findings.faults.append(str(error))
             return
@@ -135,9 +142,18 @@ async def _audit_rows(
 
 
 async def _count_rows(
-    index: Index, owner_id: bytes, findings: CollectionFindings
+    index: Index,
+    owner_id: bytes,
+    findings: CollectionFindings,
+    duty: Duty,
+    *,
+    stops_at_change: bool,
 ) -> tuple[Counters, Counters, Counters]:
-    """Return the stored counters before the count, the counted ones, and the stored ones after."""
+    """Return the stored counters before the count, the counted ones, and the stored ones after.
+
+    Args:
+        stops_at_change: an earlier count has checked all seals, so a write makes this one useless.
+    """
     counted, start = Counters(), b""
     with index.snapshot() as snapshot:
         before = _counters(snapshot, owner_id)
@@ -151,7 +167,8 @@ async def _count_rows(
                     break
             after = _counters(snapshot, owner_id)
         findings.rows += taken
-        if taken < ROWS_A_SNAPSHOT:
+        await duty.spend(0, 1 + taken // ROWS_PER_OPERATION)
+        if taken < ROWS_A_SNAPSHOT or (stops_at_change and after != before):
             return before, counted, after
         start = name + b"\0"
         await trio.lowlevel.checkpoint()

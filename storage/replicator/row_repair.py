@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import NamedTuple
+
+import trio
 
 from atoll.branch import Branch
 from atoll.log import get_logger
@@ -22,6 +25,7 @@ from storage.model.shards import is_retired
 from storage.model.timestamp import ZERO, Timestamp
 from storage.model.version_rows import read_version_row_name, versions_id
 from storage.placement.voters import Placement
+from storage.proxy.listings.counting import ROWS_PER_SAMPLE, SAMPLE_PAUSE_S, SAMPLES_MAX
 from storage.proxy.listings.listings import Owner
 from storage.proxy.store import Store
 from storage.replica import reads
@@ -175,6 +179,8 @@ class RowRepair:
 
     async def _bring_rows(self, rows: _Collection) -> None:
         """Copy rows that the peer has and the device lacks, range by range."""
+        if await self._catches_up(rows):
+            return
         start: bytes | None = b""
         while start is not None:
             ranges = await rows.peer.read(reads.RANGES, rows.owner.id, start, None)
@@ -188,6 +194,25 @@ class RowRepair:
             ]
             await work_off(differing, partial(self._bring_range, rows), RANGES_AT_ONCE)
             start = begins[-1] or None
+
+    async def _catches_up(self, rows: _Collection) -> bool:
+        """Return whether a large collection only differed by writes that were in flight.
+
+        That is so once the device has had exactly the rows that the peer had at some time since
+        the call. Waiting for that is much cheaper than reading all rows on both.
+        """
+        ours, theirs = set[Counters](), set[Counters]()
+        with suppress(ReplicaFailedError):  # the comparison of ranges needs no vote
+            for sample in range(SAMPLES_MAX):
+                counters = await self._local.read(reads.COUNTERS, rows.owner.id)
+                if sample >= counters.rows // ROWS_PER_SAMPLE:
+                    break
+                ours.add(counters)
+                theirs.add(await rows.peer.read(reads.COUNTERS, rows.owner.id))
+                if not ours.isdisjoint(theirs):
+                    return True
+                await trio.sleep(SAMPLE_PAUSE_S)
+        return False
 
     async def _bring_range(self, rows: _Collection, differing: _Difference) -> None:
         """Copy the rows of one range.

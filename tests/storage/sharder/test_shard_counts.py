@@ -1,8 +1,9 @@
-"""Counters of shards and of busy containers, and what operators see of a split."""
+"""Counting, comparing and auditing large containers, and what operators see of a split."""
 
 import pytest
 import trio
 
+from storage.auditor import collection_audit
 from storage.auditor.collection_audit import audit_collections
 from storage.container import shards as device_shards
 from storage.device.comparison import range_of
@@ -11,10 +12,14 @@ from storage.model.collections import Collections
 from storage.model.mutation import PurgeRows, PutRow
 from storage.model.row import Row
 from storage.model.sums import read_sum
+from storage.model.version_rows import versions_id
 from storage.proxy.listings import counting
+from storage.replica import reads
 from storage.replica.local import LocalReplica
+from storage.replicator import row_repair
 from storage.writer.recount import count_sums
 from tests.storage.keeper.test_ledger import fsck, ledger_of
+from tests.storage.keeper.test_row_repair import replicate
 from tests.storage.memory_store import memory_store
 from tests.storage.sharder.shard_steps import current, put, run_sharder, split
 
@@ -22,7 +27,7 @@ NAMES = "abcdefghijkl"
 
 
 @pytest.fixture
-async def four(autojump_clock):
+async def four():
     async with memory_store(devices=4, replicas=3) as memory:
         await memory.store.create_container("a", "c", {})
         await put(memory.store, await current(memory.store), *NAMES)
@@ -30,11 +35,14 @@ async def four(autojump_clock):
 
 
 @pytest.fixture
-def read_names(monkeypatch):
+async def read_names(four, monkeypatch):
+    """The reads of all devices, except those of the root's versions."""
+    container_id = (await current(four.store)).id
     names, read = [], LocalReplica.read
 
     async def recorded(replica, what, *arguments):
-        names.append(what.name)
+        if arguments[:1] != (versions_id(container_id),):
+            names.append(what.name)
         return await read(replica, what, *arguments)
 
     monkeypatch.setattr(LocalReplica, "read", recorded)
@@ -47,14 +55,16 @@ async def add_rows(memory, location, number, *names, timestamp):
     await memory.devices[number].replica.take(rows, 1)
 
 
-async def test_shards_with_the_same_devices_are_counted_in_one_read(four, read_names):
+async def test_shards_with_the_same_devices_are_counted_in_one_read(
+    four, autojump_clock, read_names
+):
     root = await split(four.store, *(name.encode() for name in NAMES[1:]))
     read_names.clear()
     assert (await four.store.counters(root)).objects == len(NAMES)
     assert read_names.count("all_counters") + read_names.count("counters") <= 4 * 3 * 2
 
 
-async def test_a_batch_does_not_trust_a_lagging_replica(four):
+async def test_a_batch_does_not_trust_a_lagging_replica(four, autojump_clock):
     root = await split(four.store, *(name.encode() for name in NAMES[1:]))
     for position, location in enumerate(four.store.containers.locations(root)):
         timestamp = four.clock.now()
@@ -63,7 +73,9 @@ async def test_a_batch_does_not_trust_a_lagging_replica(four):
     assert (await four.store.counters(root)).objects == 2 * len(NAMES)
 
 
-async def test_writes_in_flight_do_not_cause_a_comparison_of_rows(four, read_names, monkeypatch):
+async def test_writes_in_flight_do_not_cause_a_comparison_of_rows(
+    four, autojump_clock, read_names, monkeypatch
+):
     monkeypatch.setattr(counting, "ROWS_PER_SAMPLE", 1)
     root, timestamp = await current(four.store), four.clock.now()
     (location,) = four.store.containers.locations(root)
@@ -82,7 +94,7 @@ async def test_writes_in_flight_do_not_cause_a_comparison_of_rows(four, read_nam
     assert "ranges" not in read_names
 
 
-async def test_replicas_that_never_agree_are_compared(four, monkeypatch):
+async def test_replicas_that_never_agree_are_compared(four, autojump_clock, monkeypatch):
     monkeypatch.setattr(counting, "ROWS_PER_SAMPLE", 1)
     root, timestamp = await current(four.store), four.clock.now()
     (location,) = four.store.containers.locations(root)
@@ -91,7 +103,46 @@ async def test_replicas_that_never_agree_are_compared(four, monkeypatch):
     assert (await four.store.counters(root)).objects == len(NAMES) + 3
 
 
-async def test_a_partly_purged_root_has_all_its_copies(four):
+@pytest.mark.parametrize("is_in_flight", [True, False])
+async def test_the_replicator_compares_rows_only_if_one_stays_missing(
+    four, autojump_clock, read_names, monkeypatch, is_in_flight
+):
+    monkeypatch.setattr(row_repair, "ROWS_PER_SAMPLE", 1)
+    (location,) = four.store.containers.locations(await current(four.store))
+    late, *others = location.voters
+    timestamp = four.clock.now()
+    for number in others:
+        await add_rows(four, location, number, "x", timestamp=timestamp)
+    await trio.sleep(60)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(replicate, four, late)
+        await trio.sleep(2 * counting.SAMPLE_PAUSE_S)
+        if is_in_flight:
+            await add_rows(four, location, late, "x", timestamp=timestamp)
+    assert ("ranges" in read_names) != is_in_flight
+    assert await four.devices[late].replica.read(reads.ROW, location.id, "x")
+
+
+async def test_the_audit_pays_for_each_page_and_reads_a_busy_container_once(
+    four, autojump_clock, monkeypatch
+):
+    monkeypatch.setattr(collection_audit, "ROWS_A_SNAPSHOT", 2)
+    (location,) = four.store.containers.locations(await current(four.store))
+    duty, number, charges = free_duty(four.world.clock), location.voters[0], []
+
+    async def spend_and_write(_, operations):
+        charges.append(operations)
+        await add_rows(four, location, number, "a", timestamp=four.clock.now())
+
+    monkeypatch.setattr(duty, "spend", spend_and_write)
+    index, place = four.devices[number].index, range_of(location.name_hash)
+    findings = await audit_collections(index, Collections.CONTAINERS, place, duty)
+    assert (findings.unproven, findings.faults) == (1, [])
+    assert len(NAMES) <= findings.rows < 2 * len(NAMES)
+    assert len(charges) >= findings.rows // 2
+
+
+async def test_a_partly_purged_root_has_all_its_copies(four, autojump_clock):
     await split(four.store, b"g")
     name_hash = four.hasher("a", "c")
     await four.devices[four.placement.container(name_hash)[0]].replica.take(
@@ -101,7 +152,7 @@ async def test_a_partly_purged_root_has_all_its_copies(four):
     assert stock.short == fsck(four).stock.short == 0
     for device in four.devices.values():
         findings = await audit_collections(
-            device.index, Collections.CONTAINERS, range_of(name_hash)
+            device.index, Collections.CONTAINERS, range_of(name_hash), free_duty(four.world.clock)
         )
         assert findings.faults == []
         with device.index.snapshot() as snapshot:
@@ -109,7 +160,7 @@ async def test_a_partly_purged_root_has_all_its_copies(four):
             assert sums == {key: read_sum(snapshot, key) for key in sums}
 
 
-async def test_the_keeper_reports_its_progress_and_its_shards(four, monkeypatch):
+async def test_the_keeper_reports_its_progress_and_its_shards(four, autojump_clock, monkeypatch):
     monkeypatch.setattr(device_shards, "PAGE_ROWS_MAX", len(NAMES) // 2)
     duty, percentages = free_duty(four.store.world.clock), []
 
