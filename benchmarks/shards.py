@@ -28,16 +28,18 @@ from benchmarks.report import Row, comparison, ratio_row, take_turns, value_row
 from benchmarks.shard_client import BusyClient, NodeClient, name_of
 from benchmarks.store import scratch_folder
 from benchmarks.store.listings import PAGE_ROWS
+from storage.container.server import recount
 from storage.device.folder import DeviceFolder
+from storage.device.transaction import Transaction
 from storage.model.container import read_container
 from storage.model.index import Index
-from storage.model.mutation import CopyRows, Mutation, Status
 from storage.model.path import PathHasher
+from storage.model.row import TABLE, Counters, row_key
 from storage.model.row import Row as ListingRow
+from storage.model.seal import pack
 from storage.model.shards import Shard, is_retired, shard_map
 from storage.model.timestamp import HybridClock, process_id
 from storage.replica import reads
-from storage.writer.writer import Writer
 
 NODES, REPLICAS = 4, 3
 NAMES, QUICK_NAMES = 10_000_000, 1_000_000
@@ -155,24 +157,29 @@ def _hashes(cloud: Cloud, container: str) -> tuple[bytes, bytes]:
 
 
 def _fill(cloud: Cloud, indexes: Sequence[Index], container: str, names: int) -> None:
-    """Write the same rows to each device that has a container."""
-    hashes, writers, container_id = _hashes(cloud, container), [], b""
+    """Write the same rows to each device that has a container; they are encoded only once."""
+    name_hash, replicas = _hashes(cloud, container)[1], []
     for device, index in zip(_devices(cloud), indexes, strict=True):
         with index.snapshot() as snapshot:
-            record = read_container(snapshot, hashes[1])
-        if record is not None:
-            container_id = record.id
-            writers.append(Writer(index, device.payloads, reclaim_age_s=1, reserve_bytes=0))
-    invariant(len(writers) == REPLICAS, "all replicas have the container")
+            if record := read_container(snapshot, name_hash):
+                replicas.append((device, index, record))
+    invariant(len(replicas) == REPLICAS, "all replicas have the container")
     clock = HybridClock(real_world().clock, process_id(0, SLOT, 0), drift_ms_max=10_000)
+    owner_id, counters = replicas[0][2].id, Counters()
     for start in range(0, names, GROUP_ROWS):
-        row = ListingRow(clock.now(), False, 1, 4096, "0" * 32, "application/json")
-        numbers = range(start, min(names, start + GROUP_ROWS))
-        rows = tuple((name_of(number).encode(), row) for number in numbers)
-        group: list[Mutation] = [CopyRows(*hashes, container_id, b"", rows)]
-        for writer in writers:
-            [[outcome]] = writer.apply([group])
-            invariant(outcome.status == Status.ACCEPTED, "rows are accepted")
+        row, entries = ListingRow(clock.now(), False, 1, 4096, "0" * 32, "application/json"), []
+        for number in range(start, min(names, start + GROUP_ROWS)):
+            name = name_of(number).encode()
+            counters, key = counters.replace(name, None, row), row_key(owner_id, name)
+            entries.append((key, pack(key, row)))
+        for device, index, record in replicas:
+            with index.batch() as batch:
+                for key, value in entries:
+                    batch.put(TABLE, key, value)
+                txn = Transaction(batch, device.payloads, 1, sys.maxsize, 0)
+                recount(txn, record, name_hash, owner_id, counters)
+                txn.saw(row.timestamp)
+                txn.finish()
     _progress(f"{container} has {names:,} names")
 
 
