@@ -21,7 +21,7 @@ from storage.model.errors import StoreError
 from storage.model.mutation import Mutation, Outcome, PutAccount, PutContainer, PutRow, Status
 from storage.model.paging import PageRequest
 from storage.model.row import Counters, Row
-from storage.model.shards import is_retired
+from storage.model.shards import is_retired, is_shard, shard_map
 from storage.model.timestamp import ZERO, Timestamp
 from storage.model.version_rows import read_version_row_name, versions_id
 from storage.placement.voters import Placement
@@ -183,6 +183,8 @@ class RowRepair:
             return
         start: bytes | None = b""
         while start is not None:
+            if start and await self._is_being_split(rows):
+                return
             ranges = await rows.peer.read(reads.RANGES, rows.owner.id, start, None)
             stops = [stop for stop, _ in ranges]
             mine = await self._local.read(reads.RANGES, rows.owner.id, start, stops)
@@ -213,6 +215,18 @@ class RowRepair:
                     return True
                 await trio.sleep(SAMPLE_PAUSE_S)
         return False
+
+    async def _is_being_split(self, rows: _Collection) -> bool:
+        """Return whether a voter may leave a large container's rows to its first split.
+
+        The copier takes them from a majority. A comparison of all of them would only slow it down.
+        """
+        voters = self._placement.container(rows.owner.name_hash)
+        is_voter = self._local.is_filled and self._local.number in voters and not rows.is_arriving
+        if rows.container is None or is_shard(rows.container.name) or not is_voter:
+            return False
+        record = await self._local.read(reads.CONTAINER, rows.owner.name_hash)
+        return record is not None and bool(shard_map(record).targets)
 
     async def _bring_range(self, rows: _Collection, differing: _Difference) -> None:
         """Copy the rows of one range.

@@ -8,7 +8,9 @@ its own writer.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from operator import attrgetter
+from functools import partial
+from operator import attrgetter, call
+from typing import NamedTuple
 
 from atoll.branch import Branch
 from storage.container.shards import SourcePage
@@ -31,6 +33,14 @@ from storage.replicator.row_repair import GROUP_ROWS_MAX, ROW_SIZE_BYTES
 WRITES_AT_ONCE = 8
 COPIED_ROWS_PER_OPERATION = 4
 _RELISTED = Branch("shards: a row that no majority had was rewritten from its records, not copied")
+
+
+class _Page(NamedTuple):
+    """The results of `compare_pages`, and where the next page starts; empty after the last."""
+
+    agreed: dict[bytes, Row]
+    doubtful: dict[bytes, Row]
+    stop: bytes
 
 
 class ShardCopier:
@@ -75,33 +85,47 @@ class ShardCopier:
                 if not await self._router.publish(root, shard_name(root, shard.number)):
                     raise UnavailableError("too few devices of a shard took its record")
         while self._pending:
+            await self._copy_collection(root, *self._pending[0])
+            del self._pending[0]
+
+    async def _copy_collection(self, root: ContainerRecord, number: int, of_versions: bool) -> None:
+        """Copy a source's objects or versions. Each page is read while the last one is written."""
+        with self._epochs.request():
+            pages = [await self._read(root, number, of_versions, self._start)]
+
+        async def store(page: _Page) -> None:
+            await self._write(root, page.agreed, of_versions)
+            await self._relist(root, page.doubtful, of_versions)
+            self._start = page.stop
+
+        async def read_next(page: _Page) -> None:
+            if page.stop:
+                pages.append(await self._read(root, number, of_versions, page.stop))
+
+        while pages:
+            page = pages.pop()
             with self._epochs.request():
-                self._start, count = await self._copy_page(root, *self._pending[0])
-            if not self._start:
-                del self._pending[0]
+                await work_off((partial(store, page), partial(read_next, page)), call, 2)
+            count = len(page.agreed) + len(page.doubtful)
             self.copied += count
             self._duty.progress.advance(count)
             await self._duty.spend(count * ROW_SIZE_BYTES, count // COPIED_ROWS_PER_OPERATION)
 
-    async def _copy_page(
-        self, root: ContainerRecord, number: int, of_versions: bool
-    ) -> tuple[bytes, int]:
-        """Copy one page; return where the next one starts, and the number of rows."""
+    async def _read(
+        self, root: ContainerRecord, number: int, of_versions: bool, start: bytes
+    ) -> _Page:
         source = self._router.location(root, number)
         owner_id = versions_id(source.id) if of_versions else source.id
 
         async def read(replica: Replica) -> SourcePage:
-            page = await replica.read(reads.SOURCE_PAGE, source.name_hash, owner_id, self._start)
+            page = await replica.read(reads.SOURCE_PAGE, source.name_hash, owner_id, start)
             if not is_fenced(page, root):
                 raise ReplicaFailedError(replica.number, "it has an outdated shard map")
             return page
 
         pages = list((await self._voters.read(source.voters, read)).values())
         stop = min((page.stop for page in pages if page.stop), default=b"")
-        agreed, doubtful = compare_pages(pages, stop, majority(len(source.voters)))
-        await self._write(root, agreed, of_versions)
-        await self._relist(root, doubtful, of_versions)
-        return stop, len(agreed) + len(doubtful)
+        return _Page(*compare_pages(pages, stop, majority(len(source.voters))), stop)
 
     async def _write(
         self, root: ContainerRecord, rows: Mapping[bytes, Row], of_versions: bool

@@ -8,6 +8,7 @@ from storage.auditor.collection_audit import audit_collections
 from storage.container import shards as device_shards
 from storage.device.comparison import range_of
 from storage.duties.duty import free_duty
+from storage.model import paging
 from storage.model.collections import Collections
 from storage.model.mutation import PurgeRows, PutRow
 from storage.model.row import Row
@@ -21,7 +22,7 @@ from storage.writer.recount import count_sums
 from tests.storage.keeper.test_ledger import fsck, ledger_of
 from tests.storage.keeper.test_row_repair import replicate
 from tests.storage.memory_store import memory_store
-from tests.storage.sharder.shard_steps import current, put, run_sharder, split
+from tests.storage.sharder.shard_steps import current, put, run_sharder, split, start
 
 NAMES = "abcdefghijkl"
 
@@ -121,6 +122,20 @@ async def test_the_replicator_compares_rows_only_if_one_stays_missing(
             await add_rows(four, location, late, "x", timestamp=timestamp)
     assert ("ranges" in read_names) != is_in_flight
     assert await four.devices[late].replica.read(reads.ROW, location.id, "x")
+
+
+async def test_a_voter_leaves_a_missing_row_to_the_first_split(four, autojump_clock, monkeypatch):
+    monkeypatch.setattr(paging, "RANGE_ROWS", 2)
+    monkeypatch.setattr(paging, "RANGES_MAX", 1)
+    (location,) = four.store.containers.locations(await current(four.store))
+    late, *others = location.voters
+    timestamp = four.clock.now()
+    for number in others:
+        await add_rows(four, location, number, "x", timestamp=timestamp)
+    await start(four.store, b"g")
+    await trio.sleep(60)
+    await replicate(four, late)
+    assert await four.devices[late].replica.read(reads.ROW, location.id, "x") is None
 
 
 async def test_the_audit_pays_for_each_page_and_reads_a_busy_container_once(
