@@ -89,6 +89,7 @@ MODULES = (
     "storage.processes.front",
     "storage.processes.worker",
     "storage.proxy.agreement.ballots",
+    "storage.proxy.agreement.batching",
     "storage.proxy.agreement.coalescing",
     "storage.proxy.agreement.container_registers",
     "storage.proxy.agreement.key_locks",

@@ -85,6 +85,7 @@ class Read(Generic[Answer, *Arguments]):
         answer: decodes the answer of another node.
         is_vote: whether the answer counts in a quorum; a device must be filled to give it.
         reads_ahead: whether its callers go on to read the whole index.
+        is_optional: whether only nodes that announce its name as a feature answer it.
     """
 
     def __init__(
@@ -96,6 +97,7 @@ class Read(Generic[Answer, *Arguments]):
         *,
         is_vote: bool = True,
         reads_ahead: bool = False,
+        is_optional: bool = False,
     ) -> None:
         self.name = name
         self.function = function
@@ -103,6 +105,7 @@ class Read(Generic[Answer, *Arguments]):
         self.answer = answer
         self.is_vote = is_vote
         self.reads_ahead = reads_ahead
+        self.is_optional = is_optional
         BY_NAME[name] = self
 
 
@@ -192,6 +195,19 @@ def _standing_with_payload(snapshot: Snapshot, prefix: bytes) -> tuple[Standing,
         return standing, None  # the caller opens the payload, finds the damage and reports it
 
 
+def _standings(
+    snapshot: Snapshot, prefixes: Sequence[bytes], payload_bytes: int
+) -> list[tuple[Standing, bytes | None]]:
+    answers: list[tuple[Standing, bytes | None]] = []
+    for prefix in prefixes:
+        if payload_bytes > 0:
+            answers.append(_standing_with_payload(snapshot, prefix))
+            payload_bytes -= len(answers[-1][1] or b"")
+        else:
+            answers.append((read_standing(snapshot, prefix), None))
+    return answers
+
+
 def _due(snapshot: Snapshot, now_s: int, limit: int) -> list[Due]:
     return list(read_due(snapshot, now_s, limit))
 
@@ -239,6 +255,16 @@ STANDING_WITH_PAYLOAD = Read(
     "standing_with_payload", _standing_with_payload, (plain,), both(_STANDING, plain)
 )
 """What `STANDING` tells, and the newest version's payload if that costs nothing."""
+
+STANDINGS = Read(
+    "standings", _standings, (plain, plain), many(both(_STANDING, plain)), is_optional=True
+)
+"""`STANDING_WITH_PAYLOAD` of several names.
+
+Args:
+    prefixes: of the names.
+    payload_bytes: once the answer has this many bytes of payloads, further ones are omitted.
+"""
 
 VERSION = Read("version", find_version, (plain, plain), _MAYBE_OBJECT)
 """A version of a name, even if it is a tombstone."""

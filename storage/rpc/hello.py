@@ -27,12 +27,9 @@ STORED_SUMS = "stored_sums"
 """The node can send blocks unverified, with their stored checksums; see `remote_payload`."""
 UPLOAD_MODES = "upload_modes"
 """The node has the method `put_fragment`, and its `create_payload` takes an `UploadMode`."""
-FEATURES = frozenset(
-    (
-        UPLOAD_MODES,
-        STORED_SUMS,
-    )
-)
+STANDINGS = "standings"
+"""The node answers `storage.replica.reads.STANDINGS`."""
+FEATURES = frozenset((STORED_SUMS, UPLOAD_MODES, STANDINGS))
 """Additions to the protocol that this program serves. Use one only if the other side has it."""
 NONCE_SIZE_BYTES = 32
 PROOF_SIZE_BYTES = 32

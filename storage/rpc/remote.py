@@ -103,6 +103,10 @@ class RemoteReplica:
 
     async def read(self, what: Read[Answer, *Arguments], *arguments: *Arguments) -> Answer:
         """Have the device's node answer from the index."""
+        if what.is_optional:
+            hello = self._peer.hello
+            if hello is None or what.name not in hello.features:
+                raise ReplicaFailedError(self._number, f"its node does not offer {what.name}")
         try:
             answer: Answer = await self._ask(what.name, what.answer, arguments)
         except errors.RpcError as error:

@@ -15,6 +15,7 @@ reader leads a round of its own (`storage.proxy.agreement.ballots`).
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from functools import partial
 
 import trio
 
@@ -32,6 +33,7 @@ from storage.model.object import (
 from storage.model.timestamp import ZERO, Timestamp
 from storage.model.versions import Sight, Standing
 from storage.proxy.agreement.ballots import Ballot, Ballots, OutvotedError
+from storage.proxy.agreement.batching import Batching
 from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.name import Name
 from storage.proxy.agreement.quorum import majority
@@ -50,6 +52,7 @@ from storage.replica.interface import Replica
 
 REPAIR_PATIENCE_S = 0.25
 REPAIR_VERSIONS_MAX = 32
+BATCH_PAYLOAD_BYTES = 2 * 1024 * 1024
 _LAGGING = Branch("object: brought to replicas that missed it")
 _HOLLOW = Branch("object: a small payload was brought to a replica that had lost it")
 _INCOMPLETE = Branch("object: an unfinished write could not be finished while a replica was away")
@@ -69,6 +72,8 @@ class Registers:
         self._voters = context.voters
         self._ballots = ballots
         self._attempts_max = context.settings.attempts_max
+        self._standings = Batching(partial(self._read_batch, 0))
+        self._with_payloads = Batching(partial(self._read_batch, BATCH_PAYLOAD_BYTES))
 
     async def current(self, name: Name) -> ObjectRecord | None:
         """Return the newest visible version that a majority holds.
@@ -93,6 +98,9 @@ class Registers:
             )
             _see_here(standing.head)
             return standing.head, payload
+        if (answer := await self._with_payloads.read(name.voters, prefix)) is not None:
+            _see_here(answer[0].head)
+            return answer[0].head, answer[1]
         asked: list[int] = []  # only the first one asked, the nearest, sends a payload
         payloads: dict[bytes, bytes] = {}
 
@@ -115,7 +123,24 @@ class Registers:
             UnavailableError: too few replicas answer, or accept a record that only some hold.
         """
         prefix = name.prefix
+        if len(name.voters) > 1 and (answer := await self._standings.read(name.voters, prefix)):
+            _see_here(answer[0].head)
+            return answer[0]
         return await self._standing(name, lambda replica: replica.read(reads.STANDING, prefix))
+
+    async def _read_batch(
+        self, payload_bytes: int, voters: Sequence[int], prefixes: list[bytes]
+    ) -> list[tuple[Standing, bytes | None] | None]:
+        """Return the standings on which a majority agrees at once, and None for the others."""
+        budgets = [payload_bytes]  # only the first one asked, the nearest, sends payloads
+        answers = await self._voters.read(
+            voters,
+            lambda replica: replica.read(
+                reads.STANDINGS, prefixes, budgets.pop() if budgets else 0
+            ),
+            lambda _: True,
+        )
+        return [_agreed(one) for one in zip(*answers.values(), strict=True)]
 
     async def _standing(
         self, name: Name, ask: Callable[[Replica], Awaitable[Standing]]
@@ -433,6 +458,23 @@ def _see_alike(sights: Sequence[Sight]) -> bool:
     )
 
 
+def _agreed(
+    answers: Sequence[tuple[Standing, bytes | None]],
+) -> tuple[Standing, bytes | None] | None:
+    """Return the answer with a payload, or else any, if all answers are alike."""
+    best = answers[0]
+    for other in answers[1:]:
+        if not _stands_like(best[0], other[0]):
+            return None
+        if other[1] is not None:
+            best = other
+    return best
+
+
 def _stand_alike(standings: Sequence[Standing]) -> bool:
     first, *others = standings
-    return all(first.marks == other.marks and _is_like(first.head, other.head) for other in others)
+    return all(_stands_like(first, other) for other in others)
+
+
+def _stands_like(one: Standing, other: Standing) -> bool:
+    return one.marks == other.marks and _is_like(one.head, other.head)

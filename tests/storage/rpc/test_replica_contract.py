@@ -167,6 +167,7 @@ async def test_every_read_is_the_same_from_another_node(kind: str, tmp_path: Pat
         arguments: dict[str, tuple[object, ...]] = {
             "newest": (prefix,),
             "standing_with_payload": (prefix,),
+            "standings": ([prefix, prefix_of("o3")], 1),
             "standing": (prefix_of("o3"),),
             "version": (prefix, b"null"),
             "sight": (prefix, b"null"),
