@@ -19,7 +19,7 @@ from typing import Any
 import lmdb
 
 from atoll.world import DiskError, real_world
-from storage.device import tails
+from storage.device import large_values, tails
 from storage.device.checkpoints import Checkpoints
 from storage.device.journal import Change
 from storage.device.recovery import DATA_FILE, enter, has_anchor
@@ -136,6 +136,22 @@ class LmdbSnapshot:
         for key, value in stored:
             if not key.endswith(tails.SUFFIX):
                 yield key, self._whole(key, value)
+
+
+class _ColdSnapshot(LmdbSnapshot):
+    """A read transaction that expects to wait for the disk."""
+
+    __slots__ = ("_env", "_file")
+
+    def __init__(self, dbs: dict[str, Any], env: Any, file: Path) -> None:
+        super().__init__(dbs, env.begin())
+        self._env = env
+        self._file = file
+
+    def get(self, table: str, key: bytes) -> bytes | None:
+        if table == tails.TABLE:
+            large_values.prefetch(self._env, self._dbs[table], self._file, key)
+        return super().get(table, key)
 
 
 class LmdbBatch(LmdbSnapshot):
@@ -274,9 +290,11 @@ class LmdbIndex:
                 raise IndexFailedError(str(error)) from error
             raise
 
-    def snapshot(self) -> AbstractContextManager[LmdbSnapshot]:
+    def snapshot(self, is_cold: bool = False) -> AbstractContextManager[LmdbSnapshot]:
         """Open a view."""
         try:
+            if is_cold:
+                return _ColdSnapshot(self._dbs, self._env, self._file)
             return LmdbSnapshot(self._dbs, self._env.begin())
         except lmdb.Error as error:
             raise _translate(error) from error

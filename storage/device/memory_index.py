@@ -153,7 +153,7 @@ class MemoryIndex:
         other.transactions = self.transactions
         return other
 
-    def snapshot(self) -> MemorySnapshot:
+    def snapshot(self, is_cold: bool = False) -> MemorySnapshot:
         """Open a view."""
         self._check()
         return MemorySnapshot(self.tables)

@@ -87,8 +87,12 @@ class Batch(Snapshot, Protocol):
 class Index(Protocol):
     """Sorted tables on one device."""
 
-    def snapshot(self) -> AbstractContextManager[Snapshot]:
-        """Open a view. It must be closed before the next await."""
+    def snapshot(self, is_cold: bool = False) -> AbstractContextManager[Snapshot]:
+        """Open a view. It must be closed before the next await.
+
+        Args:
+            is_cold: a hint that its values are probably not in memory.
+        """
 
     def batch(self) -> AbstractContextManager[Batch]:
         """Open the only write transaction. Leaving the context without an error commits it durably.

@@ -150,8 +150,8 @@ class LocalReplica:
         look: Callable[..., T] = _in_snapshot
         try:
             if self._index_reads.is_cold:
-                return await self._index_reads.apart(look, self._index, read, arguments)
-            return self._index_reads.here(look, self._index, read, arguments)
+                return await self._index_reads.apart(look, self._index, True, read, arguments)
+            return self._index_reads.here(look, self._index, False, read, arguments)
         except (DamagedError, IndexFailedError, trio.TooSlowError) as error:
             raise ReplicaFailedError(self._number, str(error) or HANGS) from error
 
@@ -265,8 +265,10 @@ class LocalReplica:
         return await self._client.commit_each(groups, deadline_s)
 
 
-def _in_snapshot(index: Index, read: Callable[..., T], arguments: tuple[object, ...]) -> T:
-    with index.snapshot() as snapshot:
+def _in_snapshot(
+    index: Index, is_cold: bool, read: Callable[..., T], arguments: tuple[object, ...]
+) -> T:
+    with index.snapshot(is_cold) as snapshot:
         return read(snapshot, *arguments)
 
 

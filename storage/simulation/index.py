@@ -314,7 +314,7 @@ class _Reader(_Opened):
         self._faults = faults
         self._is_open = False
 
-    def snapshot(self) -> MemorySnapshot:
+    def snapshot(self, is_cold: bool = False) -> MemorySnapshot:
         """Open a snapshot; the first never fails, as it decides whether the device is used."""
         is_open, self._is_open = self._is_open, True
         if is_open and self._faults.strikes(self._device, "index cannot be read", 0.95):

@@ -57,6 +57,16 @@ async def test_after_one_miss_threads_read_until_all_is_cached(replica):
     assert threading.get_ident() in threads
 
 
+async def test_a_cold_value_is_requested_from_the_disk_at_once(replica, tmp_path, monkeypatch):
+    requests = []
+    monkeypatch.setattr(os, "posix_fadvise", lambda _, *request: requests.append(request))
+    assert (await replica.read(GET, b"\3"))[0] == VALUES[b"\3"]
+    assert (await replica.read(GET, b"absent"))[0] is None
+    [(offset, size_bytes, advice)] = requests
+    assert advice == os.POSIX_FADV_WILLNEED
+    assert (tmp_path / "data.mdb").read_bytes()[offset : offset + size_bytes] == VALUES[b"\3"]
+
+
 async def test_a_read_that_hangs_stops_no_other_and_outlives_its_index(replica, index, monkeypatch):
     go_on, ended = threading.Event(), threading.Event()
 
