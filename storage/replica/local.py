@@ -52,7 +52,7 @@ from storage.replica.fragment_upload import upload_fragment
 from storage.replica.interface import ReplicaFailedError, UploadMode
 from storage.replica.local_files import LocalPayload, LocalUpload, open_payload
 from storage.replica.page_cache import CachedReads
-from storage.replica.reads import SHARED_DIGESTS, Answer, Arguments, Read
+from storage.replica.reads import CONTAINER, SHARED_DIGESTS, Answer, Arguments, Read
 from storage.writer.client import DeviceUnavailableError, DiskClient, GiveUp, OnResult
 
 THREADS_MAX: Final = 32
@@ -98,6 +98,7 @@ class LocalReplica:
         self._client = client
         self._world = replace(world, threads=world.threads.limited(THREADS_MAX))
         self._index_reads = CachedReads(world)
+        self._container_reads = CachedReads(world)  # these stay warm when objects are cold
         self._openings = CachedReads(world)
         self._upload_steps: dict[bytes, float] = {}
         self.failed: str | None = None
@@ -126,32 +127,36 @@ class LocalReplica:
     @property
     def is_cold(self) -> bool:
         """Whether reads of the index wait for a thread now."""
-        return self._index_reads.is_cold
+        return self._index_reads.is_cold or self._container_reads.is_cold
 
-    @property
-    def is_prompt(self) -> bool:
-        """Whether `look_up` may be used now."""
-        return self.is_reachable and not self.is_cold
+    def is_prompt(self, what: Read[Answer, bytes]) -> bool:
+        """Tell whether `look_up` may be used now."""
+        return self.is_reachable and not self._reads_of(what.function).is_cold
+
+    def _reads_of(self, read: object) -> CachedReads:
+        return self._container_reads if read is CONTAINER.function else self._index_reads
 
     def look_up(self, what: Read[Answer, bytes], key: bytes) -> Answer:
         """Answer a read by key as `read` does, without the cost of coroutines."""
-        began_s = self._index_reads.begin()
+        cached = self._reads_of(what.function)
+        began_s = cached.begin()
         try:
             with self._index.snapshot() as snapshot:
                 answer = what.function(snapshot, key)
         except (DamagedError, IndexFailedError) as error:
             raise ReplicaFailedError(self._number, str(error)) from error
-        self._index_reads.end(began_s)
+        cached.end(began_s)
         return answer
 
     async def _look(self, read: Callable[..., T], arguments: tuple[object, ...]) -> T:
         if self.failed is not None:
             raise ReplicaFailedError(self._number, self.failed)
         look: Callable[..., T] = _in_snapshot
+        cached = self._reads_of(read)
         try:
-            if self._index_reads.is_cold:
-                return await self._index_reads.apart(look, self._index, True, read, arguments)
-            return self._index_reads.here(look, self._index, False, read, arguments)
+            if cached.is_cold:
+                return await cached.apart(look, self._index, True, read, arguments)
+            return cached.here(look, self._index, False, read, arguments)
         except (DamagedError, IndexFailedError, trio.TooSlowError) as error:
             raise ReplicaFailedError(self._number, str(error) or HANGS) from error
 

@@ -141,7 +141,7 @@ class Voters:
         """Do what `read_only_one` does for a read by key; every request makes some of these."""
         replica = self.replicas[number]
         try:
-            if isinstance(replica, LocalReplica) and replica.is_prompt:
+            if isinstance(replica, LocalReplica) and replica.is_prompt(what):
                 return replica.look_up(what, key)
             return await replica.read(what, key)
         except ReplicaFailedError as error:

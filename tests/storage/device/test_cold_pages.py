@@ -13,7 +13,7 @@ from storage.replica import page_cache
 from storage.replica.decoding import plain
 from storage.replica.interface import ReplicaFailedError
 from storage.replica.local import LocalReplica
-from storage.replica.reads import Read
+from storage.replica.reads import CONTAINER, Read
 
 MAP_BYTES = 64 * 2**20
 VALUES = {bytes([n]): bytes([n]) * 20_000 for n in range(20)}
@@ -55,6 +55,11 @@ async def test_after_one_miss_threads_read_until_all_is_cached(replica):
         assert thread != threading.get_ident()
     threads = [(await replica.read(GET, key))[1] for _ in range(4 * page_cache.HITS_UNTIL_WARM)]
     assert threading.get_ident() in threads
+
+
+async def test_cold_objects_do_not_send_reads_of_containers_to_threads(replica):
+    assert not replica.is_prompt(GET)
+    assert replica.is_prompt(CONTAINER)
 
 
 async def test_a_cold_value_is_requested_from_the_disk_at_once(replica, tmp_path, monkeypatch):
