@@ -14,11 +14,6 @@ from storage.replica.interface import Replica, ReplicaFailedError, Upload, Uploa
 _INDEX = Path("index")
 
 
-def fragment_mode(number: int, data_count: int) -> UploadMode:
-    """Return how to upload a fragment. Parity is seldom read."""
-    return UploadMode.PLAIN if number < data_count else UploadMode.UNCACHED
-
-
 async def upload_fragment(
     device: Replica,
     fragment: Fragment,
@@ -27,8 +22,7 @@ async def upload_fragment(
     deadline_s: float,
 ) -> None:
     """Create the file of a fragment that is in memory, and publish it; see `publish_fragment`."""
-    mode = fragment_mode(fragment.number, fragment.data_count)
-    upload = await device.create_payload(fragment.file_name, mode)
+    upload = await device.create_payload(fragment.file_name, UploadMode.PLAIN)
     try:
         await publish_fragment(device, upload, fragment, description, deadline_s, archive)
     finally:

@@ -33,8 +33,8 @@ from storage.proxy.agreement.name import Name
 from storage.proxy.erasure.codec import add_parity, split
 from storage.proxy.payloads.copies import DISCARD_DEADLINE_S, Published
 from storage.proxy.payloads.fanout import FAILURES, SideBySide
-from storage.replica.fragment_upload import fragment_mode, publish_fragment
-from storage.replica.interface import Replica, ReplicaFailedError, Upload
+from storage.replica.fragment_upload import publish_fragment
+from storage.replica.interface import Replica, ReplicaFailedError, Upload, UploadMode
 
 STAND_IN_S = 1.0
 """A device that does not begin within this time is replaced by a handoff, if there is one."""
@@ -64,6 +64,7 @@ class Striping:
         self._offered: set[int] = set()
         self._pending: deque[memoryview] = deque()
         self._pending_bytes = 0
+        self._last: list[memoryview] = []
         self._digest = blake3()
         self._size_bytes = 0
 
@@ -80,7 +81,7 @@ class Striping:
 
     async def _create(self, number: int) -> Upload:
         name = file_name(self._write_id, number)
-        mode = fragment_mode(number, self._policy.data_count)
+        mode = UploadMode.PLAIN if number < self._policy.data_count else UploadMode.UNCACHED
 
         async def create(device: Replica) -> Upload:
             with trio.move_on_after(STAND_IN_S):
@@ -90,13 +91,21 @@ class Striping:
         return await self._with_handoffs(number, create)
 
     async def _send(self, segments: int) -> None:
-        pieces = await self._encode(segments * self._segment_bytes)
+        chunks, pieces = self._split(segments * self._segment_bytes)
+        if segments > 1:
+            await self._context.world.threads.run_apart(self._compute, chunks, pieces)
+        else:  # a thread would cost about as much
+            self._compute(chunks, pieces)
         await self._uploads.each(lambda number, upload: upload.write(pieces[number]))
+
+    def end(self) -> None:
+        """Encode the last segment."""
+        chunks, self._last = self._split(self._pending_bytes)
+        self._compute(chunks, self._last)
 
     async def publish(self, description: dict[str, str]) -> Published:
         """Make the fragments durable and name each in the index of its device."""
-        last = await self._encode(self._pending_bytes)
-        name, layout = self._name, self._layout(self._size_bytes)
+        name, last, layout = self._name, self._last, self._layout(self._size_bytes)
         deadline_s = self._context.settings.write_deadline_s
         streamed = dict(self._uploads.going)
 
@@ -176,8 +185,8 @@ class Striping:
         policy = self._policy
         return Layout(policy.data_count, policy.parity_count, self._piece_bytes, size_bytes)
 
-    async def _encode(self, size_bytes: int) -> list[memoryview]:
-        """Take the first pending bytes; return what each fragment gets of them."""
+    def _split(self, size_bytes: int) -> tuple[list[memoryview], list[memoryview]]:
+        """Take the first pending bytes; return them, and a buffer for each fragment."""
         chunks, missing_bytes = [], size_bytes
         while missing_bytes:
             chunk = self._pending.popleft()
@@ -186,12 +195,7 @@ class Striping:
             chunks.append(chunk[:missing_bytes])
             missing_bytes -= len(chunks[-1])
         self._pending_bytes -= size_bytes
-        buffers = split(chunks, self._layout(size_bytes))
-        if size_bytes > self._segment_bytes:
-            await self._context.world.threads.run_apart(self._compute, chunks, buffers)
-        else:  # a thread would cost about as much
-            self._compute(chunks, buffers)
-        return buffers
+        return chunks, split(chunks, self._layout(size_bytes))
 
     def _compute(self, chunks: list[memoryview], buffers: list[memoryview]) -> None:
         add_parity(buffers, self._policy.data_count)

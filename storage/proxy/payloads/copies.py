@@ -43,8 +43,11 @@ class Spread(Protocol):
     async def write(self, piece: bytes) -> None:
         """Append bytes."""
 
+    def end(self) -> None:
+        """Do what needs all bytes but no description, while the last of them are being hashed."""
+
     async def publish(self, description: dict[str, str]) -> Published:
-        """Make the payload durable. Its files carry the description."""
+        """Make the payload durable, after `end`. Its files carry the description."""
 
     async def discard(self) -> None:
         """Remove a published payload that no record will name. The sweep removes leftovers."""
@@ -80,6 +83,9 @@ class Copies:
             await self._open()
         await self._uploads.each(lambda _, upload: upload.write(piece))
         self._digest.update(piece)  # while the disks write
+
+    def end(self) -> None:
+        """Do nothing: all bytes were passed on."""
 
     async def publish(self, description: dict[str, str]) -> Published:
         """Make all files durable."""

@@ -145,6 +145,7 @@ async def _write(
             await spread.write(first)
             async for piece in pieces:
                 await spread.write(piece)
+            spread.end()
         except StoreError as error:
             failures.append(error)
 
