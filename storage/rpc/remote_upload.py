@@ -15,6 +15,8 @@ from storage.rpc.errors import NoRoomError, RpcError
 
 WINDOW_PIECES = 2
 """Pieces that may be sent before they are written: enough to keep disk and network busy."""
+PIECE_BYTES_MAX = 6 * 1024 * 1024
+"""Longer data is sent in several messages, because their size is limited."""
 
 
 class RemoteUpload:
@@ -44,7 +46,11 @@ class RemoteUpload:
             DiskFullError: the device has no room for this piece or an earlier one.
             DiskError: the disk or the node failed.
         """
-        piece = memoryview(data)
+        view = memoryview(data)
+        for at in range(0, len(view), PIECE_BYTES_MAX):
+            await self._write(view[at : at + PIECE_BYTES_MAX])
+
+    async def _write(self, piece: memoryview) -> None:
         try:
             while len(self._pieces) >= WINDOW_PIECES:
                 await self._settle()
@@ -62,8 +68,7 @@ class RemoteUpload:
         self, description: dict[str, str], last: Buffer = b""
     ) -> tuple[Location, bytes]:
         """Make the payload durable on the device; see `Upload.publish`."""
-        if memoryview(last):
-            await self.write(last)
+        await self.write(last)
         try:
             # The other side waits for the pieces itself. Their errors are more precise.
             deadline = trio.current_time() + self._deadline_s

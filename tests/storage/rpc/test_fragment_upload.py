@@ -13,6 +13,7 @@ from storage.replica import reads
 from storage.replica.interface import ReplicaFailedError, UploadMode
 from storage.rpc.service import ReplicaService
 from tests.storage.rpc.replica_pair import DEADLINE_S, replica_pair
+from tests.storage.rpc.rpc_pair import SETTINGS
 from tests.storage.storage_samples import Samples, at
 
 ARCHIVE = bytes(range(250)) * 400
@@ -108,3 +109,13 @@ async def test_a_device_hashes_only_on_request(mode):
         _, digest = await upload.publish({}, ARCHIVE[70_000:])
         upload.abandon()
         assert digest == (blake3(ARCHIVE).digest() if mode is UploadMode.HASHED else b"")
+
+
+async def test_data_may_be_longer_than_a_message():
+    data = ARCHIVE * (SETTINGS.message_bytes_max // len(ARCHIVE) + 1)
+    async with replica_pair() as seen:
+        upload = await seen.remote.create_payload(at(9))
+        await upload.write(data)
+        _, digest = await upload.publish({})
+        upload.abandon()
+        assert digest == blake3(data).digest()
