@@ -423,11 +423,15 @@ class Engine(Protocol):
         *,
         versioned: Versioning = Versioning.OFF,
         marked: Mapping[str, str] | None = None,
+        is_exact: bool = True,
     ) -> Deletion:
         """Delete an object for good, or hide it behind a delete marker; see `Versioning`.
 
         With versioning on or suspended, a delete marker is written even if there is no object.
         `marked` is the marker's system metadata.
+
+        If `is_exact` is false, an unconditional deletion costs no more than a PUT. The name is
+        deleted just as surely, but `removed` may be a record that was replaced or deleted already.
 
         Raises:
             ObjectMissingError: there is none, and versioning is off.
@@ -437,7 +441,7 @@ class Engine(Protocol):
         """
 
     async def delete_objects(
-        self, container: ContainerRecord, names: Sequence[str]
+        self, container: ContainerRecord, names: Sequence[str], *, is_exact: bool = True
     ) -> list[Deletion | StoreError]:
         """Delete objects for good, each independently of the others. The container has no versions.
 

@@ -332,19 +332,26 @@ class Store:
         *,
         versioned: Versioning = Versioning.OFF,
         marked: Mapping[str, str] | None = None,
+        is_exact: bool = True,
     ) -> Deletion:
         if container.is_importing:
             imports = self._imports_of(container)
             return await imports.delete_object(container, name, condition, versioned, marked)
         return await change_at_home(
-            self.deletions.delete, container, name, condition, versioned=versioned, marked=marked
+            self.deletions.delete,
+            container,
+            name,
+            condition,
+            versioned=versioned,
+            marked=marked,
+            is_exact=is_exact,
         )
 
     async def delete_objects(
-        self, container: ContainerRecord, names: Sequence[str]
+        self, container: ContainerRecord, names: Sequence[str], *, is_exact: bool = True
     ) -> list[Deletion | StoreError]:
         if not container.is_importing:
-            return await self._mass_deletion.delete(container, names)
+            return await self._mass_deletion.delete(container, names, is_exact)
         results: list[Deletion | StoreError] = []
         for name in names:
             try:

@@ -65,6 +65,7 @@ def object_model(state: Value | None, operation: Operation) -> Hashable:
     "create" is a put that requires that there is no object (If-None-Match: *). "swap" is a put or a
     deletion that requires a certain payload (If-Match). Both answer "done" or `REFUSED`. "amend"
     changes the note. "amend" and "delete" answer with the payload that they found, or None.
+    "discard" is a deletion that answers "done", or None if it certainly found nothing.
     """
     held = None if state is None else state.payload
     kind, argument, result = operation.kind, operation.argument, operation.result
@@ -83,6 +84,8 @@ def object_model(state: Value | None, operation: Operation) -> Hashable:
         if is_known and result != held:
             return IMPOSSIBLE
         after = None if state is None else Value(state.payload, argument)
+    elif kind == "discard":
+        after = IMPOSSIBLE if result is None and state is not None else None
     else:
         after = IMPOSSIBLE if is_known and result != held else None
     return after
@@ -255,6 +258,6 @@ def _leaves(operation: Operation) -> tuple[str | None] | None:
         return (None if argument.value is None else argument.value.payload,)
     if operation.kind in ("put", "create"):
         return (argument.payload,)
-    if operation.kind == "delete" and operation.result is not None:
+    if operation.kind in ("delete", "discard") and operation.result is not None:
         return (None,)
     return None

@@ -328,15 +328,20 @@ class Client:
         return "done"
 
     async def _delete(self, name: Name) -> str:
-        async def delete(store: Store) -> Deletion:
-            return await store.delete_object(await self._any_container(store, name[0]), name[1])
+        """Delete an object as Swift does, or as S3 does, whose response does not depend on it."""
+        is_exact = self._random.random() < 0.5
 
-        operation = self._checker.begin(name, "delete")
+        async def delete(store: Store) -> Deletion:
+            container = await self._any_container(store, name[0])
+            return await store.delete_object(container, name[1], is_exact=is_exact)
+
+        operation = self._checker.begin(name, "delete" if is_exact else "discard")
         try:
             record = (await self.change(name, operation, delete)).removed
         except ObjectMissingError:
             record = None
-        self._checker.end(operation, record and self._checker.payload_of(record.etag))
+        result = record and (self._checker.payload_of(record.etag) if is_exact else "done")
+        self._checker.end(operation, result)
         return "done" if record else "missing"
 
     async def read(self, name: Name, *, with_payload: bool) -> str:

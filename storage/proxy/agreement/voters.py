@@ -313,7 +313,8 @@ class Voters:
         waiting: list[int] = []
         try:
             for number, group in groups.items():
-                replica, give_up = self.replicas.get(number), None
+                replica = self.replicas.get(number)
+                give_up: GiveUp | None = None
                 if replica is not None:
                     on_result = partial(collector.add, number)
                     give_up = replica.start_commit(group, self._deadline_s, on_result)

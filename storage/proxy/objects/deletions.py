@@ -13,6 +13,7 @@ from storage.model.errors import (
     PreconditionFailedError,
     VersionMissingError,
 )
+from storage.model.event import has_listeners
 from storage.model.lineage import lineage_after
 from storage.model.mutation import Authority, ForgetObject, Mutation, PutObject, PutRow
 from storage.model.object import (
@@ -56,6 +57,7 @@ class Deletions:
         *,
         versioned: Versioning = Versioning.OFF,
         marked: Mapping[str, str] | None = None,
+        is_exact: bool = True,
     ) -> Deletion:
         """Delete an object; see `storage.proxy.engine.Engine.delete_object`."""
         target = self._writes.target(container, name)
@@ -71,7 +73,10 @@ class Deletions:
             found.append(living)
 
         if is_off:
-            return Deletion(await self._remove_null(target, judge, found, marked))
+            # Without a round, two concurrent deletions of one object could cause two events.
+            is_exact = is_exact or condition is not None or has_listeners(container)
+            await self._remove_null(target, judge, marked, is_exact=is_exact)
+            return Deletion(found[-1])
         is_null = versioned is Versioning.SUSPENDED
         marker = self._marker(target, is_null=is_null, system=marked)
         is_exact = condition is not None
@@ -122,7 +127,7 @@ class Deletions:
 
         try:
             if version == NULL_VERSION:
-                await self._remove_null(target, judge, [])
+                await self._remove_null(target, judge)
             else:
                 await self._hide(target, judge)
         except (PreconditionFailedError, VersionMissingError, ContainerMissingError, LockedError):
@@ -184,16 +189,21 @@ class Deletions:
         self,
         target: Target,
         judge: Judge,
-        found: list[ObjectRecord | None],
         marked: Mapping[str, str] | None = None,
-    ) -> ObjectRecord | None:
-        """Delete the null version, in a faster way if the name has no other versions."""
+        *,
+        is_exact: bool = True,
+    ) -> None:
+        """Delete the null version, in a faster way if the name has no other versions.
+
+        Args:
+            is_exact: if false, the tombstone is a plain write, which replaces whatever is there.
+        """
+        await self._recorder.check(target, judge)
+        grave = self._tombstone(target)._replace(system=dict(marked or {}))
         try:
-            grave = self._tombstone(target)._replace(system=dict(marked or {}))
-            await self._recorder.store(target, grave, judge, Versioning.OFF)
+            await self._recorder.store(target, grave, judge if is_exact else None, Versioning.OFF)
         except HasVersionsError:
-            return await self._bury(target, NULL_VERSION, judge)
-        return found[-1] if found else None
+            await self._bury(target, NULL_VERSION, judge)
 
     async def _bury(
         self,

@@ -61,7 +61,7 @@ class MassDeletion:
         self._deadline_s = records.context.settings.write_deadline_s
 
     async def delete(
-        self, container: ContainerRecord, names: Sequence[str]
+        self, container: ContainerRecord, names: Sequence[str], is_exact: bool
     ) -> list[Deletion | errors.StoreError]:
         """Delete objects; see `storage.proxy.engine.Engine.delete_objects`."""
         results: dict[int, Deletion | errors.StoreError] = {}
@@ -74,7 +74,7 @@ class MassDeletion:
                     ready = [one for one in found if one is not None]
                     nursery.start_soon(self._send, device, ready, results)
                     await trio.lowlevel.checkpoint()
-        await self._delete_rest(container, names, results)
+        await self._delete_rest(container, names, results, is_exact)
         return [results[number] for number in range(len(names))]
 
     def _only_device(self, container: ContainerRecord) -> NearReplica | None:
@@ -129,6 +129,7 @@ class MassDeletion:
         container: ContainerRecord,
         names: Sequence[str],
         results: dict[int, Deletion | errors.StoreError],
+        is_exact: bool,
     ) -> None:
         left = iter([number for number in range(len(names)) if number not in results])
 
@@ -137,7 +138,7 @@ class MassDeletion:
                 try:
                     async with self._pacer:
                         results[number] = await change_at_home(
-                            self._deletions.delete, container, names[number]
+                            self._deletions.delete, container, names[number], is_exact=is_exact
                         )
                 except errors.StoreError as error:
                     results[number] = error

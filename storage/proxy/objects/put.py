@@ -100,7 +100,7 @@ class Puts:
         target = self._writes.target(container, new.name)
         judge = self._recorder.of_living(container, new.condition)
         if judge is not None:
-            await self._recorder.look(target, judge)
+            await self._recorder.check(target, judge)
         is_plain = new.composite is None  # the segments of a composite were charged already
         if is_plain and STORAGE_CLASS in new.attributes.system:
             tier = self._placement.known.tier_of(new.attributes.system[STORAGE_CLASS])

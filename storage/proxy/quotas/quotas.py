@@ -134,11 +134,9 @@ class Charge:
             return judge
 
         def guarded(current: ObjectRecord | None) -> None:
-            try:
-                judge(current)
-            except BaseException:
-                self._is_sent = False
-                raise
+            self._is_sent = False
+            judge(current)
+            self._is_sent = True  # an earlier refusal may have been of an outdated state
 
         return guarded
 

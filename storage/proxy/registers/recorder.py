@@ -118,6 +118,23 @@ class Recorder:
             judge(standing.head)
         return ZERO if standing.head is None else standing.head.changed
 
+    async def check(self, target: Target, judge: Judge) -> None:
+        """Refuse a write early if its condition fails on a majority. A pass guarantees nothing."""
+        if not await self._passes_locally(target, judge):
+            await self.look(target, judge)
+
+    async def _passes_locally(self, target: Target, judge: Judge) -> bool | None:
+        """Return whether a condition holds on a device of this node; None if there is none."""
+        standing = await self._registers.local_standing(target.name)
+        if standing is None:
+            return None
+        try:
+            self._clock.observe(standing.floor)
+            judge(standing.head)
+        except Exception:  # each API has its own errors; only a majority's state may cause one
+            return False
+        return True
+
     async def see(self, target: Target, version: bytes, ballot: Ballot | None = None) -> Sight:
         """Return what a writer has to know of a name with versions.
 
@@ -165,13 +182,16 @@ class Recorder:
 
     async def _insist(self, write: _Write) -> ObjectRecord:
         attempts = Attempts(self._agreement, write.target, is_judged=write.is_judged)
+        judge = write.judge if write.is_judged and attempts.has_rounds else None
+        # A round that fails would disturb others, so a write that is likely to fail reads first.
+        may_fail = judge is not None and await self._passes_locally(write.target, judge) is False
         while await attempts.need_another():
             try:
-                if write.is_judged and attempts.has_rounds:
-                    await self.look(write.target, write.judge)
+                if may_fail:
+                    await self.look(write.target, judge)
                 return await self._attempt(write, await attempts.ballot())
             except Exception as error:
-                attempts.failure = error
+                attempts.failure, may_fail = error, judge is not None
         return attempts.counted
 
     async def _attempt(self, write: _Write, ballot: Ballot | None) -> ObjectRecord:

@@ -48,7 +48,7 @@ from storage.proxy.registers.read_repair import (
 )
 from storage.proxy.registers.rows import Rows
 from storage.replica import reads
-from storage.replica.interface import Replica
+from storage.replica.interface import Replica, ReplicaFailedError
 
 REPAIR_PATIENCE_S = 0.25
 REPAIR_VERSIONS_MAX = 32
@@ -141,6 +141,22 @@ class Registers:
             lambda _: True,
         )
         return [_agreed(one) for one in zip(*answers.values(), strict=True)]
+
+    async def local_standing(self, name: Name) -> Standing | None:
+        """Return the state of a name on a device of this node, or None if none has a usable one.
+
+        It may be outdated or not committed, so it can only predict what a majority holds.
+        """
+        for number in name.voters:
+            replica = self._voters.replicas[number]
+            if replica.is_local:
+                try:
+                    standing = await replica.read(reads.STANDING, name.prefix)
+                except ReplicaFailedError:
+                    continue
+                head = standing.head
+                return None if head is not None and head.write_id == FORWARDED else standing
+        return None
 
     async def _standing(
         self, name: Name, ask: Callable[[Replica], Awaitable[Standing]]

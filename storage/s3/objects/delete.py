@@ -111,7 +111,12 @@ class Deletes:
                 )
                 return Deleted(version=record)
             deletion = await self._engine.delete_object(
-                container, key, condition, versioned=versioning_of(container), marked=marked
+                container,
+                key,
+                condition,
+                versioned=versioning_of(container),
+                marked=marked,
+                is_exact=False,
             )
             return Deleted(marker=deletion.marker)
         except S3Error as error:

@@ -106,7 +106,7 @@ class MultiDelete:
                 except S3Error as error:
                     results[number] = "Error", _failed(one, error)
         keys = [wanted[number].key for number in plain]
-        outcomes = await self._engine.delete_objects(request.existing, keys)
+        outcomes = await self._engine.delete_objects(request.existing, keys, is_exact=False)
         for number, outcome in zip(plain, outcomes, strict=True):
             results[number] = _told(wanted[number], request.bucket, outcome)
 
