@@ -104,6 +104,7 @@ class FragmentReader:
         self._lost: set[int] = set()
         self._late: list[tuple[int, int]] = []
         self._nearest = sorted(range(layout.fragment_count), key=self._distance)
+        self._only_segment: dict[int, memoryview] = {}
 
     def _distance(self, number: int) -> tuple[bool, bool]:
         """Return a sort key: fragments of this node first, those of unreachable devices last."""
@@ -114,19 +115,21 @@ class FragmentReader:
         return not replica.is_reachable, not replica.is_local
 
     async def open(self) -> None:
-        """Check that k fragments can be read. Those of a single segment are fetched at once.
+        """Check that k fragments can be read. A single segment is read at once, in the same calls.
 
         Raises:
             TooFewFragmentsError: fewer can be read.
         """
         layout, numbers = self.layout, self._nearest
         needed = layout.data_count
-        blocks = -(-layout.archive_bytes // BLOCK_SIZE_BYTES) if layout.segments == 1 else 0
-        await self._for_each(numbers[:needed], lambda number: self._source(number, blocks))
+        if layout.segments == 1:
+            await self._complete(0, Window(0, layout.archive_bytes), self._only_segment, ())
+            return
+        await self._for_each(numbers[:needed], self._source)
         for number in numbers[needed:]:
             if len(self._sources) >= needed:
                 return
-            await self._source(number, blocks)
+            await self._source(number)
         while len(self._sources) < needed and await self._search():
             for number in numbers:
                 await self._source(number)
@@ -147,8 +150,8 @@ class FragmentReader:
         layout = self.layout
         size = layout.piece_bytes_of(segment)
         numbers = range(start // size, (stop - 1) // size + 1)
-        have: dict[int, memoryview] = {}
-        if layout.segments == 1 or stop - start > size * layout.data_count - BLOCK_SIZE_BYTES:
+        have = dict(self._only_segment)
+        if have or stop - start > size * layout.data_count - BLOCK_SIZE_BYTES:
             windows = dict.fromkeys(numbers, Window(0, size))
             await self._complete(segment, Window(0, size), have, numbers)
         else:
@@ -210,7 +213,7 @@ class FragmentReader:
         """Add a range of a piece to `have`, or else add its fragment to the lost ones."""
         first_block = (segment * self.layout.piece_bytes + window.start) // BLOCK_SIZE_BYTES
         count = -(-(window.stop - window.start) // BLOCK_SIZE_BYTES)
-        while (source := await self._source(number)) is not None:
+        while (source := await self._source(number, 0 if first_block else count)) is not None:
             device, stored = source
             try:
                 with self._patience():
@@ -236,7 +239,11 @@ class FragmentReader:
         self._late.append((number, device))
 
     async def _source(self, number: int, blocks: int = 0) -> tuple[int, StoredPayload] | None:
-        """Return the open archive of a fragment; None if no device has it."""
+        """Return the open archive of a fragment; None if no device has it.
+
+        Args:
+            blocks: how many of its first blocks are read next.
+        """
         if number in self._sources:
             return self._sources[number]
         while self._candidates[number]:
@@ -317,10 +324,11 @@ class FragmentReader:
         todo = list(numbers)
         if len(todo) == 1:  # avoids the cost of a nursery
             await work(todo[0])
-            return
-        async with trio.open_nursery() as nursery:
-            for number in todo:
-                nursery.start_soon(work, number)
+        elif todo:
+            async with trio.open_nursery() as nursery:
+                for number in todo[:-1]:
+                    nursery.start_soon(work, number)
+                await work(todo[-1])  # the farthest: its call is under way while the others run
 
 
 class FragmentedPayload:
@@ -353,8 +361,8 @@ class FragmentedPayload:
                 pieces = await self._reader.read(segment, skip, skip + length)
             except TooFewFragmentsError as error:
                 raise await self._explain() from error
-            for piece in pieces:
-                yield piece
+            while pieces:
+                yield pieces.pop(0)  # frees its buffer for the next segment
             start += length
 
 
