@@ -36,7 +36,8 @@ from storage.writer.service import DiskService
 from storage.writer.writer import Writer
 
 HOUSEKEEPING_INTERVAL_S = 60.0
-QUICK_COMMIT_S = 0.003
+QUICK_COMMIT_S = 0.02
+"""Above the sync time of a busy disk, because a thread adds wake-ups to each commit."""
 WATCH_INTERVAL_S = 0.5
 log = get_logger()
 
