@@ -40,10 +40,10 @@ class StorageSettings:
         1.0, "Pause between the keeper's rounds for reports and expiry.", low=0.05, high=3600
     )
     shard_rows_max: int = setting(
-        0,
+        1_000_000,
         "A container's listing, or a shard of it, is split once it has more objects and versions "
-        "than this. 0 starts no splits or merges. Experimental: tested with up to 60,000 names. "
-        "After the first split, nodes of releases without sharding are refused for good.",
+        "than this. 0 starts no splits or merges. Use the same value on all nodes. After the first "
+        "split, nodes of releases without sharding are refused for good.",
         low=0,
         high=10**12,
     )
