@@ -2,7 +2,7 @@
 
 A process with many uploads is short of CPU time, which new pages and their write-back cost. And so
 many would push the index out of the cache. A few stay in it: their first read is far quicker there.
-A file that will not be read soon bypasses the cache even if it is alone.
+After `avoid_cache`, a file bypasses the cache even if it is alone.
 """
 
 from __future__ import annotations

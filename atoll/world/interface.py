@@ -77,7 +77,7 @@ class File(Protocol):
         """
 
     def avoid_cache(self) -> None:
-        """Hint that what is written from now on will not be read soon."""
+        """Write past the page cache from now on, if that is possible and saves CPU time."""
 
     def flush_soon(self) -> None:
         """Begin what `sync` would have to wait for. It promises nothing."""

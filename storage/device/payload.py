@@ -85,7 +85,7 @@ class PayloadFolder:
 
         Args:
             is_hashed: whether to compute its BLAKE3.
-            is_cached: false if it will not be read soon.
+            is_cached: false to bypass the page cache, if the disk can.
         """
         file = self.disk.create(self.folder(write_id))
         if not is_cached:

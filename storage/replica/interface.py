@@ -56,7 +56,7 @@ class UploadMode(IntEnum):
     """It computes the BLAKE3, by which the sender verifies a copy."""
     PLAIN = 1
     UNCACHED = 2
-    """It may bypass the page cache, because the payload will not be read soon."""
+    """It may bypass the page cache, which saves CPU time and makes the first read slower."""
 
 
 class Upload(Protocol):

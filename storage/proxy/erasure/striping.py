@@ -4,7 +4,7 @@ A fragment is durable once its file is synced and its device's index names it. D
 are slow are given up. The write goes on while enough devices are left, and the record says which
 fragments are missing.
 
-A short payload takes one request to each device. A longer one is streamed.
+A short payload takes one request to each device. A longer one is streamed, past the page cache.
 """
 
 from __future__ import annotations
@@ -81,11 +81,10 @@ class Striping:
 
     async def _create(self, number: int) -> Upload:
         name = file_name(self._write_id, number)
-        mode = UploadMode.PLAIN if number < self._policy.data_count else UploadMode.UNCACHED
 
         async def create(device: Replica) -> Upload:
             with trio.move_on_after(STAND_IN_S):
-                return await device.create_payload(name, mode)
+                return await device.create_payload(name, UploadMode.UNCACHED)
             raise ReplicaFailedError(device.number, "is silent")
 
         return await self._with_handoffs(number, create)

@@ -76,7 +76,7 @@ class Intakes:
             self._active += 1
             try:
                 with trio.move_on_after(deadline_s) as patience:
-                    intake = await self._take_any(body, spread, size_bytes is not None)
+                    intake = await self._take_any(body, spread, self._first_bytes(size_bytes))
             finally:
                 self._active -= 1
             if patience.cancelled_caught:
@@ -85,11 +85,10 @@ class Intakes:
             raise BodyIncompleteError(f"{intake.size_bytes} of {size_bytes} bytes came")
         return intake
 
-    async def _take_any(self, body: Body, spread: Spread, is_large: bool) -> Intake:
+    async def _take_any(self, body: Body, spread: Spread, first_bytes: int) -> Intake:
         """Receive, hash and write, each in a task of its own, so that none waits for the others."""
         hashes, inline_size_bytes_max = Hashes(), self.inline_size_bytes_max
         hashes.take_over(body)
-        first_bytes = min(self._piece_bytes(), FIRST_PIECE_BYTES_MAX) if is_large else 0
         first = await _receive(body, max(inline_size_bytes_max + 1, first_bytes))
         if len(first) <= inline_size_bytes_max:
             hash_together([(hashes, first)])
@@ -106,6 +105,13 @@ class Intakes:
         if failures:
             raise failures[0]
         return Intake(size_bytes, hashes.md5.hexdigest())
+
+    def _first_bytes(self, size_bytes: int | None) -> int:
+        """Return how much to receive before hashing and writing start."""
+        if size_bytes is None:
+            return 0
+        is_whole = size_bytes <= self._settings.pieces_bytes_max // self._active  # no pieces follow
+        return min(size_bytes if is_whole else self._piece_bytes(), FIRST_PIECE_BYTES_MAX)
 
     def _piece_bytes(self) -> int:
         """Return how much to pass on at once. Uploads share the memory for that."""
