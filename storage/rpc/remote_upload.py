@@ -15,8 +15,8 @@ from storage.rpc.errors import NoRoomError, RpcError
 
 WINDOW_PIECES = 2
 """Pieces that may be sent before they are written: enough to keep disk and network busy."""
-PIECE_BYTES_MAX = 6 * 1024 * 1024
-"""Longer data is sent in several messages, because their size is limited."""
+PIECE_BYTES_MAX = 2 * 1024 * 1024
+"""Longer data is split. Heartbeats wait behind a piece, so it must cross a slow link in time."""
 
 
 class RemoteUpload:
