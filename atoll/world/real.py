@@ -406,6 +406,11 @@ class SocketStream:
             except BlockingIOError:
                 await trio.lowlevel.wait_readable(self._sock)
 
+    def allow_unsent(self) -> None:
+        """Let the kernel queue a full send buffer; trio connects with a limit of 16 KiB."""
+        if self._sock.family != socket.AF_UNIX:
+            self._sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, 0)
+
     def receive_up_to(self, size_bytes: int) -> None:
         """Limit what `receive` returns at once."""
         self._receive_bytes = size_bytes

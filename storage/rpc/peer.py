@@ -9,6 +9,7 @@ from typing_extensions import Buffer
 
 from atoll.log import get_logger
 from atoll.world import Stream, World
+from atoll.world.real import SocketStream
 from atoll.world.tls import TlsContext, secure
 from storage.rpc.connection import Connection, Reply
 from storage.rpc.errors import NotSentError, PeerRefusedError, ProtocolError
@@ -157,6 +158,8 @@ class _Dial:
         with trio.move_on_after(self.settings.handshake_s):
             stream: Stream = await self.world.network.connect(self.address)
             try:
+                if isinstance(stream, SocketStream):
+                    stream.allow_unsent()  # or a large frame takes a system call for each segment
                 if self._tls is not None:
                     stream = await secure(stream, self._tls)
                 wire = Wire(stream, HANDSHAKE_BYTES_MAX)

@@ -55,6 +55,12 @@ async def test_tcp() -> None:
                 assert (reply.value, len(reply.data)) == ((size,), size)
 
 
+async def test_the_kernel_may_queue_large_frames() -> None:
+    async with pair(real_world(), address=free_address()) as nodes:
+        sock = (await nodes.peer.bulk(5.0))._wire._socket._sock
+        assert sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT) == 0
+
+
 async def test_more_than_a_socket_takes_at_once_arrives_in_order() -> None:
     async def echo(size: int) -> None:
         data = random.Random(size).randbytes(size)
