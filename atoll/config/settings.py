@@ -150,8 +150,9 @@ class DeviceSettings:
     )
     direct_writes: bool = setting(
         True,
-        "Whether a worker with many large uploads writes them past the page cache. That takes less "
-        "CPU and leaves the cache to readers, but their first read waits for the disk.",
+        "Whether large erasure-coded uploads, and many concurrent large uploads, bypass the page "
+        "cache. That takes less CPU and leaves the cache to readers, but their first read waits "
+        "for the disk.",
     )
     reserve_size_bytes: int = setting(
         64 * MIB,
