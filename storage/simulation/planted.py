@@ -317,7 +317,7 @@ BUGS = {
     "unsynced-name": Bug(
         "a payload's name is not synced",
         (Patch(MemoryDisk, "sync_folder", _forget_payloads), _FILES, _POWER_CUTS),
-        seed=1,
+        seed=4,
     ),
     "unsynced-index": Bug(
         "the journal is not synced", (Patch(Journal, "append", _append_unsynced), _POWER_CUTS)
@@ -390,6 +390,7 @@ BUGS = {
     "resurrection": Bug(
         "a device that was marked out brings deleted objects back",
         (Patch(ObsoleteRecords, "find", _find_nothing), _WITH_SPARE, _DELETIONS, _RETURNS),
+        seed=5,
     ),
     "forgotten-weight": Bug(
         "a device that is taken back does not get its weight again",
@@ -402,7 +403,7 @@ BUGS = {
             _shaped(Shape(1, 5, 3, 1)),
             _suffering(DEVICE_DIES, "an operator changes the devices"),
         ),
-        seed=6,
+        seed=8,
         is_rare=True,
     ),
     "stale-writer": Bug(
@@ -423,7 +424,7 @@ BUGS = {
     "single-write": Bug(
         "during a split, rows are written only to the old shard",
         (Patch(ShardMap, "numbers_for", _only_source), _SHARDED, _LISTED_WRITES, _suffering()),
-        seed=3,
+        seed=34,
         is_rare=True,
     ),
     "uncopied-versions": Bug(
