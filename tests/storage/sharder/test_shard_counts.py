@@ -150,8 +150,8 @@ async def test_the_audit_pays_for_each_page_and_reads_a_busy_container_once(
         await add_rows(four, location, number, "a", timestamp=four.clock.now())
 
     monkeypatch.setattr(duty, "spend", spend_and_write)
-    index, place = four.devices[number].index, range_of(location.name_hash)
-    findings = await audit_collections(index, Collections.CONTAINERS, place, duty)
+    index, range_number = four.devices[number].index, range_of(location.name_hash)
+    findings = await audit_collections(index, Collections.CONTAINERS, range_number, duty)
     assert (findings.unproven, findings.faults) == (1, [])
     assert len(NAMES) <= findings.rows < 2 * len(NAMES)
     assert len(charges) >= findings.rows // 2
