@@ -403,7 +403,7 @@ BUGS = {
             _shaped(Shape(1, 5, 3, 1)),
             _suffering(DEVICE_DIES, "an operator changes the devices"),
         ),
-        seed=8,
+        seed=9,
         is_rare=True,
     ),
     "stale-writer": Bug(
