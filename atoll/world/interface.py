@@ -201,7 +201,11 @@ class Disk(Protocol):
         """
 
     def locked(self, folder: Path) -> AbstractContextManager[None]:
-        """Exclude other processes and threads that lock the same folder, during a block."""
+        """Exclude other processes and threads that lock the same folder, during a block.
+
+        Raises:
+            DiskError: another process did not release the lock in time.
+        """
 
     def total_bytes(self, path: Path) -> int:
         """Return the size of the file system that has the path."""

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import ctypes
 import errno
-import fcntl
 import os
 import random
 import resource
@@ -20,6 +19,7 @@ from typing_extensions import Buffer
 
 from atoll.linux import read_cached
 from atoll.world.early_sync import EarlySync
+from atoll.world.file_lock import try_lock
 from atoll.world.interface import (
     BlockFile,
     DiskError,
@@ -36,6 +36,7 @@ from atoll.world.unix_address import unix_address
 
 RECEIVE_SIZE_BYTES = 256 * 1024
 LISTEN_BACKLOG = 512
+LOCK_WAIT_MS_MAX = 60_000
 _SYNC_FILE_RANGE_WRITE = 2
 _KEEP_SIZE, _PUNCH_HOLE = 1, 2  # of fallocate(2)
 _PIECES_MAX = 1024  # of pwritev(2)
@@ -314,9 +315,11 @@ class RealDisk:
             try:
                 fd = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
                 stack.callback(os.close, fd)
-                fcntl.flock(fd, fcntl.LOCK_EX)
+                is_locked = try_lock(fd, LOCK_WAIT_MS_MAX)
             except OSError as error:
                 raise disk_error("lock", folder, error) from error
+            if not is_locked:
+                raise DiskError("lock", folder, "timed out waiting for another process")
             yield
 
     def total_bytes(self, path: Path) -> int:

@@ -13,7 +13,6 @@ A crash within these steps leaves checkpoint and journal as they were.
 from __future__ import annotations
 
 import fcntl
-import select
 import struct
 from collections.abc import Callable
 from contextlib import ExitStack, closing
@@ -21,6 +20,7 @@ from pathlib import Path
 from typing import Any, BinaryIO, Final
 
 from atoll.world import BlockFile, DiskError, File, World
+from atoll.world.file_lock import try_lock
 from storage.device.journal import Head, Journal, State, read_head, read_records
 from storage.model.index import TABLES, IndexCorruptedError, IndexFailedError
 
@@ -30,7 +30,6 @@ TURN_MS_MAX: Final = 300_000
 LMDB_MAGIC: Final = 0xBEEFC0DE
 RESTART_NEEDED: Final = "its disk failed a sync; restart the node to replay the journal"
 
-_PAUSE_MS: Final = 5
 _META: Final = struct.Struct("=40xI100xQ")
 """A meta page of LMDB 0.9 on a 64-bit machine: the size of pages, the last commit."""
 _META_LABEL: Final = struct.Struct("=16xII")
@@ -87,7 +86,7 @@ def enter(world: World, folder: Path, open_env: Callable[[], Any], *, writable: 
         presence = on_error.enter_context((folder / DATA_FILE).open("rb", buffering=0))
         if JOURNAL_FILE in world.disk.entries(folder):
             _wait_for_turn(stack.enter_context(path.open("rb")))
-            is_alone = _try_lock(presence)
+            is_alone = try_lock(presence.fileno())
             if is_alone or writable:  # nobody writes the journal now
                 file = stack.enter_context(closing(world.disk.open(path)))
                 clean_journal(world, folder, file, open_env if is_alone else None)
@@ -97,19 +96,9 @@ def enter(world: World, folder: Path, open_env: Callable[[], Any], *, writable: 
 
 
 def _wait_for_turn(journal: BinaryIO) -> None:
-    for _ in range(TURN_MS_MAX // _PAUSE_MS):  # flock(2) has no deadline of its own
-        if _try_lock(journal):
-            return
-        select.poll().poll(_PAUSE_MS)
+    if try_lock(journal.fileno(), TURN_MS_MAX):
+        return
     raise IndexFailedError(f"another process has been recovering it for {TURN_MS_MAX / 1000:g} s")
-
-
-def _try_lock(file: BinaryIO) -> bool:
-    try:
-        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError:
-        return False
-    return True
 
 
 def clean_journal(

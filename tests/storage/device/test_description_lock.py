@@ -2,7 +2,9 @@
 
 import threading
 
-from atoll.world import real_world
+import pytest
+
+from atoll.world import DiskError, real, real_world
 from atoll.world.real import RealDisk
 from storage.device.folder import DeviceFolder
 
@@ -24,3 +26,14 @@ def test_a_vote_does_not_undo_the_format_of_shards(tmp_path):
     description = writers_folder.read()
     assert description.is_filled
     assert description.has_shards
+
+
+def test_the_wait_for_a_stuck_process_has_a_deadline(tmp_path, monkeypatch):
+    monkeypatch.setattr(real, "LOCK_WAIT_MS_MAX", 10)
+    world = real_world()
+    folder = DeviceFolder(world.disk, tmp_path)
+    folder.format(world, "c0" * 16, 0, 1 << 20)
+    with world.disk.locked(tmp_path), pytest.raises(DiskError, match="timed out"):
+        folder.allow_shards()
+    folder.allow_shards()
+    assert folder.read().has_shards
