@@ -124,7 +124,7 @@ async def _audit_rows(
     findings.collections += 1
     for attempt in range(ATTEMPTS_MAX):
         try:
-            before, counted, after = await _count_rows(
+            is_correct = await _check_rows(
                 index, owner_id, findings, duty, stops_at_change=attempt > 0
             )
         except DisorderError as error:
@@ -133,30 +133,32 @@ async def _audit_rows(
         except DamagedError:
             findings.damaged += 1
             return
-        if before != after:
+        if is_correct is None:
             continue
-        if counted != after:
+        if not is_correct:
             findings.faults.append(f"{kind.table}: rows of {owner_id.hex()} do not add up")
         return
     findings.unproven += 1
 
 
-async def _count_rows(
+async def _check_rows(
     index: Index,
     owner_id: bytes,
     findings: CollectionFindings,
     duty: Duty,
     *,
     stops_at_change: bool,
-) -> tuple[Counters, Counters, Counters]:
-    """Return the stored counters before the count, the counted ones, and the stored ones after.
+) -> bool | None:
+    """Return whether the rows add up to their counters; None if they changed during the count.
+
+    The counters are read with each page, because a write that is withdrawn restores them.
 
     Args:
         stops_at_change: an earlier count has checked all seals, so a write makes this one useless.
     """
-    counted, start = Counters(), b""
+    counted, start, has_changed = Counters(), b"", False
     with index.snapshot() as snapshot:
-        before = _counters(snapshot, owner_id)
+        stored = _counters(snapshot, owner_id)
     while True:
         name, taken = b"", 0
         with index.snapshot() as snapshot:
@@ -165,11 +167,11 @@ async def _count_rows(
                 taken += 1
                 if taken == ROWS_A_SNAPSHOT:
                     break
-            after = _counters(snapshot, owner_id)
+            has_changed |= _counters(snapshot, owner_id) != stored
         findings.rows += taken
         await duty.spend(0, 1 + taken // ROWS_PER_OPERATION)
-        if taken < ROWS_A_SNAPSHOT or (stops_at_change and after != before):
-            return before, counted, after
+        if taken < ROWS_A_SNAPSHOT or (stops_at_change and has_changed):
+            return None if has_changed else counted == stored
         start = name + b"\0"
         await trio.lowlevel.checkpoint()
 

@@ -10,7 +10,7 @@ from storage.device.comparison import range_of
 from storage.duties.duty import free_duty
 from storage.model import paging
 from storage.model.collections import Collections
-from storage.model.mutation import PurgeRows, PutRow
+from storage.model.mutation import PurgeRows, PutRow, WithdrawRow
 from storage.model.row import Row
 from storage.model.sums import read_sum
 from storage.model.version_rows import versions_id
@@ -155,6 +155,24 @@ async def test_the_audit_pays_for_each_page_and_reads_a_busy_container_once(
     assert (findings.unproven, findings.faults) == (1, [])
     assert len(NAMES) <= findings.rows < 2 * len(NAMES)
     assert len(charges) >= findings.rows // 2
+
+
+async def test_a_write_that_fails_during_the_audit_is_no_fault(four, autojump_clock, monkeypatch):
+    monkeypatch.setattr(collection_audit, "ROWS_A_SNAPSHOT", 2)
+    (location,) = four.store.containers.locations(await current(four.store))
+    duty, device = free_duty(four.world.clock), four.devices[location.voters[0]]
+    timestamp, row = four.clock.now(), (location.name_hash, location.id, "c2")
+    writes = [PutRow(four.hasher("a"), *row, Row(timestamp, False))]
+    writes.append(WithdrawRow(four.hasher("a"), *row, timestamp))
+
+    async def spend_and_write(*_):
+        if writes:
+            await device.replica.take([writes.pop(0)], 1)
+
+    monkeypatch.setattr(duty, "spend", spend_and_write)
+    range_number = range_of(location.name_hash)
+    findings = await audit_collections(device.index, Collections.CONTAINERS, range_number, duty)
+    assert (findings.unproven, findings.faults, writes) == (0, [], [])
 
 
 async def test_a_partly_purged_root_has_all_its_copies(four, autojump_clock):
