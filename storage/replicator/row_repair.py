@@ -12,6 +12,7 @@ import trio
 
 from atoll.branch import Branch
 from atoll.log import get_logger
+from atoll.world import wall_ms
 from storage.device.comparison import range_of
 from storage.duties.duty import Duty
 from storage.duties.worker_pool import work_off
@@ -21,8 +22,8 @@ from storage.model.errors import StoreError
 from storage.model.mutation import Mutation, Outcome, PutAccount, PutContainer, PutRow, Status
 from storage.model.paging import PageRequest
 from storage.model.row import Counters, Row
-from storage.model.shards import is_retired, is_shard, shard_map
-from storage.model.timestamp import ZERO, Timestamp
+from storage.model.shards import SHARD_MAP, is_retired, is_shard, shard_map
+from storage.model.timestamp import ZERO, Timestamp, milliseconds
 from storage.model.version_rows import read_version_row_name, versions_id
 from storage.placement.voters import Placement
 from storage.proxy.listings.counting import ROWS_PER_SAMPLE, SAMPLE_PAUSE_S, SAMPLES_MAX
@@ -37,6 +38,8 @@ from storage.writer.client import COMMIT_DEADLINE_S, CommitUnknownError, DeviceU
 GROUP_ROWS_MAX = 256
 RANGES_AT_ONCE = 12
 ROW_SIZE_BYTES = 256  # an estimate
+SPLIT_GRACE_MS = 3_600_000
+"""How long a first split postpones repairs; it may be paused, or wait for a full device."""
 
 _ALONE = Branch("replicator: a row that only one peer has was seen to by the records of its name")
 _RELEASED = Branch("replicator: a device barred rows for a deletion that had been given up")
@@ -226,7 +229,10 @@ class RowRepair:
         if rows.container is None or is_shard(rows.container.name) or not is_voter:
             return False
         record = await self._local.read(reads.CONTAINER, rows.owner.name_hash)
-        return record is not None and bool(shard_map(record).targets)
+        if record is None or not shard_map(record).targets:
+            return False
+        started_ms = milliseconds(record.metadata[SHARD_MAP][1])
+        return wall_ms(self._store.world.clock) < started_ms + SPLIT_GRACE_MS
 
     async def _bring_range(self, rows: _Collection, differing: _Difference) -> None:
         """Copy the rows of one range.

@@ -124,7 +124,9 @@ async def test_the_replicator_compares_rows_only_if_one_stays_missing(
     assert await four.devices[late].replica.read(reads.ROW, location.id, "x")
 
 
-async def test_a_voter_leaves_a_missing_row_to_the_first_split(four, autojump_clock, monkeypatch):
+async def test_a_voter_leaves_a_missing_row_to_the_first_split_unless_that_stalls(
+    four, autojump_clock, monkeypatch
+):
     monkeypatch.setattr(paging, "RANGE_ROWS", 2)
     monkeypatch.setattr(paging, "RANGES_MAX", 1)
     (location,) = four.store.containers.locations(await current(four.store))
@@ -136,6 +138,9 @@ async def test_a_voter_leaves_a_missing_row_to_the_first_split(four, autojump_cl
     await trio.sleep(60)
     await replicate(four, late)
     assert await four.devices[late].replica.read(reads.ROW, location.id, "x") is None
+    await trio.sleep(3600)
+    await replicate(four, late)
+    assert await four.devices[late].replica.read(reads.ROW, location.id, "x")
 
 
 async def test_the_audit_pays_for_each_page_and_reads_a_busy_container_once(
