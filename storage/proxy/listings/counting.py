@@ -58,13 +58,14 @@ async def sampled_counters(
 
 
 def batches(locations: Sequence[Location]) -> list[list[Location]]:
-    """Group shards that have the same devices, so that one read counts several."""
+    """Group shards that have the same devices, so that one read counts several; omit the others."""
     by_devices: dict[frozenset[int], list[Location]] = {}
     for location in locations:
         by_devices.setdefault(frozenset(location.voters), []).append(location)
     return [
         group[at : at + SHARDS_PER_READ]
         for group in by_devices.values()
+        if len(group) > 1
         for at in range(0, len(group), SHARDS_PER_READ)
     ]
 

@@ -85,17 +85,15 @@ class ShardReader:
         """Return the exact counters of a container's objects, or of its versions."""
 
         async def read(root: ContainerRecord) -> Counters:
-            async def count(batch: Sequence[Location]) -> Counters:
-                agreed = await agreed_counters(self._voters, batch) if len(batch) > 1 else {}
-                for location in batch:
-                    if location.id not in agreed:
-                        agreed[location.id] = await self._read(root, location, sampled_counters)
-                return reduce(Counters.add, agreed.values())
-
             locations = self._router.active(root)
             if of_versions:
                 locations = [shard._replace(id=versions_id(shard.id)) for shard in locations]
-            return reduce(Counters.add, await for_each(batches(locations), count))
+            agreed: dict[bytes, Counters] = {}
+            for batch in await for_each(batches(locations), partial(agreed_counters, self._voters)):
+                agreed |= batch
+            rest = [location for location in locations if location.id not in agreed]
+            sampled = await for_each(rest, partial(self._read, root, ask=sampled_counters))
+            return reduce(Counters.add, [*agreed.values(), *sampled])
 
         return await self._confirmed(record, read) or Counters()
 
@@ -146,8 +144,8 @@ async def for_each(locations: Sequence[S], ask: Callable[[S], Awaitable[T]]) -> 
     Raises:
         StoreError: the first one that the function raised.
     """
-    if len(locations) == 1:
-        return [await ask(locations[0])]
+    if len(locations) <= 1:  # avoids the cost of a nursery
+        return [await ask(location) for location in locations]
     pending = iter(locations)
     results: list[T] = []
     errors: list[StoreError] = []

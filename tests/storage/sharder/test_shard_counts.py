@@ -74,6 +74,22 @@ async def test_a_batch_does_not_trust_a_lagging_replica(four, autojump_clock):
     assert (await four.store.counters(root)).objects == 2 * len(NAMES)
 
 
+async def test_busy_shards_of_a_batch_are_counted_concurrently(four, autojump_clock, monkeypatch):
+    root = await split(four.store, *(name.encode() for name in NAMES[1:]))
+    for name, location in zip(NAMES, four.store.containers.locations(root), strict=True):
+        for number in location.voters:
+            await add_rows(four, location, number, f"{name}{number}", timestamp=four.clock.now())
+    compare = counting.exact_counters
+
+    async def compare_slowly(*arguments):
+        await trio.sleep(1)
+        return await compare(*arguments)
+
+    monkeypatch.setattr(counting, "exact_counters", compare_slowly)
+    with trio.fail_after(1.5):
+        assert (await four.store.counters(root)).objects == 4 * len(NAMES)
+
+
 async def test_writes_in_flight_do_not_cause_a_comparison_of_rows(
     four, autojump_clock, read_names, monkeypatch
 ):
