@@ -281,14 +281,14 @@ class Connection:
     def _take(self, message: Message) -> None:
         kind = message.kind
         if kind in (RESULT, ERROR):
+            # If this raises, the call must stay registered, so that it ends with the connection.
+            error = None if kind == RESULT else _error(message.head)
             call = self._forget(message.call)
             if call is None:
                 return  # the caller had given up
-            if kind == RESULT:
+            if error is None:
                 call.reply = Reply(message.head, message.data)
-                call.end()
-            else:
-                call.end(_error(message.head))
+            call.end(error)
         elif kind == GOODBYE:
             self.retire()
         elif kind != PONG:

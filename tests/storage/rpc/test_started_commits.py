@@ -56,3 +56,13 @@ async def test_the_epoch_is_in_use_until_the_commit_ends(ending, autojump_clock,
         assert pending == []
         expected = [] if ending == "cancellation" else [CommitUnknownError]
         assert [type(result) for result in results] == expected
+
+
+async def test_a_malformed_error_ends_the_commit(autojump_clock, monkeypatch):
+    async with replica_pair() as seen:
+        await seen.put(*seen.made.put("first", b"x"), at=seen.remote)
+        monkeypatch.setattr("storage.rpc.server.error_number", lambda _: None)
+        seen.local.is_filled, results = False, []
+        seen.remote.start_commit(seen.made.put("o", b"x"), DEADLINE_S, results.append)
+        await trio.sleep(2 * DEADLINE_S)
+        assert [type(result) for result in results] == [CommitUnknownError]
