@@ -18,6 +18,8 @@ from storage.writer.outgoing import Outgoing
 from storage.writer.writer import Writer
 
 QUICK_GROUPS = 4
+QUICK_BATCH_S_MAX = 0.5
+"""Well below `supervisor.hang_s_max`, because a commit in the event loop delays the heartbeat."""
 BATCH_GROUPS_MAX = 1024
 BATCH_SIZE_BYTES_MAX = 8 * 1024 * 1024
 WAITING_GROUPS_MAX = 4096
@@ -143,7 +145,8 @@ class DiskService:
             with trio.CancelScope(shield=True):  # the disk cannot be interrupted
                 answers = await self._world.threads.run_apart(self._writer.apply, groups)
         spent_s = self._world.clock.monotonic_s() - began_s
-        self._is_quick = spent_s < self._quick_s * (1 + len(groups) // QUICK_GROUPS)
+        limit_s = self._quick_s * (1 + len(groups) // QUICK_GROUPS)
+        self._is_quick = spent_s < min(limit_s, QUICK_BATCH_S_MAX)
         if self._is_quick and len(groups) == 1:
             self._lone = batch[0].answers
         self.batches += 1
