@@ -21,6 +21,8 @@ RECONNECT_PATIENCE_S: Final = 5.0
 EXPIRY_INTERVAL_S: Final = 0.5
 COMMIT_DEADLINE_S: Final = 30.0
 """Time limit for a device to take a group of background work."""
+BACKLOG_BYTES_MAX = 256 * 1024 * 1024
+"""Groups stay queued after their callers have given up, so a hung disk would exhaust the memory."""
 
 
 class DeviceUnavailableError(Exception):
@@ -115,8 +117,8 @@ class DiskClient:
             CommitUnknownError: it was sent, but not answered in time.
         """
         deadline = trio.current_time() + deadline_s
-        if not self._connected.is_set():
-            await self._reconnected(deadline)
+        if not self._is_ready:
+            await self._wait_until_ready(deadline)
         waiter = _Waiter()
         number = self._send_group(group, deadline, waiter.set, self._is_alone)
         try:
@@ -127,8 +129,8 @@ class DiskClient:
     def start_commit(
         self, group: Sequence[Mutation], deadline_s: float, on_result: OnResult
     ) -> GiveUp | None:
-        """Send a group without waiting. Without a connection, send nothing and return None."""
-        if not self._connected.is_set():
+        """Send a group without waiting. If that is impossible, send nothing and return None."""
+        if not self._is_ready:
             return None
         deadline = trio.current_time() + deadline_s
         return partial(self._forget, self._send_group(group, deadline, on_result, self._is_alone))
@@ -141,8 +143,8 @@ class DiskClient:
         On cancel, and if one of them gets no answer, the outcome of all is unknown.
         """
         deadline = trio.current_time() + deadline_s
-        if not self._connected.is_set():
-            await self._reconnected(deadline)
+        if not self._is_ready:
+            await self._wait_until_ready(deadline)
         waiters = [_Waiter() for _ in groups]
         numbers = [
             self._send_group(group, deadline, waiter.set, False)
@@ -154,7 +156,13 @@ class DiskClient:
             for number in numbers:
                 self._forget(number)
 
-    async def _reconnected(self, deadline: float) -> None:
+    @property
+    def _is_ready(self) -> bool:
+        return self._connected.is_set() and self._outgoing.queued_bytes < BACKLOG_BYTES_MAX
+
+    async def _wait_until_ready(self, deadline: float) -> None:
+        if self._connected.is_set():
+            raise DeviceUnavailableError(f"too many writes are queued for {self._address}")
         with trio.move_on_at(min(deadline, self._lost + RECONNECT_PATIENCE_S)):
             await self._connected.wait()
         if not self._connected.is_set():

@@ -26,6 +26,11 @@ class Outgoing:
         self._has_frames = trio.Event()
         self._idle: SocketStream | None = None
 
+    @property
+    def queued_bytes(self) -> int:
+        """The size of the frames that wait for the next write."""
+        return self._size_bytes
+
     def post(self, data: bytes, *, is_last: bool) -> None:
         """Have a frame sent, after all earlier ones; at once if no other is expected."""
         self._frames.append(data)

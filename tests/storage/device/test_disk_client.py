@@ -127,3 +127,26 @@ async def test_each_call_ends_at_its_own_deadline(
             calls.start_soon(call, delay_s, deadline_s)
     for deadline_s, took_s in ended.items():
         assert deadline_s <= took_s <= deadline_s + EXPIRY_INTERVAL_S
+
+
+async def test_the_backlog_for_one_that_stopped_reading_is_limited(
+    world, nursery, autojump_clock, monkeypatch
+):
+    monkeypatch.setattr("storage.writer.client.BACKLOG_BYTES_MAX", 1000)
+    client = DiskClient(world, ADDRESS)
+    listener = await world.network.listen(ADDRESS)
+    nursery.start_soon(client.run)
+    stream, resumed = await listener.accept(), trio.Event()
+    send = type(stream).send
+
+    async def send_later(self, data):
+        await resumed.wait()
+        await send(self, data)
+
+    monkeypatch.setattr(type(stream), "send", send_later)
+    results = [await commit(client, 0.1) for _ in range(100)]
+    assert (results[0], results[-1]) == (CommitUnknownError, DeviceUnavailableError)
+    assert client.start_commit(GROUP, DEADLINE_S, results.append) is None
+    resumed.set()
+    await trio.sleep(1)
+    assert client.start_commit(GROUP, DEADLINE_S, results.append) is not None
