@@ -20,6 +20,8 @@ from storage.proxy.agreement.voters import Voters
 _Rows = dict[tuple[bytes, str], PutRow]  # by owner and name
 PAUSE_S = 0.05
 """Long enough that even the writes of a single client share a message and a sync."""
+FLUSH_S_MAX = 0.25
+"""How long a request waits for rows that may belong to other containers."""
 WAITING_ROWS_MAX = 1024
 """For one device. If more rows wait, writers send theirs themselves."""
 
@@ -61,16 +63,19 @@ class LateRows:
             while True:
                 await self._has_waiting.wait()
                 self._has_waiting = trio.Event()
-                await self.flush()
+                await self._send()
                 await trio.sleep(PAUSE_S)
         finally:
             self._is_running = False
 
     async def flush(self) -> None:
-        """Send each device its rows now, as one group. If it refuses one, send each row by itself.
+        """Send the waiting rows now. Replication delivers those that are not sent in time."""
+        if any(self._waiting.values()):
+            with trio.move_on_after(FLUSH_S_MAX):
+                await self._send()
 
-        On cancel: replication delivers what was not sent.
-        """
+    async def _send(self) -> None:
+        """Send each device its rows as one group. If it refuses one, send each row by itself."""
         waiting, self._waiting = self._waiting, {}
         nobody = Tally((), 0)
         groups = {number: list(rows.values()) for number, rows in waiting.items() if rows}

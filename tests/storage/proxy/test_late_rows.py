@@ -8,6 +8,7 @@ import trio.testing
 from atoll.branch import branches
 from storage.model.container import ContainerRecord
 from storage.model.mutation import PutRow
+from storage.proxy.agreement.voters import Voters
 from storage.proxy.engine import Attributes
 from storage.proxy.registers.late_rows import PAUSE_S, WAITING_ROWS_MAX, LateRows
 from storage.proxy.registers.rows import NameRows
@@ -65,6 +66,30 @@ async def test_a_writer_that_reads_counters_causes_no_scan(autojump_clock) -> No
         repairs = branches()["rows: brought to replicas that lacked them"]
         assert (await memory.store.counters(container)).objects == len(NAMES)
         assert branches()["rows: brought to replicas that lacked them"] == repairs
+        nursery.cancel_scope.cancel()
+
+
+async def test_reading_counters_does_not_wait_for_refused_rows(autojump_clock, monkeypatch) -> None:
+    async with memory_store(devices=1) as memory, trio.open_nursery() as nursery:
+        gone, living = await container_of(memory, "gone"), await container_of(memory, "living")
+        refused = await put(memory, gone, "o")
+        await memory.store.delete_object(gone, "o")
+        await memory.store.delete_container("a", "gone")
+        late = memory.store.records.writes.late_rows
+        nursery.start_soon(late.run)
+        await trio.testing.wait_all_tasks_blocked()
+        assert late.take([0], [refused])
+        await trio.testing.wait_all_tasks_blocked()
+        write = Voters.write
+
+        async def write_slowly(*arguments):
+            await trio.sleep(0.02)
+            return await write(*arguments)
+
+        monkeypatch.setattr(Voters, "write", write_slowly)
+        assert late.take([0], [refused._replace(name=f"{n}") for n in range(100)])
+        with trio.fail_after(1):
+            await memory.store.counters(living)
         nursery.cancel_scope.cancel()
 
 
