@@ -1,12 +1,16 @@
 """The reads and commits that a small write needs; an outdated local replica does no harm."""
 
+from contextlib import suppress
+
 import pytest
 
-from storage.model.errors import ObjectMissingError, TagsRefusedError
+from storage.model.container import VERSIONING
+from storage.model.errors import ObjectMissingError, StoreError, TagsRefusedError
 from storage.model.event import LISTENERS
 from storage.model.listing import Query
+from storage.model.lock import HOLD
 from storage.proxy.agreement.voters import Voters
-from storage.proxy.engine import Attributes, IfTags
+from storage.proxy.engine import Attributes, IfTags, Versioning
 from storage.proxy.quotas.lease import QuotaLease
 from storage.proxy.registers.registers import Registers
 from tests.storage.memory_store import BytesBody, memory_store
@@ -102,6 +106,27 @@ async def test_the_local_replica_does_not_decide_a_condition(bucket):
         await bucket.put(ABSENT)
     await bucket.without_first_voter(bucket.discard())
     await bucket.put(ABSENT)
+
+
+@pytest.mark.parametrize("change", ["legal hold", "version"])
+async def test_a_deletion_from_before_versioning_spares_what_came_after(bucket, change):
+    store, records = bucket.store, [await bucket.put()]
+
+    async def enable_and_change():
+        await store.update_container("a", "c", {VERSIONING: "Enabled"})
+        container = await store.container("a", "c")
+        if change == "version":
+            body, versioned = BytesBody(b"new"), Versioning.ENABLED
+            records.append(await store.put_object(container, "o", PLAIN, body, versioned=versioned))
+        else:
+            await store.amend_object(container, "o", lambda _: PLAIN._replace(system={HOLD: "ON"}))
+
+    await bucket.without_first_voter(enable_and_change())
+    with suppress(StoreError):
+        await bucket.discard()  # the first voter accepts its tombstone
+    container = await store.container("a", "c")
+    assert (await store.object(container, "o")).write_id == records[-1].write_id
+    assert len(await store.list_objects(container, Query())) == 1
 
 
 async def test_a_write_stays_charged_if_its_condition_passes_at_last(monkeypatch, autojump_clock):
