@@ -154,6 +154,8 @@ class Machine:
     Attributes:
         devices: numbers of its devices that are alive.
         lost: what its dead devices held, by number.
+        lost_payload_opens: how often a process tried to open a payload of a dead device. Until the
+            process notices the death, it still finds records in the index that it has open.
         is_dead: whether it has lost its power for good.
         clock: the clock that all its processes read.
         disk: the disk that holds all its devices.
@@ -175,6 +177,7 @@ class Machine:
         self.number = number
         self.devices = list(devices)
         self.lost: dict[int, DeviceCopy] = {}
+        self.lost_payload_opens = 0
         self.is_dead = False
         self.config = config
         self.clock = SimulatedClock()
@@ -239,7 +242,7 @@ class Machine:
                 self.host,
                 self._faults,
                 self.clock,
-                self.disk.seen_by,
+                self._view_of_disk,
             )
             try:
                 await process.run(partial(role, process))
@@ -251,6 +254,14 @@ class Machine:
             if self._stopping[device >= 0].is_set():
                 return
             await trio.sleep(self._random.random() * RESTART_DELAY_S_MAX)
+
+    def _view_of_disk(self, step: Callable[[str, Path], None]) -> MemoryDisk:
+        def before(operation: str, path: Path) -> None:
+            step(operation, path)
+            if operation == "open" and "payload" in path.parts and device_of(path) in self.lost:
+                self.lost_payload_opens += 1
+
+        return self.disk.seen_by(before)
 
     @property
     def rings(self) -> Rings:

@@ -53,7 +53,7 @@ LEDGER_ATTEMPTS_MAX = 5
 DUE_MAX = 10_000
 FOLDERS = 256
 DAMAGED = "payload: found damaged or gone, and reported"
-"""The branch that reports damage; it must not be reached if the simulation caused none."""
+"""The branch that reports damage; only bit rot and the death of a device may lead there."""
 
 
 class Quiet:
@@ -153,7 +153,8 @@ class Quiet:
                 await trio.sleep(HEAL_S)
         self._checker.check_histories()
         damaged = branches()[DAMAGED] - self._damaged_before
-        expect(may_rot or not damaged, f"{damaged} payloads were damaged or gone though no bit rot")
+        damaged -= sum(machine.lost_payload_opens for machine in self._cluster.machines)
+        expect(may_rot or damaged <= 0, f"{damaged} payloads were damaged or gone without bit rot")
         await self._stop()
         self._sweep()
         inspect_cluster(self._cluster, may_rot=may_rot)

@@ -130,6 +130,18 @@ async def test_rings_may_wait_for_the_hour_that_a_clock_was_ahead(
         assert bool(waiting) == (not count)
 
 
+def test_a_missing_payload_is_excused_only_on_a_dead_device() -> None:
+    faults = FaultInjector(random.Random(0), OPERATED.devices_of_all, lambda who, what: None)
+    machine = Cluster(OPERATED, random.Random(0), faults).machine_of(0)
+    disk = machine._view_of_disk(lambda operation, path: None)
+    path = machine.folder(0).payloads.path(bytes(12))
+    for expected in (0, 1):
+        with pytest.raises(FileNotFoundError):
+            disk.open(path)
+        assert machine.lost_payload_opens == expected
+        machine.lost[0] = machine.copy(0)
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("bug", BUGS)
 @pytest.mark.sample(bug=[name for name, bug in BUGS.items() if not bug.is_rare])
