@@ -64,7 +64,16 @@ BANS = (
         ),
     ),
     *(Ban(f"os.{name}", f"{WORLD}.disk") for name in ("replace", "remove", "sync", "mkdir")),
-    Ban("os.write", f"{WORLD}.disk", (*MAKERS, "atoll/log.py", "atoll/supervisor/detach.py")),
+    Ban(
+        "os.write",
+        f"{WORLD}.disk",
+        (
+            *MAKERS,
+            "atoll/log.py",
+            "atoll/supervisor/detach.py",
+            "storage/device/large_values.py",  # to its own pipe, below the real index only
+        ),
+    ),
     *(
         Ban(name, "atoll.linux, since conda-forge's Python lacks it")
         for name in (

@@ -2,13 +2,17 @@
 
 import os
 import threading
+from unittest.mock import Mock
 
 import pytest
 import trio
 
 from atoll.world import real_world
+from native._kernels import ffi
+from storage.device import large_values
 from storage.device.lmdb_index import LmdbIndex
 from storage.device.payload import PayloadFolder
+from storage.model.index import IndexFailedError
 from storage.replica import page_cache
 from storage.replica.decoding import plain
 from storage.replica.interface import ReplicaFailedError
@@ -70,6 +74,17 @@ async def test_a_cold_value_is_requested_from_the_disk_at_once(replica, tmp_path
     [(offset, size_bytes, advice)] = requests
     assert advice == os.POSIX_FADV_WILLNEED
     assert (tmp_path / "data.mdb").read_bytes()[offset : offset + size_bytes] == VALUES[b"\3"]
+
+
+def test_the_index_may_be_unmapped_while_a_value_is_located(index, monkeypatch):
+    def from_buffer(key):
+        address = ffi.from_buffer(key)
+        index.close()  # as the event loop may at any time, while a thread reads
+        return address
+
+    monkeypatch.setattr(large_values, "ffi", Mock(wraps=ffi, from_buffer=from_buffer))
+    with pytest.raises(IndexFailedError):
+        index.snapshot(is_cold=True).get("inline", b"\3")
 
 
 async def test_a_read_that_hangs_stops_no_other_and_outlives_its_index(replica, index, monkeypatch):
