@@ -14,6 +14,9 @@ from atoll.branch import Branch
 from storage.model.errors import UnavailableError
 
 KEYS_MAX: Final = 64
+PATIENCE_S: Final = 1.0
+"""Single reads may succeed where a batch hangs: older nodes answer them, and a cold disk is read
+by several threads."""
 T = TypeVar("T")
 _JOINED: Final = Branch("object: several names were read in one batch")
 
@@ -43,7 +46,8 @@ class Batching(Generic[T]):
     async def read(self, voters: Sequence[int], key: bytes) -> T | None:
         """Return the answer for a key, or None if the caller has to read it alone.
 
-        That is so if nobody joins it, or the batch fails: one damaged record must not fail others.
+        That is so if nobody joins it, or the batch is late or fails: one damaged record must not
+        fail others.
 
         On cancel: other tasks of the batch may have to read alone.
         """
@@ -69,6 +73,7 @@ class Batching(Generic[T]):
         if len(batch.keys) > 1:
             _JOINED.reached()
             try:
-                batch.answers = await self._read(voters, batch.keys)
+                with trio.move_on_after(PATIENCE_S):
+                    batch.answers = await self._read(voters, batch.keys)
             except UnavailableError:
                 return

@@ -7,7 +7,7 @@ import pytest
 import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
-from storage.proxy.agreement.batching import KEYS_MAX, Batching
+from storage.proxy.agreement.batching import KEYS_MAX, PATIENCE_S, Batching
 from storage.proxy.engine import Attributes
 from storage.replica import reads
 from storage.replica.interface import ReplicaFailedError
@@ -108,6 +108,20 @@ async def test_no_read_joins_a_batch_under_way_or_waits_for_a_cancelled_one() ->
         for scope in leaders:
             scope.cancel()
     assert answers == [None] * (KEYS_MAX + 2)
+
+
+async def test_names_of_a_batch_that_hangs_are_read_alone(autojump_clock: MockClock) -> None:
+    """If one voter hangs and another is too old for batches, only single reads get a majority."""
+    batching, answers = Batching(lambda voters, keys: trio.sleep_forever()), []
+
+    async def read(key: bytes) -> None:
+        answers.append(await batching.read((1, 2, 3), key))
+
+    with trio.fail_after(2 * PATIENCE_S):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(read, b"a")
+            nursery.start_soon(read, b"b")
+    assert answers == [None, None]
 
 
 async def test_an_older_node_gets_no_batch(autojump_clock: MockClock) -> None:
