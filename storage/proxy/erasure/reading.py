@@ -39,6 +39,7 @@ HANDOFFS_MAX = 64
 _Work = Callable[[int], Awaitable[object]]
 _Explain = Callable[[], Awaitable[Exception]]
 _DEGRADED = Branch("fragments: read without one of them, decoded in line")
+_NEARER = Branch("fragments: a piece was computed from nearer ones, although none is lost")
 _LATE = Branch("fragments: a device took too long, and was left aside")
 _DAMAGED = Branch("fragments: one was found damaged or gone, and reported")
 _ELSEWHERE = Branch("fragments: one was found on a device that is not its own")
@@ -201,7 +202,7 @@ class FragmentReader:
             elif not await self._search():
                 raise TooFewFragmentsError
         if missing := [number for number in numbers if number not in have]:
-            _DEGRADED.reached()
+            (_DEGRADED if self._lost else _NEARER).reached()
             # Not in a thread: handing over a segment would cost more than decoding it.
             decoded = [allocate(window.stop - window.start) for _ in missing]
             code(needed, self.layout.parity_count).decode_into(have, missing, decoded)
