@@ -65,7 +65,7 @@ def main() -> int:
     results: dict[str, list[Row]] = {}
     failed = False
     for name in options.only or SUITES:
-        begin_s, others = time.monotonic(), Others()
+        begin_s, build, others = time.monotonic(), _build(options.quick), Others()
         print(f"\n{name}", end="", flush=True)
         try:
             results[name] = importlib.import_module(f"benchmarks.{name}").run(options.quick)
@@ -76,7 +76,7 @@ def main() -> int:
             print(f": failed, {type(error).__name__}: {error}")
             failed = True
             continue
-        spent_s, circumstances = time.monotonic() - begin_s, _circumstances(options.quick, others)
+        spent_s, circumstances = time.monotonic() - begin_s, f"{build}; {others.describe()}."
         print(f" ({spent_s:.0f} s)", *lines(results[name]), circumstances, sep="\n")
         if options.page:
             _update(options.page, machine, name, section(name, results[name], circumstances))
@@ -87,14 +87,14 @@ def main() -> int:
     return 1 if failed else 0
 
 
-def _circumstances(quick: bool, others: Others) -> str:
-    """Return a sentence on the commit and on the machine's load."""
+def _build(quick: bool) -> str:
+    """Return the commit, the date, and what else distinguishes this run."""
     command = ("git", "describe", "--always", "--abbrev=8", "--exclude=*")
     commit = subprocess.run(command, capture_output=True, text=True).stdout.strip() or "unknown"
     if subprocess.run(("git", "diff", "--quiet", "HEAD", "--", ":!docs")).returncode:
         commit += " with changes"
     remarks = (", --quick" if quick else "") + ("" if is_current() else ", not compiled")
-    return f"Commit {commit}, {datetime.now(UTC):%Y-%m-%d}{remarks}; {others.describe()}."
+    return f"Commit {commit}, {datetime.now(UTC):%Y-%m-%d}{remarks}"
 
 
 def _update(file: Path, machine: list[str], suite: str, text: str) -> None:

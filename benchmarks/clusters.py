@@ -7,9 +7,12 @@
   ratios say little.
 
 All nodes share this machine's cores and its disk, so the ratios show costs rather than what
-separate machines would deliver. Clients send signed S3 requests to the first node. The CPU time is
-that of all nodes, Atoll's and then the peer's, until they are idle again. The suite runs in a
-sandbox, which needs root.
+separate machines would deliver. Clients send signed S3 requests to the first node, which has one
+worker. The CPU time is that of all nodes, Atoll's and then the peer's, until they are idle again.
+The suite runs in a sandbox, which needs root.
+
+Each missed target is followed by a profile of the same load: shares of all cores, by `perf`. The
+page on the object data path explains what limits each kind of request.
 """
 
 from __future__ import annotations
@@ -38,7 +41,7 @@ _TARGETS = {  # against MinIO, at 1 and at 32 connections
     ("GET", SMALL): (2, 3),
     ("GET", LARGE): (1.3, 1.3),
     ("GET", HUGE): (1.3,),
-    ("HEAD", SMALL): (1, 1),
+    ("HEAD", SMALL): (2.4, 2.6),
     ("PUT", SMALL): (1.5, 3),
     ("DELETE", SMALL): (1, 1.5),
     ("PUT", LARGE): (1.1, 1.2),

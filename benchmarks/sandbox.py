@@ -20,6 +20,7 @@ def sandboxed_rows(module: str, *arguments: str) -> list[Row]:
     """
     if os.geteuid():
         raise NotInstalledError("it needs root")
-    command = [*ENTER, sys.executable, "-m", module, *arguments]
+    init = ("sh", "-c", '"$@"; exit $?', "sh")  # as process 1, it reaps the orphans
+    command = [*ENTER, *init, sys.executable, "-m", module, *arguments]
     rows: list[Row] = json.loads(subprocess.check_output(command))
     return rows

@@ -155,4 +155,4 @@ def main(arguments: list[str], jobs: int) -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:], int(os.environ.get("JOBS", "1"))))
+    sys.exit(main(sys.argv[1:], max(1, int(os.environ.get("JOBS") or 1))))

@@ -5,19 +5,19 @@ Reads are compared with the fastest peer, and writes with the fastest peer that 
 responds, as Atoll does. MinIO syncs PUTs but not DELETEs, SeaweedFS neither, and the others both.
 Concurrent large uploads bypass Atoll's page cache, so first reads have their own rows.
 
-Each missed target is followed by a profile of the same load (`perf` on all cores; the remainder is
-idle time and kernel threads), and by one of these reasons:
+Each missed target is followed by a profile of the same load: shares of all cores, by `perf`. The
+remainder is idle time and kernel threads. These are the limits:
 
-- **The interpreter.** A small read spends most of its time in Python's runtime, compiled or not.
-  The profile is flat, and a request's code does not fit in the CPU's caches. Concurrent requests
-  are batched for that reason; doing better would need a second read path in C.
-- **Two processes.** A small write runs Python in a worker and again in the disk process, which
-  logs it and updates the listing before responding. The payload is written twice, to the journal
-  and to the index, and a single client waits for the index's checkpoints.
-- **Verified copies.** Each block is copied from the page cache, checked, and copied to the socket.
-- **Hashes and syncs.** A large write computes MD5, SHA-256, BLAKE3 and block checksums. Then the
-  end of its file, the directory entry and the record are synced one after another.
-- **The client.** awscli also hashes each part, on the same cores.
+- **Small reads** spend most of their time in Python's runtime, compiled or not. The profile is
+  flat, and a request's code does not fit in the CPU's caches. Concurrent requests are batched for
+  that reason; doing better would need a second read path in C.
+- **Small writes** run Python in a worker and again in the disk process, which logs them and updates
+  the listing before responding. The payload is written twice, to the journal and to the index, and
+  a single client waits for the index's checkpoints.
+- **Large reads** copy each block from the page cache, check it, and copy it to the socket.
+- **Large writes** compute MD5, SHA-256, BLAKE3 and block checksums. Then the end of the file, the
+  directory entry and the record are synced one after another.
+- **awscli** also hashes each part, on the same cores.
 """
 
 from __future__ import annotations

@@ -8,6 +8,7 @@ import random
 import subprocess
 import time
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from functools import cache
 from pathlib import Path
 from typing import NamedTuple
@@ -44,7 +45,7 @@ class Client:
 
     Args:
         signer: has the store's port and keys.
-        folder: for the load generator and its files; all clients share it.
+        folder: has the stores' data, the load generator and its files; all clients share it.
         processes: those of the store, whose CPU time is measured.
     """
 
@@ -103,6 +104,15 @@ class Client:
         command = [*under, AWS, "s3", "cp", "--only-show-errors", body, f"s3://{BUCKET}/{name}"]
         subprocess.run(command, env=environment, check=True)
         return Answered(1, time.monotonic() - begin_s, self._cpu_s_when_idle() - before_s)
+
+    def evict(self) -> None:
+        """Remove the stores' files from the page cache, except for pages that are mapped."""
+        os.sync()
+        for path in self._folder.rglob("*"):
+            with suppress(FileNotFoundError):  # the stores are running
+                if path.is_file():
+                    with path.open("rb") as file:
+                        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
     def _cpu_s(self) -> float:
         return sum(process.cpu_s() for process in self._processes)

@@ -81,7 +81,7 @@ class Contest:
         answered = work.do(self._ours, ROUNDS, sampler(file))
         busy, all_s = busy_s(file), answered.duration_s * len(os.sched_getaffinity(0))
         shares = ", ".join(f"{kind} {spent_s / all_s:.0%}" for kind, spent_s in busy.most_common())
-        return row(f"    reason: {work.limit}. Of the cores: {shares}. CPU ms", answered.cpu_ms)
+        return row(f"    profile: {shares}; CPU ms a request", answered.cpu_ms)
 
 
 def filled(signer: Signer, folder: Path, processes: Sequence[Process] = ()) -> Client:

@@ -10,6 +10,8 @@ from benchmarks.peers.client import Answered, Client
 
 DURATION_S = 1.0
 READS_MAX = 40_000
+DELETED_BYTES_MIN = 1024 * MIB
+"""Loads that would fill the disk delete their objects. Freeing them slows down later rounds."""
 
 
 class Size(NamedTuple):
@@ -32,6 +34,7 @@ SIZES = SMALL, MEDIUM, LARGE, HUGE = (
     Size("64 MiB", 64 * MIB, 2, 32),
 )
 FRESH = Size("64 MiB for the first time", 64 * MIB, 0, 32)
+COLD = Size("64 KiB after eviction from memory", 64 * KIB, 0, 1000)
 IN_PARTS = Size("1 GiB in parts by awscli", 1024 * MIB, 0, 1)
 
 
@@ -43,22 +46,13 @@ class Work(NamedTuple):
     connections: int
     target: float | None
 
-    @property
-    def limit(self) -> str:
-        """What limits Atoll here; the suite's description explains these words."""
-        if self.size is IN_PARTS:
-            return "the client"
-        if self.size.size_bytes < MIB:
-            return "the interpreter" if self.method in ("GET", "HEAD") else "two processes"
-        return "verified copies" if self.method == "GET" else "hashes and syncs"
-
     def measure(self, client: Client, turn: int) -> float:
         """Return the requests a second that a store answers."""
         return self.do(client, turn).per_s
 
     def do(self, client: Client, turn: int, under: Sequence[str] = ()) -> Answered:
         """Prepare, run the load that counts under a command such as a profiler, and tidy up."""
-        if self.method in ("GET", "HEAD") and self.size is not FRESH:
+        if self.method in ("GET", "HEAD") and self.size.stored:
             heads = client.sign(self.method, self.size.stored_names())
             client.send(heads, self.connections, duration_s=DURATION_S / 4)  # warms its caches
             heads *= READS_MAX // len(heads)
@@ -69,17 +63,19 @@ class Work(NamedTuple):
         if self.size is IN_PARTS:
             answered = client.copy(names[0], size_bytes, under)
         else:
-            connections = 32 if self.method == "DELETE" else self.connections
+            connections = 32 if self.method == "DELETE" or self.size is COLD else self.connections
             heads = client.sign("PUT", names, size_bytes)
             answered = client.send(heads, connections, size_bytes, DURATION_S, under)
         written = names[: answered.requests]
         if self.method == "DELETE":
             heads = client.sign("DELETE", written)
             return client.send(heads, self.connections, duration_s=DURATION_S, under=under)
+        if self.size is COLD:
+            client.evict()
         if self.method == "GET":
             answered = client.send(client.sign("GET", written), self.connections, under=under)
-        if size_bytes >= MIB:
-            client.send(client.sign("DELETE", written), 8)  # or the disk would fill
+        if size_bytes * self.connections >= DELETED_BYTES_MIN:
+            client.send(client.sign("DELETE", written), 8)
         return answered
 
 
@@ -96,6 +92,7 @@ _TARGETS = {  # at 1 and at 32 connections
     ("PUT", HUGE): (1.1, 1.5),
 }
 WORKS = (
+    Work("GET", COLD, 1, 1),
     *(
         Work(method, size, connections, target)
         for (method, size), targets in _TARGETS.items()
