@@ -11,6 +11,9 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterator
+from contextlib import suppress
+from functools import partial
+from itertools import islice
 from typing import TypeVar
 
 import trio
@@ -37,7 +40,9 @@ from storage.replica.fragment_upload import publish_fragment
 from storage.replica.interface import Replica, ReplicaFailedError, Upload, UploadMode
 
 STAND_IN_S = 1.0
-"""A device that does not begin within this time is replaced by a handoff, if there is one."""
+"""A device that does not open a stream in this time is replaced by a handoff, if there is one."""
+HANDOFFS_PER_FRAGMENT = 2
+"""Limits the handoffs that a write tries, or a full cluster would send it to every device."""
 SEGMENTS_MAX = 4
 """How many segments are encoded and sent together."""
 UNSTREAMED_SHARES = 32
@@ -57,11 +62,11 @@ class Striping:
         self._write_id = write_id
         numbers = context.placement.fragments(name.policy, name.hash)
         self._devices = [context.voters.replicas[number] for number in numbers]
-        self._spare: Iterator[int] | None = None
+        self._spare = islice(_handoffs(context, name), HANDOFFS_PER_FRAGMENT * len(numbers))
         self._piece_bytes = piece_size_bytes(policy.data_count)
         self._segment_bytes = self._piece_bytes * policy.data_count
         self._uploads = SideBySide(policy.acknowledged_min, context.settings.device_patience_s)
-        self._offered: set[int] = set()
+        self._offered: list[tuple[int, Replica]] = []
         self._pending: deque[memoryview] = deque()
         self._pending_bytes = 0
         self._last: list[memoryview] = []
@@ -104,30 +109,11 @@ class Striping:
 
     async def publish(self, description: dict[str, str]) -> Published:
         """Make the fragments durable and name each in the index of its device."""
-        name, last, layout = self._name, self._last, self._layout(self._size_bytes)
-        deadline_s = self._context.settings.write_deadline_s
-        streamed = dict(self._uploads.going)
-
-        async def publish(number: int) -> None:
-            self._offered.add(number)
-            fragment = Fragment(
-                FRAGMENT_VERSION, name.policy, name.hash, self._write_id, number, *layout
-            )
-            if not streamed:
-                await self._with_handoffs(
-                    number,
-                    lambda device: device.put_fragment(
-                        fragment, description, last[number], deadline_s
-                    ),
-                )
-            else:
-                device, upload = self._devices[number], streamed[number]
-                await publish_fragment(
-                    device, upload, fragment, description, deadline_s, last[number]
-                )
-
-        numbers = list(streamed or range(layout.fragment_count))
-        stored = await self._uploads.run(numbers, publish)
+        layout = self._layout(self._size_bytes)
+        if self._uploads.going:
+            stored = await self._uploads.each(partial(self._publish_streamed, description))
+        else:
+            stored = await self._put_all(description)
         if len(stored) < layout.fragment_count:
             _SHORT.reached()
         taken = tuple(
@@ -135,25 +121,70 @@ class Striping:
             for number, device in enumerate(self._devices)
         )
         text = FragmentMap(layout.data_count, layout.parity_count, self._piece_bytes, taken).text()
-        locations = dict.fromkeys(name.voters, Location(Where.FRAGMENTS))
+        locations = dict.fromkeys(self._name.voters, Location(Where.FRAGMENTS))
         return Published(self._digest.digest(), locations, {FRAGMENTS: text})
+
+    async def _publish_streamed(
+        self, description: dict[str, str], number: int, upload: Upload
+    ) -> None:
+        device, deadline_s = self._devices[number], self._context.settings.write_deadline_s
+        fragment = self._offer(number, device)
+        await publish_fragment(
+            device, upload, fragment, description, deadline_s, self._last[number]
+        )
+
+    async def _put_all(self, description: dict[str, str]) -> set[int]:
+        """Store each fragment with one request; return the numbers of those that are durable.
+
+        A silent device looks like a busy one until the others have finished. It is
+        replaced only then, so that an overloaded cluster does not get every fragment twice.
+        """
+        settings, numbers = self._context.settings, range(len(self._devices))
+        stored: set[int] = set()
+
+        async def request(number: int, device: Replica) -> None:
+            fragment, archive = self._offer(number, device), self._last[number]
+            await device.put_fragment(fragment, description, archive, settings.write_deadline_s)
+            stored.add(number)
+
+        async def put(number: int) -> None:
+            await self._with_handoffs(number, partial(request, number))
+
+        async def put_on_handoff(number: int) -> None:
+            if self._replace(number):
+                with suppress(*FAILURES):
+                    await put(number)
+
+        await self._uploads.run(numbers, put)
+        if missing := [number for number in numbers if number not in stored]:
+            with trio.move_on_after(settings.device_patience_s):
+                async with trio.open_nursery() as nursery:
+                    for number in missing:
+                        nursery.start_soon(put_on_handoff, number)
+        return stored
+
+    def _offer(self, number: int, device: Replica) -> Fragment:
+        """Return the entry of a fragment, and remember for `discard` that a device may store it."""
+        self._offered.append((number, device))
+        name, layout = self._name, self._layout(self._size_bytes)
+        return Fragment(FRAGMENT_VERSION, name.policy, name.hash, self._write_id, number, *layout)
 
     async def discard(self) -> None:
         """Remove the fragments; the sweep removes what this misses."""
         name = self._name
 
-        async def drop(number: int) -> None:
+        async def drop(number: int, device: Replica) -> None:
             ask = DropFragments(name.policy, name.hash, self._write_id, number)
             try:
-                await self._devices[number].commit([ask], DISCARD_DEADLINE_S)
+                await device.commit([ask], DISCARD_DEADLINE_S)
             except FAILURES:
                 return
 
         deadline = trio.current_time() + DISCARD_DEADLINE_S
         with trio.CancelScope(shield=True, deadline=deadline):
             async with trio.open_nursery() as nursery:
-                for number in self._offered:
-                    nursery.start_soon(drop, number)
+                for number, device in self._offered:
+                    nursery.start_soon(drop, number, device)
 
     def abandon(self) -> None:
         """Discard the files that are not published yet."""
@@ -165,20 +196,16 @@ class Striping:
             try:
                 return await request(self._devices[number])
             except FAILURES:
-                handoff = self._next_handoff()
-                if handoff is None:
+                if not self._replace(number):
                     raise
+
+    def _replace(self, number: int) -> bool:
+        """Assign a fragment to the next handoff; return whether there was one."""
+        handoff = next(self._spare, None)
+        if handoff is not None:
             _STOOD_IN.reached()
             self._devices[number] = handoff
-
-    def _next_handoff(self) -> Replica | None:
-        if self._spare is None:
-            self._spare = iter(self._context.placement.handoffs(self._name.policy, self._name.hash))
-        for number in self._spare:
-            replica = self._context.voters.replicas.get(number)
-            if replica is not None and replica.is_reachable:
-                return replica
-        return None
+        return handoff is not None
 
     def _layout(self, size_bytes: int) -> Layout:
         policy = self._policy
@@ -200,3 +227,11 @@ class Striping:
         add_parity(buffers, self._policy.data_count)
         for chunk in chunks:
             self._digest.update(chunk)
+
+
+def _handoffs(context: EngineContext, name: Name) -> Iterator[Replica]:
+    """Yield the reachable devices that can take fragments in place of those that fail."""
+    for number in context.placement.handoffs(name.policy, name.hash):
+        replica = context.voters.replicas.get(number)
+        if replica is not None and replica.is_reachable:
+            yield replica

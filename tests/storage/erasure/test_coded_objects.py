@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import hashlib
+from functools import partial
+from pathlib import Path
 
 import pytest
 import trio
@@ -10,11 +12,18 @@ from blake3 import blake3
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from storage.model.errors import ObjectMissingError, PayloadLostError, UnavailableError
+from atoll.world import DiskFullError
+from storage.model.errors import (
+    ObjectMissingError,
+    PayloadLostError,
+    StoreFullError,
+    UnavailableError,
+)
 from storage.model.fragments import SEGMENT_SIZE_BYTES, FragmentMap, Layout, map_of
 from storage.model.object import FRAGMENTS, Where
 from storage.proxy.engine import Versioning
 from storage.replica import reads
+from storage.replica.interface import ReplicaFailedError
 from storage.replica.local import LocalReplica
 from tests.storage.erasure.erasure_env import INLINE, PLAIN, Coded, coded, some_bytes
 from tests.storage.memory_store import BytesBody
@@ -315,6 +324,48 @@ async def test_a_device_that_hangs_in_its_only_request_is_left_out(autojump_cloc
         record = await store.put("o", some_bytes(5000))
         assert map_of(record).devices == (*working, None)
         assert await store.get("o") == some_bytes(5000)
+
+
+@pytest.mark.parametrize("does_handoff_hang", [False, True])
+async def test_a_handoff_replaces_a_device_that_hangs(does_handoff_hang, autojump_clock) -> None:
+    async with coded(devices=7) as store:
+        *working, hanging = store.devices("o")
+        [handoff] = store.memory.devices.keys() - {*working, hanging}
+        for number in (hanging, handoff) if does_handoff_hang else (hanging,):
+            store.memory.devices[number].replica.put_fragment = lambda *_: trio.sleep_forever()
+        with trio.fail_after(4.5 if does_handoff_hang else 2.5):
+            record = await store.put("o", some_bytes(5000))
+        assert map_of(record).devices == (*working, None if does_handoff_hang else handoff)
+        assert len(store.held("o", record.write_id)) == (5 if does_handoff_hang else 6)
+        assert await store.get("o") == some_bytes(5000)
+
+
+async def test_a_full_cluster_is_not_searched_for_handoffs() -> None:
+    attempts = []
+
+    async def refuse(fragment, *_):
+        attempts.append(fragment.number)
+        raise DiskFullError("write in", Path("device"), "the device is full")
+
+    async with coded("ec:2+1", devices=16) as store:
+        for device in store.memory.devices.values():
+            device.replica.put_fragment = refuse
+        with pytest.raises(StoreFullError):
+            await store.put("o", some_bytes(5000))
+        assert len(attempts) == 3 * 3
+
+
+async def test_a_failed_write_removes_fragments_whose_reply_was_lost() -> None:
+    async def store_and_fail(replica, *arguments):
+        await LocalReplica.put_fragment(replica, *arguments)
+        raise ReplicaFailedError(replica.number, "the connection broke")
+
+    async with coded(devices=8) as store:
+        for device in store.memory.devices.values():
+            device.replica.put_fragment = partial(store_and_fail, device.replica)
+        with pytest.raises(UnavailableError):
+            await store.put("o", some_bytes(5000))
+        assert not store.files()
 
 
 async def test_devices_without_a_vote_take_fragments() -> None:
