@@ -183,10 +183,11 @@ class Connection:
 
     @property
     def is_full(self) -> bool:
-        """Whether a new call has to wait, because too many are in flight."""
+        """Whether a new call has to wait: too many are in flight, or cancelled but not yet sent."""
         return (
             len(self._calls) >= self._settings.calls_max
             or self._bytes_in_flight >= self._settings.bytes_in_flight_max
+            or self._wire.queued_bytes >= self._settings.bytes_in_flight_max
         )
 
     @property
@@ -267,6 +268,8 @@ class Connection:
             for call in [one for one in self._calls.values() if one.deadline + one.late_s <= now]:
                 self.give_up(call)
                 call.end(TimedOutError(f"{self._address} did not answer in time"))
+            if self._waiting and not self.is_full:  # the data of cancelled calls has been sent
+                self._waiting.unpark_all()
             if now - min(self._wire.sent_at, self._wire.heard_at) >= settings.heartbeat_s:
                 self._wire.post(PING)
             self._wire.check(settings.silence_s_max)

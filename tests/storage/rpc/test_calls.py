@@ -426,6 +426,23 @@ async def test_calls_wait_for_room_until_their_deadline(
             waiting.go_on.set()
 
 
+async def test_cancelled_calls_do_not_pile_up_before_a_slow_link(world, autojump_clock) -> None:
+    async def send_slowly(data) -> None:
+        await trio.sleep(len(data) / 200_000)
+        await send(data)
+
+    async with pair(world, settings=short(bytes_in_flight_max=100_000)) as nodes:
+        connection = await nodes.peer.bulk(5.0)
+        wire = connection._wire
+        send, wire._stream.send = wire._stream.send, send_slowly
+        for _ in range(50):
+            with trio.move_on_after(0.05):
+                await connection.call("echo", (), 30.0, bytes(50_000))
+            assert wire.queued_bytes < 160_000
+        with trio.fail_after(2):
+            assert (await connection.call("echo", (1,), 30.0)).value == (1,)
+
+
 async def test_a_server_that_stops_loses_no_call(world: World, autojump_clock: Clock) -> None:
     waiting = Waiting()
     async with pair(world, handlers(wait=waiting.__call__)) as made:
