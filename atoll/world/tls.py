@@ -58,7 +58,8 @@ class TlsStream:
 
     def __init__(self, secured: trio.SSLStream[_Plain]) -> None:
         self._secured = secured
-        self._tls: ssl.SSLObject = secured._ssl_object
+        # Trio has no public way to read without a checkpoint. Without this, only speed is lost.
+        self._tls: ssl.SSLObject | None = getattr(secured, "_ssl_object", None)
 
     async def send(self, data: Buffer, /) -> None:
         """Send all of the data."""
@@ -76,7 +77,7 @@ class TlsStream:
         try:
             records = [await self._secured.receive_some(RECORD_BYTES_MAX)]
             with suppress(ssl.SSLWantReadError):
-                while len(records[-1]) == RECORD_BYTES_MAX:
+                while self._tls is not None and len(records[-1]) == RECORD_BYTES_MAX:
                     records.append(self._tls.read(RECORD_BYTES_MAX))
         except (trio.BrokenResourceError, trio.ClosedResourceError, ssl.SSLError) as error:
             raise ConnectionResetError(f"TLS: {error.__cause__ or error}") from error
