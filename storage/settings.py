@@ -18,7 +18,12 @@ class StorageSettings:
         30.0, "How long a device may take to answer a write.", low=0.1, high=3600
     )
     upload_memory_bytes_max: int = setting(
-        32 * 2**20, "Memory for all uploads of a worker together.", low=2**20, high=2**36
+        32 * 2**20,
+        "Memory that the uploads of a worker share for receiving their bodies. Erasure-coded "
+        "uploads need more for their fragments: with 2+2, up to about twice as much again, "
+        "plus 6 MiB for each large upload.",
+        low=2**20,
+        high=2**36,
     )
     request_deadline_s: float = setting(
         3600.0,
