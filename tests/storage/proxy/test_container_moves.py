@@ -137,7 +137,8 @@ async def test_a_lock_holds_before_during_and_after() -> None:
 
 
 @pytest.mark.slow
-async def test_clients_go_on_at_every_stage() -> None:
+@pytest.mark.parametrize("is_exact", [True, False])
+async def test_clients_go_on_at_every_stage(is_exact: bool) -> None:
     """What they write, replace, change and delete meanwhile is so, then and afterwards."""
     async with moving() as env:
         model: dict[str, bytes] = {}
@@ -169,10 +170,10 @@ async def test_clients_go_on_at_every_stage() -> None:
                 with pytest.raises(PreconditionFailedError):
                     await env.put(name, b"theirs", condition=must_be_new)
             container = await env.container()
-            await env.store.delete_object(container, f"deleted-{stage}")
+            await env.store.delete_object(container, f"deleted-{stage}", is_exact=is_exact)
             del model[f"deleted-{stage}"]
             with pytest.raises(ObjectMissingError):
-                await env.store.delete_object(container, f"deleted-{stage}")
+                await env.store.delete_object(container, f"deleted-{stage}", is_exact=is_exact)
             blue = Attributes("text/blue", {"color": "blue"}, {})
             await env.store.amend_object(container, f"kept-{stage}", lambda _: blue)
             await check()
