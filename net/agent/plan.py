@@ -169,11 +169,7 @@ def plan(
     """
     current = observed or Shape()
     steps: list[Step] = [] if observed else [CreateNamespace()]
-    steps += [
-        SetSysctl(p, value)
-        for p, value in desired.settings.items()
-        if current.settings.get(p) != value
-    ]
+    steps += _sysctl_steps(desired, current)
     if desired.stamp is not None and desired.stamp != current.stamp:
         is_same = current.stamp is not None and current.stamp.digest == desired.stamp.digest
         steps.append(LoadRules("" if is_same else desired.rules, desired.stamp))
@@ -250,3 +246,11 @@ def _servers(desired: Collection[Server], current: Collection[Server]) -> Iterat
             yield StartServer(server)
         elif old != server:
             yield ReloadServer(server)
+
+
+def _sysctl_steps(desired: Shape, current: Shape) -> list[SetSysctl]:
+    settings, redirects = desired.settings, "ipv4/conf/all/accept_redirects"
+    paths = [path for path, value in settings.items() if current.settings.get(path) != value]
+    if "ipv4/ip_forward" in paths and redirects in settings:  # the kernel resets it with that
+        paths = [*(path for path in paths if path != redirects), redirects]
+    return [SetSysctl(path, settings[path]) for path in paths]

@@ -7,8 +7,11 @@ import pytest
 
 from net.agent import plan
 from net.agent.kernel.apply import execute
+from net.agent.kernel.state import read
 from net.agent.removal import remove_networks
+from net.agent.shape import Shape
 from net.agent.shapes.host import host_place
+from net.agent.shapes.network import SETTINGS
 from net.protocol.host_names import RUN, uplink
 from tests.net.documents import CLOUD
 
@@ -50,3 +53,12 @@ def test_it_stays_on_while_others_need_it(name, kind):
     assert after_removal() == "1"
     subprocess.run(["ip", "link", "delete", name], check=True)
     assert after_removal() == "0"
+
+
+def test_a_network_gets_its_settings_in_one_pass_on_a_host_that_forwards():
+    FORWARDING.write_text("0")
+    FORWARDING.write_text("1")  # new namespaces inherit that
+    place = host_place(CLOUD)
+    desired = Shape(settings={path: SETTINGS[path] for path in SETTINGS if "ipv4/" in path})
+    execute(place, plan.plan(desired, Shape(settings=read(place, desired.settings).settings)))
+    assert read(place, desired.settings).settings == desired.settings
