@@ -1,13 +1,15 @@
 """What the commit log adds to a change: three nodes against one, all on this machine.
 
 One client creates one resource after the other, and the two clouds take turns. On three nodes, each
-commit is in the store before it is answered. The figures are medians.
+commit is in the store before it is answered. The figures are medians. The suite runs in a sandbox,
+which needs root.
 """
 
 from __future__ import annotations
 
 import json
 import statistics
+import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
@@ -21,6 +23,7 @@ from typing import Any
 from benchmarks.cloud import START_DEADLINE_S, Cloud
 from benchmarks.load import HOST, RefusedRequestError, free_port
 from benchmarks.report import Row, compare, row
+from benchmarks.sandbox import sandboxed_rows
 
 EXTRA_MS_MAX = 10
 NUMBERS = count()
@@ -69,7 +72,11 @@ class ServicesClient:
 
 
 def run(quick: bool) -> list[Row]:
-    """Measure both clouds."""
+    """Measure in a sandbox, because the clouds create networks."""
+    return sandboxed_rows(__name__, *(["--quick"] if quick else []))
+
+
+def _rows(quick: bool) -> list[Row]:
     rounds, requests = (3, 30) if quick else (7, 50)
     operations = {"port": ServicesClient.create_port, "project": ServicesClient.create_project}
     rows = []
@@ -117,3 +124,7 @@ def _cloud(data: Path, *flags: str) -> Iterator[ServicesClient]:
             yield ServicesClient(connection, cloud.credentials["OS_PASSWORD"])
     finally:
         cloud.stop()
+
+
+if __name__ == "__main__":
+    print(json.dumps(_rows("--quick" in sys.argv)))
