@@ -2,12 +2,14 @@
 
 A part is a script of tools/long/ or a file with long tests. Arguments select tests as pytest's do.
 Results are kept in build/long.json: delete it to run everything again. The environment variable
-JOBS says how many files run at once, and the output of each goes to build/long/.
+JOBS says how many files run at once, and the output of each goes to build/long/. SANDBOX is a
+command that each file's tests run inside of.
 """
 
 import hashlib
 import json
 import os
+import shlex
 import subprocess
 import sys
 import time
@@ -23,6 +25,8 @@ LOGS = Path("build/long")
 FORMAT = 1
 PYTEST = (sys.executable, "-m", "pytest", "-m", "long or hypothesis")
 """`make test` gives Hypothesis tests only a part of their examples."""
+ONLINE = "tests/hosts/"
+"""These tests download packages; they use SANDBOX themselves, for the steps that start a cloud."""
 PART_DEADLINE_S = 9 * 3600
 """Above the longest deadline of a sandbox, which reports its tests one by one."""
 
@@ -107,7 +111,8 @@ def run_tests(commit: str, part: str, tests: list[str]) -> Result:
     with TemporaryDirectory() as folder:
         report = Path(folder, "junit.xml")
         options = ("-v", "-rfEs", "--require-installed", f"--junitxml={report}")
-        outcome = run(part, *PYTEST, *options, *tests)
+        sandbox = [] if part.startswith(ONLINE) else shlex.split(os.environ.get("SANDBOX", ""))
+        outcome = run(part, *sandbox, *PYTEST, *options, *tests)
         skips = ".//skipped[@type='pytest.skip']"
         skipped = len(ElementTree.parse(report).findall(skips)) if report.exists() else 0  # noqa: S314
     return Result(commit, *outcome, tests, skipped)

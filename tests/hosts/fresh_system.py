@@ -17,6 +17,8 @@ USER = "ada"
 SOURCE = "/srv/atoll"
 CA_BUNDLE = "/etc/ssl/certs/ca-certificates.crt"
 LOCAL_CAS = "/usr/local/share/ca-certificates"
+SANDBOX = shlex.split(os.environ.get("SANDBOX", ""))
+"""The argument of `make test-long`, for the steps that need no package registry."""
 # The mount is moved to /, because the kernel refuses user namespaces within a plain chroot.
 _ENTER = """
 mount --bind "$0" "$0" && cd "$0"
@@ -77,8 +79,9 @@ class FreshSystem:
         login = ["runuser", "-l", user or self.user, "-c", f"set -eux; {script}"]
         prepare = _ENTER if is_online else f"ip link set lo up\n{_ENTER}"
         namespaces = ["--mount", "--pid", "--fork", "--kill-child", *["--net"] * (not is_online)]
+        sandbox = [] if is_online else SANDBOX
         done = subprocess.run(
-            ["unshare", *namespaces, "sh", "-ec", prepare, self.root, *login],
+            [*sandbox, "unshare", *namespaces, "sh", "-ec", prepare, self.root, *login],
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,

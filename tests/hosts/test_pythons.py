@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from tests.hosts.fresh_system import DEADLINE_S, PATIENT, copy_sources
+from tests.hosts.fresh_system import DEADLINE_S, PATIENT, SANDBOX, copy_sources
 from tests.sandbox.sandbox import ENTER
 from tests.schedule import ROOT
 
@@ -35,6 +35,6 @@ def test_conda_forges_python(version, tmp_path):
     """
     variables = {"UV_TOOL_DIR": f"{tmp_path}/tools", "UV_TOOL_BIN_DIR": f"{tmp_path}/bin"}
     variables |= {"ATOLL_INTERPRETED": "1", "XDG_STATE_HOME": f"{tmp_path}/state"}
-    for command in (("sh", "-ec", install), (*ENTER, "sh", "-ec", CLOUD)):
+    for command in (("sh", "-ec", install), (*SANDBOX, *ENTER, "sh", "-ec", CLOUD)):
         environment = os.environ | variables
         subprocess.run(command, cwd=tmp_path, env=environment, check=True, timeout=DEADLINE_S)
