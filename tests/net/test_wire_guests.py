@@ -24,6 +24,8 @@ from tests.net.traffic import (
     DEADLINE_S,
     SILENCE_S,
     caller,
+    carries,
+    connection,
     flood,
     frames,
     is_stopped,
@@ -338,7 +340,8 @@ def test_a_guest_cannot_use_up_what_its_neighbours_need() -> None:
             )
         assert not greedy.connects("169.254.169.254", 80, SILENCE_S)
         assert other.connects("169.254.169.254", 80, DEADLINE_S)
-        assert caller(greedy.name, other.name, "10.0.0.12")
+        # It stays open: a connection that finishes closing after the flood would free a slot.
+        assert carries(*stack.enter_context(connection(greedy.name, other.name, "10.0.0.12", 81)))
         with opened(greedy.name, socket.SOCK_DGRAM) as sock:
             for port in range(1000, 1030):
                 sock.sendto(b"", ("10.0.0.12", port))
