@@ -8,14 +8,16 @@ import pytest
 
 from tests.schedule import ROOT
 
+ENVIRONMENT = {"PATH": os.defpath, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
 SAMPLE = """
+import os
 from pathlib import Path
 import pytest
 
 @pytest.mark.long
 def test_it():
     with open("build/runs", "a") as runs:
-        runs.write("{name} ")
+        runs.write(os.environ.get("INSIDE", "") + "{name} ")
     assert not Path("build/break-{name}").exists()
 """
 
@@ -26,13 +28,13 @@ def test_only_what_has_not_passed_at_this_commit_runs(tmp_path):
         author = ("-c", "user.name=Test", "-c", "user.email=test@example.org")
         subprocess.run(["git", *author, *arguments], cwd=tmp_path, check=True, capture_output=True)
 
-    def run(jobs="1"):
+    def run(jobs="1", sandbox=""):
         """Return the exit status, the parts that ran, and the first column of the table."""
         (tmp_path / "build" / "runs").write_text("")
         done = subprocess.run(
             [sys.executable, ROOT / "tools" / "long.py"],
             cwd=tmp_path,
-            env={"PATH": os.defpath, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "JOBS": jobs},
+            env=ENVIRONMENT | {"JOBS": jobs, "SANDBOX": sandbox},
             capture_output=True,
             text=True,
             check=False,
@@ -54,4 +56,4 @@ def test_only_what_has_not_passed_at_this_commit_runs(tmp_path):
     (tmp_path / "build" / "break-a").unlink()
     assert run() == (0, ["a"], ["passed", "passed earlier"])
     (tmp_path / "uncommitted.py").touch()
-    assert run(jobs="2") == (0, ["a", "b"], ["passed", "passed"])
+    assert run(jobs="2", sandbox="env INSIDE=in-") == (0, ["in-a", "in-b"], ["passed", "passed"])
