@@ -37,7 +37,8 @@ class AuditDuty:
         count: is told what was done.
         duty: is charged for the work.
         probe: reads the index in a device's folder before the audit. It returns the reason if
-            reading the index kills the process that does it.
+            reading the index kills the process that does it, and raises `OSError` if that process
+            cannot start.
 
     Attributes:
         facts: about the last audit of each device, for `atoll status`.
@@ -77,7 +78,7 @@ class AuditDuty:
                 if device.replica.failed is None and is_rested:
                     try:
                         await self._audit(number, device)
-                    except (IndexFailedError, *FAILURES) as error:
+                    except (OSError, IndexFailedError, *FAILURES) as error:
                         log.warning("device is audited again", device=number, reason=str(error))
 
     async def _audit(self, number: int, device: LocalDevice) -> None:
