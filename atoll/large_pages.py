@@ -1,8 +1,11 @@
-"""Moves the interpreter's code to large pages, which saves up to 10 % CPU time of small requests.
+"""Puts the interpreter's code, and the buffers of bulk data, on large pages.
 
 Each request runs code from hundreds of pages of 4 KiB. That is more than the processor's TLB can
-hold, and each miss is expensive, above all in a virtual machine. Node's `--use-largepages` does the
-same.
+hold, and each miss is expensive, above all in a virtual machine. Moving the code saves up to 10 %
+of a small request's CPU time. Node's `--use-largepages` does the same.
+
+A buffer of 1 MiB has 256 small pages. Each pass over it misses the TLB for each of them, and a
+direct write pins them one by one.
 """
 
 from __future__ import annotations
@@ -14,11 +17,15 @@ from typing import Final
 
 PAGE_BYTES: Final = 2 * 1024 * 1024
 """Size of a large page on x86-64, and on ARM64 if small pages have 4 KiB."""
+HEAP_BYTES: Final = 48 * 1024 * 1024
+"""How much of the heap gets large pages. A page takes memory only once it is used."""
 
 _SETTING: Final = Path("/sys/kernel/mm/transparent_hugepage/enabled")
 _MADV_HUGEPAGE: Final = 14
 _MREMAP_MAYMOVE: Final = 1
 _MREMAP_FIXED: Final = 2
+_M_MMAP_MAX: Final = -4
+_MMAP_MAX_DEFAULT: Final = 65536
 _FAILED: Final = ctypes.c_void_p(-1).value
 
 _libc = ctypes.CDLL(None)
@@ -30,6 +37,9 @@ _libc.madvise.argtypes = (_address, _size, _flags)
 _libc.mprotect.argtypes = (_address, _size, _flags)
 _libc.mremap.argtypes = (_address, _size, _size, _flags, _address)
 _libc.mremap.restype = _address
+_libc.malloc.argtypes = (_size,)
+_libc.malloc.restype = _address
+_libc.free.argtypes = (_address,)
 
 
 def code_around(maps: str, function: int) -> range:
@@ -104,3 +114,23 @@ def use_large_pages() -> int:
     else:
         _libc.munmap(place, len(code) + PAGE_BYTES)
     return moved
+
+
+def extend_heap() -> bool:
+    """Add free memory on large pages to the main thread's heap; return whether that was possible.
+
+    Buffers of every kind are then allocated there, also the `bytes` that a socket returns. glibc's
+    own option for this needs a new process, and would apply to the heap of each thread too.
+    """
+    if not are_allowed() or not hasattr(_libc, "mallopt") or not _libc.mallopt(_M_MMAP_MAX, 0):
+        return False
+    # The second block is never used or freed. It keeps the first away from the end of the heap,
+    # which free(3) returns to the system.
+    block, _ = _libc.malloc(HEAP_BYTES), _libc.malloc(HEAP_BYTES)
+    _libc.mallopt(_M_MMAP_MAX, _MMAP_MAX_DEFAULT)
+    if block is None:
+        return False
+    start = -(-block // PAGE_BYTES) * PAGE_BYTES
+    is_large = not _libc.madvise(start, HEAP_BYTES - PAGE_BYTES, _MADV_HUGEPAGE)
+    _libc.free(block)
+    return is_large

@@ -9,7 +9,13 @@ from typing import Final
 import trio
 
 from atoll.access_log import open_access_log
-from atoll.config import DeviceSettings, LogSettings, MetricsSettings, ServerSettings
+from atoll.config import (
+    DeviceSettings,
+    LogSettings,
+    MetricsSettings,
+    ProcessSettings,
+    ServerSettings,
+)
 from atoll.control.addresses import enabled_services
 from atoll.control.location import has_home
 from atoll.data_folder import DataFolder
@@ -18,6 +24,7 @@ from atoll.http import Message, Receive, Scope, Send
 from atoll.http.admission import Admission
 from atoll.jobs.job import Site
 from atoll.jobs.serving import serve_jobs
+from atoll.large_pages import extend_heap
 from atoll.log import get_logger
 from atoll.node_tls import NodesSettings
 from atoll.registry import SERVICES
@@ -68,6 +75,8 @@ async def main(context: RoleContext) -> None:
     server = config[ServerSettings]
     front_sockets, node_listeners = context.sockets[:1], map(SocketListener, context.sockets[1:])
     await fail_deadly(context)
+    if config[ProcessSettings].large_pages:
+        extend_heap()
     disk = DirectDisk() if config[DeviceSettings].direct_writes else world.disk
     async with open_node(replace(world, disk=disk), context.data, config, context.index) as node:
         front = _Counted(Doors(context, node), node.epochs)

@@ -32,6 +32,23 @@ assert use_large_pages() == expected
 assert not expected or not code_around(maps.read_text(), function)
 assert sum(range(1000)) == 499500 and sorted("atoll") == list("allot")
 """
+HEAP = r"""
+import re, sys
+from pathlib import Path
+from atoll.buffers import address_of, allocate
+from atoll.freed_memory import keep_freed_memory
+from atoll.large_pages import are_allowed, extend_heap
+
+if not (are_allowed() and keep_freed_memory()):
+    sys.exit("unsupported")
+assert extend_heap()
+burst = [allocate(4 << 20) for _ in range(50)]
+del burst  # so much free memory is returned to the system
+address = address_of(allocate(4 << 20)) + (2 << 20)
+areas = re.findall(r"(?ms)^(\w+)-(\w+) .*?^VmFlags:(.*?)$", Path("/proc/self/smaps").read_text())
+[flags] = [flags for start, stop, flags in areas if int(start, 16) <= address < int(stop, 16)]
+assert "hg" in flags.split(), flags
+"""
 
 
 def test_whole_pages_of_the_file_are_found() -> None:
@@ -44,4 +61,12 @@ def test_whole_pages_of_the_file_are_found() -> None:
 @pytest.mark.process
 def test_the_interpreter_runs_on_large_pages() -> None:
     ran = subprocess.run([sys.executable, "-c", ASK], capture_output=True, text=True)
+    assert ran.returncode == 0, ran.stderr
+
+
+@pytest.mark.process
+def test_buffers_get_large_pages_even_after_the_heap_has_shrunk() -> None:
+    ran = subprocess.run([sys.executable, "-c", HEAP], capture_output=True, text=True)
+    if "unsupported" in ran.stderr:
+        pytest.skip("needs glibc and transparent huge pages")
     assert ran.returncode == 0, ran.stderr
