@@ -355,12 +355,13 @@ def _measure(path: Path) -> os.statvfs_result:
 class SocketStream:
     """A connected socket."""
 
-    __slots__ = ("_receive_bytes", "_sock")
+    __slots__ = ("_low_water_bytes", "_receive_bytes", "_sock")
 
     def __init__(self, sock: socket.socket) -> None:
         sock.setblocking(False)
         if sock.family != socket.AF_UNIX:
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self._low_water_bytes = 1
         self._receive_bytes = RECEIVE_SIZE_BYTES
         self._sock = sock
 
@@ -402,12 +403,29 @@ class SocketStream:
             return 0
 
     async def receive_into(self, buffer: memoryview) -> int:
-        """Receive some bytes; return how many, 0 at the stream's end. It waits only if it must."""
+        """Receive some bytes; return how many, 0 at the stream's end.
+
+        If there are none yet, it waits until the buffer can be filled or `stop_batching` is called.
+        Otherwise every few packets would cost a turn of the event loop.
+        """
         while True:
             try:
                 return self._sock.recv_into(buffer)
             except BlockingIOError:
+                self._set_low_water(len(buffer))
+            try:
                 await trio.lowlevel.wait_readable(self._sock)
+            finally:
+                self.stop_batching()
+
+    def stop_batching(self) -> None:
+        """Let a waiting `receive_into` return as soon as there are any bytes."""
+        self._set_low_water(1)
+
+    def _set_low_water(self, size_bytes: int) -> None:
+        if size_bytes != self._low_water_bytes and self._sock.fileno() >= 0:
+            self._low_water_bytes = size_bytes
+            self._sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, size_bytes)
 
     def allow_unsent(self) -> None:
         """Let the kernel queue a full send buffer; trio connects with a limit of 16 KiB."""

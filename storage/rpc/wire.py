@@ -215,6 +215,8 @@ class Wire:
         A process that is short of CPU time has neither read nor sent in that time, so the silence
         says nothing about the other side. A delay within the interval is ordinary, and ignored.
         """
+        if self._socket is not None:
+            self._socket.stop_batching()  # a large frame on a slow link must not look like silence
         due = trio.current_time() + interval_s
         await rest(interval_s)
         late_s = trio.current_time() - due

@@ -11,14 +11,18 @@ from pathlib import Path
 import pytest
 import trio
 import trustme
+from trio.testing import wait_all_tasks_blocked
 
 from atoll.node_tls import client_tls, server_tls
 from atoll.world import real_world
+from atoll.world.real import SocketStream
 from atoll.world.simulated import simulated_world
 from atoll.world.tls import secure
 from storage.rpc.errors import NotSentError
 from storage.rpc.handshake import ANOTHER_KEY
 from storage.rpc.hello import handshake_key
+from storage.rpc.message import CALL, PING, encode
+from storage.rpc.wire import Wire
 from tests.storage.rpc.rpc_pair import identity, pair, short
 
 Files = tuple[Path, Path, Path]
@@ -59,6 +63,54 @@ async def test_the_kernel_may_queue_large_frames() -> None:
     async with pair(real_world(), address=free_address()) as nodes:
         sock = (await nodes.peer.bulk(5.0))._wire._socket._sock
         assert sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT) == 0
+
+
+@pytest.fixture
+def tcp():
+    """Yield a plain socket, and the stream at its other end."""
+    with (
+        socket.create_server(("127.0.0.1", 0)) as server,
+        socket.create_connection(server.getsockname()) as sender,
+        server.accept()[0] as receiver,
+    ):
+        sender.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        yield sender, SocketStream(receiver)
+
+
+async def test_a_large_frame_in_many_packets_wakes_its_receiver_once(tcp) -> None:
+    sender, stream = tcp
+    wire, data = Wire(stream, 2**20), random.Random(1).randbytes(100_000)
+    frame = b"".join(encode(CALL, 1, None, data, 2**20))
+    sender.sendall(frame[:10_000])
+    assert await wire.receive() == []
+
+    async def send_rest() -> None:
+        for at in range(10_000, len(frame), 10_000):
+            await wait_all_tasks_blocked()
+            sender.sendall(frame[at : at + 10_000])
+
+    with trio.fail_after(10):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(send_rest)
+            messages = await wire.receive()
+        assert [message.data for message in messages] == [data]
+        sender.sendall(encode(PING, 0, None, b"", 2**20)[0])
+        assert [message.kind for message in await wire.receive()] == [PING]
+
+
+async def test_a_large_frame_that_trickles_in_is_no_silence(tcp) -> None:
+    sender, stream = tcp
+    wire, frame = Wire(stream, 2**20), b"".join(encode(CALL, 1, None, bytes(100_000), 2**20))
+    sender.sendall(frame[:10_000])
+    await wire.receive()
+    heard_at = wire.heard_at
+    with trio.fail_after(10):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(wire.receive)
+            await wait_all_tasks_blocked()
+            sender.sendall(frame[10_000:10_001])
+            await wire.rest(0.01)
+    assert wire.heard_at > heard_at
 
 
 async def test_more_than_a_socket_takes_at_once_arrives_in_order() -> None:
