@@ -49,13 +49,13 @@ class Md5:
 
     def _padded(self, length_format: str) -> Any:
         """Return a copy of the state after the padding; the two hashes differ in its byte order."""
-        last = Md5()
-        last._state[0] = self._state[0]
+        last = ffi.new("struct hash_state *", self._state[0])
         zeros = bytes(-(self._size_bytes + 9) % _BLOCK_BYTES)
-        last.update(self._rest + b"\x80" + zeros + struct.pack(length_format, 8 * self._size_bytes))
-        return last._state
+        tail = self._rest + b"\x80" + zeros + struct.pack(length_format, 8 * self._size_bytes)
+        lib.md5_blocks(LEVEL, 1, [last], [ffi.from_buffer(_BYTES, tail)], len(tail) // _BLOCK_BYTES)
+        return last
 
-    def _whole_blocks(self, data: bytes) -> memoryview:
+    def _whole_blocks(self, data: bytes | memoryview) -> memoryview:
         """Count data in; return its whole blocks, which the caller has to hash next."""
         self._size_bytes += len(data)
         view = memoryview(data)
@@ -82,7 +82,7 @@ class Sha256:
         return struct.pack(">8I", *last.sha256)
 
 
-def update_together(pairs: Sequence[tuple[Md5, bytes]]) -> None:
+def update_together(pairs: Sequence[tuple[Md5, bytes | memoryview]]) -> None:
     """Add data to each of up to `LANES` different hashes; the GIL is released meanwhile."""
     invariant(len(pairs) <= LANES, "each hash has a lane", hashes=len(pairs))
     lanes = [(digest._state, digest._whole_blocks(data)) for digest, data in pairs]

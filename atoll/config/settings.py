@@ -150,9 +150,9 @@ class DeviceSettings:
     )
     direct_writes: bool = setting(
         True,
-        "Whether large erasure-coded uploads, and many concurrent large uploads, bypass the page "
-        "cache. That takes less CPU and leaves the cache to readers, but their first read waits "
-        "for the disk.",
+        "Whether large fragments, copies over 4 MiB, and many concurrent large uploads bypass the "
+        "page cache. That takes less CPU and leaves the cache to readers, but their first read "
+        "waits for the disk.",
     )
     reserve_size_bytes: int = setting(
         64 * MIB,
@@ -282,6 +282,6 @@ class ProcessSettings:
     )
     large_pages: bool = setting(
         True,
-        "Whether the interpreter's code goes on large pages: saves up to a tenth of the CPU of "
-        "small requests. Profilers that read C code do not find its names then.",
+        "Whether the interpreter's code and the workers' buffers go on large pages: saves up to a "
+        "tenth of the CPU time. Profilers that read C code do not find its names then.",
     )

@@ -1,8 +1,8 @@
-"""A disk that takes a crowd of new files past the page cache (O_DIRECT, see open(2)).
+"""A disk that writes long files, and crowds of new files, past the page cache (O_DIRECT).
 
-A process with many uploads is short of CPU time, which new pages and their write-back cost. And so
-many would push the index out of the cache. A few stay in it: their first read is far quicker there.
-After `avoid_cache`, a file bypasses the cache even if it is alone.
+New pages and their write-back cost as much CPU time as the hashes of an upload, and push the index
+out of the cache. A few short files stay in it: their first read is far quicker there. After
+`avoid_cache`, a file bypasses the cache even if it is short and alone.
 """
 
 from __future__ import annotations
@@ -21,6 +21,8 @@ from atoll.buffers import ALIGNMENT_BYTES, address_of
 from atoll.world.real import RealDisk, RealFile, disk_error
 
 CROWD_MIN: Final = 8
+CACHED_BYTES_MAX: Final = 4 * 1024 * 1024
+"""A file that grows beyond this size bypasses the cache from then on."""
 DIRECT_BYTES_MIN: Final = 256 * 1024
 """Smaller writes go through the cache, which joins them."""
 BUFFER_BYTES: Final = 512 * 1024
@@ -62,7 +64,9 @@ class DirectFile(RealFile):
     def write(self, data: Buffer, /) -> None:
         """Append all of the data."""
         view = memoryview(data).cast("B")
-        is_worth_it = len(view) >= DIRECT_BYTES_MIN and len(self._crowd) >= self._crowd_min
+        is_long = self._written_bytes + len(view) > CACHED_BYTES_MAX
+        is_crowded = len(self._crowd) >= self._crowd_min
+        is_worth_it = len(view) >= DIRECT_BYTES_MIN and (is_long or is_crowded)
         if is_worth_it and self._may_be_direct:
             if gap := -self._written_bytes % ALIGNMENT_BYTES:
                 self._write_cached(view[:gap])
@@ -138,7 +142,7 @@ class DirectDisk(RealDisk):
     """The file system, for a process that takes in uploads.
 
     Args:
-        crowd_min: while fewer new files are open, they are written as on any disk.
+        crowd_min: while fewer new files are open, short ones are written as on any disk.
     """
 
     def __init__(self, crowd_min: int = CROWD_MIN) -> None:

@@ -107,6 +107,9 @@ def check_upload(disk: Disk, path: Path, reserve_bytes: int, *, is_data: bool) -
     Raises:
         DiskFullError: too little space is free.
     """
+    free_bytes = disk.free_bytes(path)
+    if free_bytes >= reserve_bytes + HEADROOM_BYTES:  # above the floor of a disk of any size
+        return
     limit = floor_bytes(disk.total_bytes(path), reserve_bytes) if is_data else reserve_bytes // 8
-    if disk.free_bytes(path) < limit:
+    if free_bytes < limit:
         raise DiskFullError("write in", path, "the device is full")

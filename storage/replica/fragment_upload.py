@@ -22,7 +22,7 @@ async def upload_fragment(
     deadline_s: float,
 ) -> None:
     """Create the file of a fragment that is in memory, and publish it; see `publish_fragment`."""
-    upload = await device.create_payload(fragment.file_name, UploadMode.PLAIN)
+    upload = await device.create_payload(fragment.file_name, UploadMode.UNCACHED)
     try:
         await publish_fragment(device, upload, fragment, description, deadline_s, archive)
     finally:

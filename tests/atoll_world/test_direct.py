@@ -10,7 +10,7 @@ import pytest
 
 from atoll.buffers import allocate
 from atoll.world import DiskFullError
-from atoll.world.direct import BUFFER_BYTES, DIRECT_BYTES_MIN, DirectDisk
+from atoll.world.direct import BUFFER_BYTES, CACHED_BYTES_MAX, DIRECT_BYTES_MIN, DirectDisk
 
 SIZES = (0, 1, 4095, 4096, DIRECT_BYTES_MIN - 1, DIRECT_BYTES_MIN, 300_001, BUFFER_BYTES + 5)
 real_write, real_fcntl = os.write, fcntl.fcntl
@@ -84,7 +84,7 @@ def test_a_crowd_passes_the_cache_and_a_sync_covers_the_ends(tmp_path, monkeypat
         written[is_direct(descriptor)] += len(data)
         return real_write(descriptor, data)
 
-    disk, piece = DirectDisk(crowd_min=2), bytes(2**20 + 1)
+    disk, piece = DirectDisk(crowd_min=2), bytes(2**19 + 1)
     with closing(disk.create(tmp_path)) as file, monkeypatch.context() as patch:
         patch.setattr(os, "write", write)
         patch.setattr(os, "fdatasync", lambda fd: synced.append(os.fstat(fd).st_size))
@@ -93,9 +93,9 @@ def test_a_crowd_passes_the_cache_and_a_sync_covers_the_ends(tmp_path, monkeypat
                 file.write(piece)
             file.sync()
         assert synced == [3 * len(piece)]
-        assert written == {True: 3 * 2**20, False: 3}
+        assert written == {True: 3 * 2**19, False: 3}
         file.write(piece)
-        assert written == {True: 3 * 2**20, False: 3 + len(piece)}, "it is alone again"
+        assert written == {True: 3 * 2**19, False: 3 + len(piece)}, "it is alone again"
 
 
 def test_an_uncached_file_is_written_from_an_aligned_buffer_without_a_copy(tmp_path, monkeypatch):
@@ -111,6 +111,21 @@ def test_an_uncached_file_is_written_from_an_aligned_buffer_without_a_copy(tmp_p
         file.avoid_cache()
         file.write(piece)
     assert writes == [(True, True, len(piece))]
+
+
+def test_a_lone_file_passes_the_cache_once_it_is_long(tmp_path, monkeypatch):
+    skip_without_direct_writes(tmp_path)
+    piece, writes = aligned(bytes(CACHED_BYTES_MAX // 2)), []
+
+    def write(descriptor, data):
+        writes.append(is_direct(descriptor))
+        return real_write(descriptor, data)
+
+    with closing(DirectDisk().create(tmp_path)) as file, monkeypatch.context() as patch:
+        patch.setattr(os, "write", write)
+        for _ in range(4):
+            file.write(piece)
+    assert writes == [False, False, True, True]
 
 
 def test_a_full_disk_is_told(tmp_path, monkeypatch):

@@ -30,6 +30,9 @@ def split(chunks: Sequence[memoryview], layout: Layout) -> list[memoryview]:
         layout.piece_bytes_of(0),
         layout.archive_bytes,
     )
+    if len(chunks) == 1 and len(chunks[0]) == data_count * piece_bytes:  # one segment, unpadded
+        data = [chunks[0][at : at + piece_bytes] for at in range(0, len(chunks[0]), piece_bytes)]
+        return data + [allocate(size_bytes) for _ in range(layout.parity_count)]
     buffers = [allocate(size_bytes) for _ in range(layout.fragment_count)]
     at = 0
     for chunk in (*chunks, memoryview(bytes(data_count * size_bytes - layout.size_bytes))):

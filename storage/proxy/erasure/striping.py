@@ -4,7 +4,7 @@ A fragment is durable once its file is synced and its device's index names it. D
 are slow are given up. The write goes on while enough devices are left, and the record says which
 fragments are missing.
 
-A short payload takes one request to each device. A longer one is streamed, past the page cache.
+A short payload takes one request to each device. A longer one is streamed.
 """
 
 from __future__ import annotations
@@ -73,10 +73,10 @@ class Striping:
         self._digest = blake3()
         self._size_bytes = 0
 
-    async def write(self, piece: bytes) -> None:
+    async def write(self, piece: memoryview) -> None:
         """Append bytes. Segments are sent once more bytes follow them; `publish` sends the last."""
         self._size_bytes += len(piece)
-        self._pending.append(memoryview(piece))
+        self._pending.append(piece)
         self._pending_bytes += len(piece)
         share_bytes = self._context.settings.pieces_bytes_max // UNSTREAMED_SHARES
         if not self._uploads.going and self._size_bytes > min(share_bytes, self._segment_bytes):
@@ -139,29 +139,30 @@ class Striping:
         A silent device looks like a busy one until the others have finished. It is
         replaced only then, so that an overloaded cluster does not get every fragment twice.
         """
-        settings, numbers = self._context.settings, range(len(self._devices))
-        stored: set[int] = set()
-
-        async def request(number: int, device: Replica) -> None:
-            fragment, archive = self._offer(number, device), self._last[number]
-            await device.put_fragment(fragment, description, archive, settings.write_deadline_s)
-            stored.add(number)
-
-        async def put(number: int) -> None:
-            await self._with_handoffs(number, partial(request, number))
-
-        async def put_on_handoff(number: int) -> None:
-            if self._replace(number):
-                with suppress(*FAILURES):
-                    await put(number)
-
-        await self._uploads.run(numbers, put)
+        numbers = range(len(self._devices))
+        stored = await self._uploads.run(numbers, partial(self._put, description))
         if missing := [number for number in numbers if number not in stored]:
-            with trio.move_on_after(settings.device_patience_s):
+            with trio.move_on_after(self._context.settings.device_patience_s):
                 async with trio.open_nursery() as nursery:
                     for number in missing:
-                        nursery.start_soon(put_on_handoff, number)
+                        nursery.start_soon(self._put_on_handoff, description, number, stored)
         return stored
+
+    async def _put(self, description: dict[str, str], number: int) -> None:
+        archive, deadline_s = self._last[number], self._context.settings.write_deadline_s
+
+        async def request(device: Replica) -> None:
+            await device.put_fragment(self._offer(number, device), description, archive, deadline_s)
+
+        await self._with_handoffs(number, request)
+
+    async def _put_on_handoff(
+        self, description: dict[str, str], number: int, stored: set[int]
+    ) -> None:
+        if self._replace(number):
+            with suppress(*FAILURES):
+                await self._put(description, number)
+                stored.add(number)
 
     def _offer(self, number: int, device: Replica) -> Fragment:
         """Return the entry of a fragment, and remember for `discard` that a device may store it."""

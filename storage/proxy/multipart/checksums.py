@@ -72,7 +72,7 @@ class ChecksumPlan(NamedTuple):
 class _Crc(NamedTuple):
     """The functions of `native.crc` for one polynomial, and the checksum's length in bytes."""
 
-    continued: Callable[[bytes, int], int]
+    continued: Callable[[bytes | memoryview, int], int]
     combine: Callable[[int, int, int], int]
     size_bytes: int
 
@@ -84,7 +84,7 @@ class _CrcDigest:
         self._crc = kind
         self._value = 0
 
-    def update(self, data: bytes, /) -> None:
+    def update(self, data: bytes | memoryview, /) -> None:
         self._value = self._crc.continued(data, self._value)
 
     def digest(self) -> bytes:

@@ -40,7 +40,7 @@ class Spread(Protocol):
     UnavailableError if too few devices work.
     """
 
-    async def write(self, piece: bytes) -> None:
+    async def write(self, piece: memoryview) -> None:
         """Append bytes."""
 
     def end(self) -> None:
@@ -77,7 +77,7 @@ class Copies:
             lambda number: replicas[number].create_payload(self._write_id, UploadMode.PLAIN),
         )
 
-    async def write(self, piece: bytes) -> None:
+    async def write(self, piece: memoryview) -> None:
         """Append bytes to all files at once."""
         if not self._uploads.going:
             await self._open()

@@ -33,7 +33,7 @@ class Result(Protocol):
 class Digest(Result, Protocol):
     """A hash that is being computed."""
 
-    def update(self, data: bytes, /) -> None:
+    def update(self, data: bytes | memoryview, /) -> None:
         """Take the next bytes."""
 
 
@@ -67,7 +67,7 @@ class Hashes:
             hand_over(self)
 
 
-def hash_together(pairs: Sequence[tuple[Hashes, bytes]]) -> None:
+def hash_together(pairs: Sequence[tuple[Hashes, memoryview]]) -> None:
     """Add a piece to each of up to `LANES` uploads."""
     update_together([(hashes.md5, piece) for hashes, piece in pairs])
     for hashes, piece in pairs:
@@ -80,11 +80,11 @@ class HashLanes:
 
     def __init__(self, threads: Threads) -> None:
         self._threads = threads.limited(LANES)  # disks that hang must not use them up
-        self._waiting: dict[Hashes, bytes] = {}
+        self._waiting: dict[Hashes, memoryview] = {}
         self._was_shared = False
         self._turn: trio.Event | None = None
 
-    async def update(self, hashes: Hashes, piece: bytes) -> None:
+    async def update(self, hashes: Hashes, piece: memoryview) -> None:
         """Add a piece. On cancel: these hashes are of no use any more; others are."""
         if LEVEL == Level.PORTABLE:  # without vectors, only threads hash side by side
             await self._threads.run_apart(hash_together, [(hashes, piece)])
@@ -119,22 +119,24 @@ class HashQueue:
         self._lanes = lanes
         self._hashes = hashes
         self._nursery = nursery
-        self._pieces: trio.MemorySendChannel[bytes] | None = None
+        self._pieces: trio.MemorySendChannel[memoryview] | None = None
         self._size_bytes = 0
 
-    async def send(self, piece: bytes) -> None:
+    async def send(self, piece: memoryview) -> None:
         """Add a piece; wait while the one before is waiting too."""
         self._size_bytes += len(piece)
         if self._size_bytes < THREAD_SIZE_BYTES_MIN:
             hash_together([(self._hashes, piece)])
             return
         if self._pieces is None:
-            self._pieces, waiting = trio.open_memory_channel[bytes](1)
+            self._pieces, waiting = trio.open_memory_channel[memoryview](1)
             self._nursery.start_soon(self._hash, piece, waiting)
         else:
             await self._pieces.send(piece)
 
-    async def _hash(self, first: bytes, waiting: trio.MemoryReceiveChannel[bytes]) -> None:
+    async def _hash(
+        self, first: memoryview, waiting: trio.MemoryReceiveChannel[memoryview]
+    ) -> None:
         await self._lanes.update(self._hashes, first)
         async for piece in waiting:
             await self._lanes.update(self._hashes, piece)

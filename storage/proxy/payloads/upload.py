@@ -5,11 +5,14 @@ from __future__ import annotations
 import hashlib
 from contextlib import closing
 from dataclasses import dataclass
+from typing import Final
 
 import trio
 from blake3 import blake3
 
+from atoll.buffers import allocate
 from atoll.world import World
+from storage.model.blocks import BLOCK_SIZE_BYTES
 from storage.model.errors import BodyIncompleteError, BodyTooLargeError, StoreError
 from storage.proxy.engine import Body
 from storage.proxy.payloads.copies import Spread
@@ -20,6 +23,7 @@ PIECE_SIZE_BYTES_MIN = 64 * 1024
 PIECE_SIZE_BYTES_MAX = 4 * 1024 * 1024
 """Each piece costs messages and thread switches on every node, whatever its size."""
 FIRST_PIECE_BYTES_MAX = 1024 * 1024
+_NOTHING: Final = memoryview(b"")
 
 
 @dataclass(slots=True)
@@ -89,17 +93,18 @@ class Intakes:
         """Receive, hash and write, each in a task of its own, so that none waits for the others."""
         hashes, inline_size_bytes_max = Hashes(), self.inline_size_bytes_max
         hashes.take_over(body)
-        first = await _receive(body, max(inline_size_bytes_max + 1, first_bytes))
+        pieces = _Pieces(body)
+        first = await pieces.receive(max(inline_size_bytes_max + 1, first_bytes))
         if len(first) <= inline_size_bytes_max:
             hash_together([(hashes, first)])
-            return Intake(len(first), hashes.md5.hexdigest(), blake3(first).digest(), first)
-        to_write, unwritten = trio.open_memory_channel[bytes](0)
+            return Intake(len(first), hashes.md5.hexdigest(), blake3(first).digest(), bytes(first))
+        to_write, unwritten = trio.open_memory_channel[memoryview](0)
         failures: list[Exception] = []  # to raise it as it is, not in a group
         async with trio.open_nursery() as nursery:
             nursery.start_soon(_write, spread, first, unwritten, failures)
             with to_write, closing(HashQueue(self._lanes, hashes, nursery)) as to_hash:
                 try:
-                    size_bytes = await self._pass_on(body, first, to_hash, to_write)
+                    size_bytes = await self._pass_on(pieces, first, to_hash, to_write)
                 except Exception as error:
                     failures.append(error)
         if failures:
@@ -120,7 +125,11 @@ class Intakes:
         return size_bytes - size_bytes % PIECE_SIZE_BYTES_MIN
 
     async def _pass_on(
-        self, body: Body, piece: bytes, to_hash: HashQueue, to_write: trio.MemorySendChannel[bytes]
+        self,
+        pieces: _Pieces,
+        piece: memoryview,
+        to_hash: HashQueue,
+        to_write: trio.MemorySendChannel[memoryview],
     ) -> int:
         """Pass a body on, whose first piece is being written; return its size."""
         size_bytes = 0
@@ -131,8 +140,35 @@ class Intakes:
             await to_hash.send(piece)
             if size_bytes > len(piece):
                 await to_write.send(piece)
-            piece = await _receive(body, self._piece_bytes())
+            piece = await pieces.receive(self._piece_bytes())
         return size_bytes
+
+
+class _Pieces:
+    """Cuts a body into pieces of whole blocks, each in a buffer that suits a direct write."""
+
+    def __init__(self, body: Body) -> None:
+        self._body = body
+        self._rest = _NOTHING
+        self._has_ended = False
+
+    async def receive(self, size_bytes_min: int) -> memoryview:
+        """Return the next piece. Only the last one is shorter; after it, they are empty."""
+        size_bytes = size_bytes_min + -size_bytes_min % BLOCK_SIZE_BYTES
+        piece, filled = _NOTHING, 0
+        while filled < size_bytes and await self._has_more():
+            piece = piece or allocate(size_bytes)
+            count = min(len(self._rest), size_bytes - filled)
+            piece[filled : filled + count] = self._rest[:count]
+            self._rest = self._rest[count:] or _NOTHING  # an empty view would keep its bytes
+            filled += count
+        return piece[:filled]
+
+    async def _has_more(self) -> bool:
+        if not self._rest and not self._has_ended:
+            self._rest = memoryview(await self._body.receive())
+            self._has_ended = not self._rest
+        return not self._has_ended
 
 
 def _inline(whole: bytes) -> Intake:
@@ -142,8 +178,8 @@ def _inline(whole: bytes) -> Intake:
 
 async def _write(
     spread: Spread,
-    first: bytes,
-    pieces: trio.MemoryReceiveChannel[bytes],
+    first: memoryview,
+    pieces: trio.MemoryReceiveChannel[memoryview],
     failures: list[Exception],
 ) -> None:
     with pieces:  # a failure closes this end, and so stops the sender
