@@ -1,10 +1,13 @@
-"""TLS over any stream of a world."""
+"""TLS over any stream of a world.
+
+This drives `ssl.SSLObject` directly. `trio.SSLStream` adds locks and a turn of the event loop to
+every operation, which cost a small call between nodes more than the call itself.
+"""
 
 from __future__ import annotations
 
 import ssl
 from collections.abc import Callable
-from contextlib import suppress
 from typing import TypeAlias
 
 import trio
@@ -39,69 +42,112 @@ async def secure(
     Raises:
         ConnectionError: the other side is gone, or one side does not trust the other.
     """
-    secured = trio.SSLStream(
-        _Plain(stream),
-        current(tls),
-        server_side=server_side,
-        server_hostname=hostname or None,
-        https_compatible=True,
-    )
-    try:
-        await secured.do_handshake()
-    except trio.BrokenResourceError as error:
-        raise ConnectionAbortedError(f"TLS: {error.__cause__ or error}") from error
-    return TlsStream(secured)
+    secured = TlsStream(stream, current(tls), server_side, hostname)
+    await secured.handshake()
+    return secured
 
 
 class TlsStream:
-    """An encrypted stream."""
+    """An encrypted stream; see `secure`. One task may send while another one receives.
 
-    def __init__(self, secured: trio.SSLStream[_Plain]) -> None:
-        self._secured = secured
-        # Trio has no public way to read without a checkpoint. Without this, only speed is lost.
-        self._tls: ssl.SSLObject | None = getattr(secured, "_ssl_object", None)
+    As in HTTPS, it is closed without `close_notify`, and accepts such an end from the other side.
+    So the protocol above it must mark the ends of its messages.
+    """
+
+    def __init__(
+        self, stream: Stream, context: ssl.SSLContext, server_side: bool, hostname: str
+    ) -> None:
+        self._stream = stream
+        self._incoming = ssl.MemoryBIO()
+        self._outgoing = ssl.MemoryBIO()
+        self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side, hostname or None)
+        self._may_renegotiate = False
+        self._is_sending = False
+        self._has_ended = False
+        self._failure = ""
+
+    async def handshake(self) -> None:
+        """Do the handshake; see `secure`."""
+        while True:
+            try:
+                self._tls.do_handshake()
+                break
+            except ssl.SSLWantReadError:
+                await self._flush()
+                await self._fill()
+            except ssl.SSLError as error:
+                raise ConnectionAbortedError(f"TLS: {error}") from error
+        self._may_renegotiate = self._tls.version() != "TLSv1.3"
+        # The session tickets of TLS 1.3 wait for the first data. A client that only sends would
+        # leave them unread, and its close would then reset the connection.
+        if self._may_renegotiate or not self._tls.server_side:
+            await self._flush()
 
     async def send(self, data: Buffer, /) -> None:
         """Send all of the data."""
+        self._check()
         try:
-            await self._secured.send_all(memoryview(data))
-        except (trio.BrokenResourceError, trio.ClosedResourceError) as error:
-            raise ConnectionResetError(f"TLS: {error.__cause__ or error}") from error
+            self._tls.write(memoryview(data))
+            await self._flush()
+        except (ssl.SSLError, trio.ClosedResourceError) as error:
+            raise self._fail(error) from error
 
     async def receive(self) -> bytes:
-        """Return some bytes, none at the stream's end.
-
-        Trio returns one record of 16 KiB for each pass of the event loop, which costs several times
-        as much as decrypting it. So after a full record, those that arrived with it are read too.
-        """
+        """Return the bytes of all complete records that have arrived, none at the stream's end."""
+        self._check()
         try:
-            records = [await self._secured.receive_some(RECORD_BYTES_MAX)]
-            with suppress(ssl.SSLWantReadError):
-                while self._tls is not None and len(records[-1]) == RECORD_BYTES_MAX:
-                    records.append(self._tls.read(RECORD_BYTES_MAX))
-        except (trio.BrokenResourceError, trio.ClosedResourceError, ssl.SSLError) as error:
-            raise ConnectionResetError(f"TLS: {error.__cause__ or error}") from error
-        return b"".join(records)
+            while not self._has_ended:
+                if not self._incoming.pending:
+                    await self._fill()
+                if data := self._decrypt():
+                    return data
+                if self._may_renegotiate:
+                    await self._flush()
+        except (ssl.SSLError, trio.ClosedResourceError) as error:
+            raise self._fail(error) from error
+        await trio.lowlevel.checkpoint()
+        return b""
 
     async def aclose(self) -> None:
         """Close at once."""
-        await trio.aclose_forcefully(self._secured)
-
-
-class _Plain(trio.abc.Stream):
-    """Adapts a World's stream to trio's interface."""
-
-    def __init__(self, stream: Stream) -> None:
-        self._stream = stream
-
-    async def send_all(self, data: Buffer) -> None:
-        await self._stream.send(data)
-
-    async def wait_send_all_might_not_block(self) -> None:
-        await trio.lowlevel.checkpoint()
-
-    async def receive_some(self, max_bytes: int | None = None) -> bytes:
-        return await self._stream.receive()
-
-    async def aclose(self) -> None:
+        self._failure = "the stream is closed"
         await self._stream.aclose()
+
+    def _decrypt(self) -> bytes:
+        records: list[bytes] = []
+        try:
+            while self._incoming.pending and not self._has_ended:
+                records.append(self._tls.read(RECORD_BYTES_MAX))
+                self._has_ended = not records[-1]
+        except ssl.SSLWantReadError:
+            pass  # the last record is incomplete, or contains no data
+        self._has_ended |= self._incoming.eof
+        return b"".join(records)
+
+    async def _fill(self) -> None:
+        if data := await self._stream.receive():
+            self._incoming.write(data)
+        else:
+            self._incoming.write_eof()
+
+    async def _flush(self) -> None:
+        """Send the encrypted records. If another task is sending already, it sends them too."""
+        if self._is_sending:
+            return
+        self._is_sending = True
+        try:
+            while self._outgoing.pending:
+                await self._stream.send(self._outgoing.read())
+        except BaseException:
+            self._failure = self._failure or "a record was sent only in part"
+            raise
+        finally:
+            self._is_sending = False
+
+    def _check(self) -> None:
+        if self._failure:
+            raise ConnectionResetError(f"TLS: {self._failure}")
+
+    def _fail(self, error: Exception) -> ConnectionResetError:
+        self._failure = self._failure or str(error)
+        return ConnectionResetError(f"TLS: {self._failure}")
