@@ -16,13 +16,23 @@ SIZE_MIN: Final = 4
 """Fewer requests gain less than the turns of the event loop cost."""
 
 _is_member: Final = ContextVar("is_in_cohort", default=False)
+_lone_task_id: Final = ContextVar("lone_task_id", default=0)
+"""Child tasks inherit this, so a boolean would not do. The task itself would make a cycle."""
+_current_task: Final = trio.lowlevel.current_task
 _yield: Final = trio.lowlevel.cancel_shielded_checkpoint
 
 
-def join(size: int) -> None:
-    """Tell how many tasks were woken together with this one."""
+def join(size: int, *, is_quiet: bool = False) -> None:
+    """Tell how many tasks were woken together with this one, and whether the server is quiet."""
     if (size >= SIZE_MIN) != _is_member.get():
         _is_member.set(size >= SIZE_MIN)
+    if is_quiet != bool(_lone_task_id.get()):
+        _lone_task_id.set(id(_current_task()) if is_quiet else 0)
+
+
+def is_alone() -> bool:
+    """Tell whether this task serves a request that found the server quiet."""
+    return _lone_task_id.get() == id(_current_task())
 
 
 async def keep_step() -> None:

@@ -68,7 +68,7 @@ class Poller:
             trio.ClosedResourceError: the socket was forgotten.
         """
         if not self.is_crowded or self._epoll.closed:
-            join(1)
+            join(1, is_quiet=True)
             self._unregister(handle)
             await trio.lowlevel.wait_readable(handle)
             return
@@ -86,7 +86,7 @@ class Poller:
             return trio.lowlevel.Abort.SUCCEEDED
 
         await trio.lowlevel.wait_task_rescheduled(abort)
-        join(self._woken)
+        join(self._woken, is_quiet=len(self._watched) - len(self._tasks) == 1)
         if handle not in self._watched:
             raise trio.ClosedResourceError("the socket was closed")
 

@@ -11,6 +11,7 @@ from typing import Final, Generic, TypeVar
 import trio
 
 from atoll.branch import Branch
+from atoll.cohort import is_alone
 from storage.model.errors import UnavailableError
 
 KEYS_MAX: Final = 64
@@ -53,6 +54,8 @@ class Batching(Generic[T]):
         """
         group = frozenset(voters)
         batch = self._open.get(group)
+        if batch is None and is_alone():
+            return None  # waiting for others would cost a turn of the event loop in vain
         if batch is None or len(batch.keys) == KEYS_MAX:
             batch, place = _Batch(key), 0
             try:

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import socket
+from itertools import chain
 
 import pytest
 import trio
 import trio.testing
 
+from atoll.cohort import is_alone
 from atoll.http.burst import Burst
 from atoll.http.poller import Poller
 from atoll.http.transport import SocketTransport
@@ -184,3 +186,26 @@ async def test_a_connection_that_waits_after_its_poller_ended_still_gets_data():
         await theirs.send(b"x")
         await poller.wait(ours.fileno())
         assert await ours.recv(1) == b"x"
+
+
+async def test_a_request_is_alone_if_all_other_connections_wait() -> None:
+    poller, alone = Poller(), []
+    pairs = [socket.socketpair() for _ in range(4)]
+
+    async def serve(sock: socket.socket) -> None:
+        await poller.wait(sock.fileno())
+        alone.append(is_alone())
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(poller.run)
+        for ours, _ in pairs:
+            poller.add(ours.fileno())
+            nursery.start_soon(serve, ours)
+        for _, theirs in pairs[:2]:
+            await trio.testing.wait_all_tasks_blocked()
+            theirs.send(b"x")
+        await trio.testing.wait_all_tasks_blocked()
+        nursery.cancel_scope.cancel()
+    for sock in chain(*pairs):
+        sock.close()
+    assert alone == [True, False]

@@ -5,8 +5,9 @@ from typing import Any
 
 import pytest
 import trio
-from trio.testing import MockClock, wait_all_tasks_blocked
+from trio.testing import MockClock, assert_no_checkpoints, wait_all_tasks_blocked
 
+from atoll.cohort import is_alone, join
 from storage.proxy.agreement.batching import KEYS_MAX, PATIENCE_S, Batching
 from storage.proxy.engine import Attributes
 from storage.replica import reads
@@ -64,6 +65,22 @@ def watch(memory: MemoryStore, refused: Any = None) -> list[Any]:
 async def test_each_device_is_read_once(memory: MemoryStore) -> None:
     seen = watch(memory)
     assert await get_together(memory, [*NAMES, "absent"]) == {n: n.encode() for n in NAMES}
+    assert seen == [reads.STANDINGS] * 3
+
+
+async def test_a_lone_request_waits_for_no_batch() -> None:
+    batching = Batching(lambda voters, keys: trio.sleep_forever())
+    join(1, is_quiet=True)
+    with assert_no_checkpoints():
+        assert await batching.read((1, 2, 3), b"a") is None
+    join(1)
+    assert not is_alone()
+
+
+async def test_the_tasks_of_a_lone_request_share_a_batch(memory: MemoryStore) -> None:
+    seen = watch(memory)
+    join(1, is_quiet=True)
+    await get_together(memory, NAMES)
     assert seen == [reads.STANDINGS] * 3
 
 
