@@ -431,7 +431,7 @@ class Engine(Protocol):
         `marked` is the marker's system metadata.
 
         If `is_exact` is false, an unconditional deletion costs no more than a PUT. The name is
-        deleted just as surely, but `removed` may be a record that was replaced or deleted already.
+        deleted just as surely, but `removed` may be None, or a record that was gone already.
 
         Raises:
             ObjectMissingError: there is none, and versioning is off.

@@ -339,10 +339,11 @@ class Client:
         try:
             record = (await self.change(name, operation, delete)).removed
         except ObjectMissingError:
-            record = None
-        result = record and (self._checker.payload_of(record.etag) if is_exact else "done")
+            self._checker.end(operation, None)
+            return "missing"
+        result = record and self._checker.payload_of(record.etag) if is_exact else "done"
         self._checker.end(operation, result)
-        return "done" if record else "missing"
+        return "done"
 
     async def read(self, name: Name, *, with_payload: bool) -> str:
         """Read an object, or a part of it."""

@@ -147,6 +147,13 @@ class Voters:
         except ReplicaFailedError as error:
             raise UnavailableError(str(error)) from error
 
+    def first_local(self, numbers: Sequence[int]) -> Replica | None:
+        """Return the first of these devices that is on this node, if any."""
+        for number in numbers:
+            if self.replicas[number].is_local:
+                return self.replicas[number]
+        return None
+
     async def read_only_one(self, number: int, ask: Callable[[Replica], Awaitable[T]]) -> T:
         """Ask the only replica of a name.
 

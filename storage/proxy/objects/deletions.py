@@ -35,6 +35,7 @@ from storage.proxy.registers.records import Records
 from storage.proxy.registers.rows import has_version_row
 from storage.proxy.registers.writes import HasVersionsError, Target
 from storage.replica import reads
+from storage.replica.interface import ReplicaFailedError
 
 
 class Deletions:
@@ -76,7 +77,7 @@ class Deletions:
             # Without a round, two concurrent deletions of one object could cause two events.
             is_exact = is_exact or condition is not None or has_listeners(container)
             await self._remove_null(target, judge, marked, is_exact=is_exact)
-            return Deletion(found[-1])
+            return Deletion(found[-1] if found else None)
         is_null = versioned is Versioning.SUSPENDED
         marker = self._marker(target, is_null=is_null, system=marked)
         is_exact = condition is not None
@@ -198,12 +199,32 @@ class Deletions:
         Args:
             is_exact: if false, the tombstone is a plain write, which replaces whatever is there.
         """
-        await self._recorder.check(target, judge)
+        if is_exact or not await self._is_listed_here(target):
+            await self._recorder.check(target, judge)
         grave = self._tombstone(target)._replace(system=dict(marked or {}))
         try:
             await self._recorder.store(target, grave, judge if is_exact else None, Versioning.OFF)
         except HasVersionsError:
             await self._bury(target, NULL_VERSION, judge)
+
+    async def _is_listed_here(self, target: Target) -> bool:
+        """Tell whether this node has a listing row of an object, but no replica of its record.
+
+        The row then predicts that the object exists, which saves a read from other nodes. If the
+        row is outdated, the only harm is a needless tombstone.
+        """
+        voters, route = self._voters, target.route
+        if target.container.is_moving or voters.first_local(target.name.voters) is not None:
+            return False
+        replica = voters.first_local(target.container_voters)
+        if replica is None:
+            return False
+        owner_id = target.container.id if route is None else route.locations[0].id
+        try:
+            row = await replica.read(reads.ROW, owner_id, target.object_name)
+        except ReplicaFailedError:
+            return False
+        return row is not None and not row.deleted
 
     async def _bury(
         self,

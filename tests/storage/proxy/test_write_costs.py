@@ -13,6 +13,7 @@ from storage.proxy.agreement.voters import Voters
 from storage.proxy.engine import Attributes, IfTags, Versioning
 from storage.proxy.quotas.lease import QuotaLease
 from storage.proxy.registers.registers import Registers
+from storage.replica.local import LocalReplica
 from tests.storage.memory_store import BytesBody, memory_store
 from tests.storage.proxy.quota_cluster import quota_cluster
 
@@ -25,6 +26,7 @@ class Bucket:
 
     def __init__(self, memory, container, monkeypatch):
         self.memory, self.store, self.container = memory, memory.store, container
+        self.name = "o"
         self.requests = []
         write = Voters.write
 
@@ -41,10 +43,10 @@ class Bucket:
 
     def put(self, condition=None):
         body = BytesBody(b"x")
-        return self.store.put_object(self.container, "o", PLAIN, body, condition=condition)
+        return self.store.put_object(self.container, self.name, PLAIN, body, condition=condition)
 
     def discard(self, condition=None):
-        return self.store.delete_object(self.container, "o", condition, is_exact=False)
+        return self.store.delete_object(self.container, self.name, condition, is_exact=False)
 
     async def cost(self, request):
         self.requests.clear()
@@ -70,6 +72,25 @@ async def test_an_inexact_deletion_costs_as_much_as_a_put(bucket):
     assert await bucket.cost(bucket.discard()) == ["PutObject"]
     assert await bucket.store.object(bucket.container, "o") is None
     assert await bucket.store.list_objects(bucket.container, Query()) == []
+
+
+async def test_a_local_row_saves_the_read_of_a_deletion(monkeypatch, autojump_clock):
+    async with memory_store(devices=4, replicas=3) as memory:
+        store = memory.store
+        await store.create_container("a", "c", {})
+        bucket = Bucket(memory, await store.container("a", "c"), monkeypatch)
+        targets = (store.records.writes.target(bucket.container, f"o{n}") for n in range(100))
+        target = next(one for one in targets if {*one.container_voters} != {*one.name.voters})
+        bucket.name = target.object_name
+        monkeypatch.setattr(
+            LocalReplica, "is_local", property(lambda one: one.number not in target.name.voters)
+        )
+        written = [*await bucket.cost(bucket.put())]
+        assert await bucket.cost(bucket.discard()) == written
+        assert await store.list_objects(bucket.container, Query()) == []
+        with pytest.raises(ObjectMissingError):
+            await bucket.cost(bucket.discard())
+        assert bucket.requests == ["read"]
 
 
 async def test_deleting_a_missing_object_writes_nothing(bucket):
