@@ -74,23 +74,48 @@ async def test_an_inexact_deletion_costs_as_much_as_a_put(bucket):
     assert await bucket.store.list_objects(bucket.container, Query()) == []
 
 
-async def test_a_local_row_saves_the_read_of_a_deletion(monkeypatch, autojump_clock):
+@pytest.fixture
+async def listed(monkeypatch, autojump_clock):
+    """Yield a bucket, and the only local device: it lists the object, but is not its voter."""
     async with memory_store(devices=4, replicas=3) as memory:
         store = memory.store
         await store.create_container("a", "c", {})
         bucket = Bucket(memory, await store.container("a", "c"), monkeypatch)
         targets = (store.records.writes.target(bucket.container, f"o{n}") for n in range(100))
         target = next(one for one in targets if {*one.container_voters} != {*one.name.voters})
+        (number,) = {*target.container_voters} - {*target.name.voters}
         bucket.name = target.object_name
-        monkeypatch.setattr(
-            LocalReplica, "is_local", property(lambda one: one.number not in target.name.voters)
-        )
-        written = [*await bucket.cost(bucket.put())]
-        assert await bucket.cost(bucket.discard()) == written
-        assert await store.list_objects(bucket.container, Query()) == []
-        with pytest.raises(ObjectMissingError):
-            await bucket.cost(bucket.discard())
-        assert bucket.requests == ["read"]
+        monkeypatch.setattr(LocalReplica, "is_local", property(lambda one: one.number == number))
+        yield bucket, memory.devices[number].replica
+
+
+async def test_a_local_row_saves_the_read_of_a_deletion(listed):
+    bucket, _ = listed
+    written = [*await bucket.cost(bucket.put())]
+    assert await bucket.cost(bucket.discard()) == written
+    assert await bucket.store.list_objects(bucket.container, Query()) == []
+    with pytest.raises(ObjectMissingError):
+        await bucket.cost(bucket.discard())
+    assert bucket.requests == ["read"]
+
+
+async def test_an_outdated_local_row_does_not_decide(listed):
+    bucket, local = listed
+
+    async def without_local(request):
+        local.failed = "away"
+        await request
+        local.failed = None
+
+    await bucket.put()
+    await without_local(bucket.discard())
+    with pytest.raises(ObjectMissingError):
+        await bucket.store.delete_object(bucket.container, bucket.name)
+    assert (await bucket.discard()).removed is None
+    await without_local(bucket.put())
+    await bucket.discard()
+    assert await bucket.store.object(bucket.container, bucket.name) is None
+    assert await bucket.store.list_objects(bucket.container, Query()) == []
 
 
 async def test_deleting_a_missing_object_writes_nothing(bucket):
