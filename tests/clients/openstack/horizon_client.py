@@ -21,7 +21,7 @@ NOT_PAGES = re.compile(
     "logout|switch|download|openrc|clouds.yaml|generate|/ec2|action=|marker=|auto_console|/vnc"
     "|/success/"
 )
-ONLY_DIALOGS = re.compile("/restore/|/rbac_policies/.*/update")
+ONLY_DIALOGS = re.compile("/restore/|/rbac_policies/.*/update|/volume_groups/.*/delete")
 """Horizon 27's full-page templates for these forms include files that do not exist."""
 HORIZONS_BUGS = re.compile(
     # It reads the SDK's `location` in place of a project's network quotas.
