@@ -1,7 +1,7 @@
 """A disk that writes long files, and crowds of new files, past the page cache (O_DIRECT).
 
-New pages and their write-back cost as much CPU time as the hashes of an upload, and push the index
-out of the cache. A few short files stay in it: their first read is far quicker there. After
+New pages and their write-back cost nearly as much CPU time as the hashes of an upload, and push the
+index out of the cache. A few short files stay in it: their first read is far quicker there. After
 `avoid_cache`, a file bypasses the cache even if it is short and alone.
 """
 
