@@ -37,13 +37,13 @@ import re, sys
 from pathlib import Path
 from atoll.buffers import address_of, allocate
 from atoll.freed_memory import keep_freed_memory
-from atoll.large_pages import are_allowed, extend_heap
+from atoll.large_pages import _libc, are_allowed, extend_heap
 
 if not (are_allowed() and keep_freed_memory()):
     sys.exit("unsupported")
 assert extend_heap()
-burst = [allocate(4 << 20) for _ in range(50)]
-del burst  # so much free memory is returned to the system
+for block in [_libc.malloc(4 << 20) for _ in range(50)]:
+    _libc.free(block)  # so much free memory is returned to the system
 address = address_of(allocate(4 << 20)) + (2 << 20)
 areas = re.findall(r"(?ms)^(\w+)-(\w+) .*?^VmFlags:(.*?)$", Path("/proc/self/smaps").read_text())
 [flags] = [flags for start, stop, flags in areas if int(start, 16) <= address < int(stop, 16)]
