@@ -52,6 +52,8 @@ def flip_a_bit(path: Path) -> None:
 
 def test_damage_is_counted_and_mended_at_once(cluster: RunningCluster) -> None:
     fill(cluster, "damaged")
+    # A keeper stores the roster, one more object, some time after the start.
+    wait_for(lambda: ask(cluster, "durability")["objects"] > len(PAYLOADS), PATIENCE_S)
     wait_for(lambda: ask(cluster, "durability")["short"] == 0, PATIENCE_S)
     before = ask(cluster, "fsck")
     assert before["short"] == before["damaged"] == 0
