@@ -131,6 +131,8 @@ def test_down_and_standby_off_hand_over(machines):
     client = RecordingClient([one for one in machines if one is not active], KINDS)
     with client.running(PAUSES_S):
         active.atoll("down")
+        before = client.statuses["DELETE group", 204]
+        wait_for(lambda: client.statuses["DELETE group", 204] > before)
     assert {status for _, status in client.statuses} == {201, 204}
     active.start()
 
