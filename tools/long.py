@@ -10,6 +10,7 @@ import hashlib
 import json
 import os
 import shlex
+import shutil
 import subprocess
 import sys
 import time
@@ -17,7 +18,7 @@ from collections import defaultdict
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from dataclasses import asdict, dataclass
 from pathlib import Path
-from tempfile import TemporaryDirectory
+from tempfile import mkdtemp
 from xml.etree import ElementTree
 
 RESULTS = Path("build/long.json")
@@ -107,15 +108,21 @@ def collect(arguments: list[str]) -> tuple[bool, dict[str, list[str]]]:
 
 
 def run_tests(commit: str, part: str, tests: list[str]) -> Result:
-    """Run the tests of one file."""
-    with TemporaryDirectory() as folder:
-        report = Path(folder, "junit.xml")
-        options = ("-v", "-rfEs", "--require-installed", f"--junitxml={report}")
-        sandbox = [] if part.startswith(ONLINE) else shlex.split(os.environ.get("SANDBOX", ""))
-        outcome = run(part, *sandbox, *PYTEST, *options, *tests)
-        skips = ".//skipped[@type='pytest.skip']"
-        skipped = len(ElementTree.parse(report).findall(skips)) if report.exists() else 0  # noqa: S314
-    return Result(commit, *outcome, tests, skipped)
+    """Run the tests of one file. Their temporary files are kept only if one of them fails."""
+    folder = Path(mkdtemp(prefix="long-"))
+    report = folder / "junit.xml"
+    options = ("-v", "-rfEs", "--require-installed", f"--junitxml={report}")
+    sandbox = [] if part.startswith(ONLINE) else shlex.split(os.environ.get("SANDBOX", ""))
+    # In pytest's default folder, the parts that start later would delete them.
+    environment = ("env", f"PYTEST_DEBUG_TEMPROOT={folder}")
+    has_passed, seconds = run(part, *sandbox, *environment, *PYTEST, *options, *tests)
+    skips = ".//skipped[@type='pytest.skip']"
+    skipped = len(ElementTree.parse(report).findall(skips)) if report.exists() else 0  # noqa: S314
+    if has_passed:
+        shutil.rmtree(folder, ignore_errors=True)
+    else:
+        print(f"the files of {part} are in {folder}", flush=True)
+    return Result(commit, has_passed, seconds, tests, skipped)
 
 
 def print_table(results: dict[str, Result], resumed: set[str]) -> None:

@@ -15,7 +15,8 @@ from pathlib import Path
 import pytest
 
 @pytest.mark.long
-def test_it():
+def test_it(tmp_path):
+    (tmp_path / "evidence").touch()
     with open("build/runs", "a") as runs:
         runs.write(os.environ.get("INSIDE", "") + "{name} ")
     assert not Path("build/break-{name}").exists()
@@ -34,7 +35,7 @@ def test_only_what_has_not_passed_at_this_commit_runs(tmp_path):
         done = subprocess.run(
             [sys.executable, ROOT / "tools" / "long.py"],
             cwd=tmp_path,
-            env=ENVIRONMENT | {"JOBS": jobs, "SANDBOX": sandbox},
+            env=ENVIRONMENT | {"JOBS": jobs, "SANDBOX": sandbox, "TMPDIR": str(tmp_path / "build")},
             capture_output=True,
             text=True,
             check=False,
@@ -53,6 +54,8 @@ def test_only_what_has_not_passed_at_this_commit_runs(tmp_path):
     (tmp_path / "build" / "break-a").touch()
     assert run() == (1, ["a", "b"], ["FAILED", "passed"])
     assert "AssertionError" in (tmp_path / "build" / "long" / "test_a.py.log").read_text()
+    (kept,) = tmp_path.glob("build/long-*")
+    assert list(kept.rglob("evidence"))
     (tmp_path / "build" / "break-a").unlink()
     assert run() == (0, ["a"], ["passed", "passed earlier"])
     (tmp_path / "uncommitted.py").touch()
