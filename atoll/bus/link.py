@@ -33,7 +33,7 @@ class Link:
 
         Args:
             settings: how to reach the broker.
-            world: provides threads.
+            world: provides threads and the clock.
             heartbeat_s: interval of heartbeats in both directions; 0 where nobody would read them.
         """
         self._settings = settings
@@ -43,6 +43,7 @@ class Link:
         self._connection: Any = None
         self._is_closed = False
         self._failures = 0
+        self._used_s = 0.0
 
     async def run(self, function: Callable[..., T], *arguments: object) -> T:
         """Call `function` with the connection as its first argument, and return its result.
@@ -70,6 +71,12 @@ class Link:
     def _run(self, function: Callable[..., T], *arguments: object) -> T:
         if self._is_closed:
             raise LostError("the bus is closed")
+        now_s = self._world.clock.monotonic_s()
+        if self._heartbeat_s and now_s - self._used_s > 2 * self._heartbeat_s:
+            # This process was frozen. The broker gives the messages in its socket to others, and
+            # handling them now could undo newer ones.
+            self._drop()
+        self._used_s = now_s
         try:
             if self._connection is None or not self._connection.connected:
                 self._drop()  # kombu would replace a broken connection and leave its socket open

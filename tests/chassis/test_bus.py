@@ -1,6 +1,7 @@
 """All buses carry messages at least once, answer in time, and forget nothing that was taken."""
 
 from collections.abc import AsyncIterator, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
@@ -227,6 +228,31 @@ async def test_a_changed_limit_and_new_brokers_stop_nobody(
             assert await bus.call("limited", {"n": 1}, deadline_s=PATIENCE_S) == {"n": 2}
             assert broker.passing_queues() == []
             serving.cancel_scope.cancel()
+
+
+@pytest.mark.slow
+async def test_a_receiver_that_was_frozen_gets_no_expired_call(
+    broker: RabbitMQ, nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """An agent's old report would overwrite those that another process has handled meanwhile."""
+    monkeypatch.setattr("atoll.bus.broker._HEARTBEAT_S", 1)
+    settings, receiver = BusSettings(url=broker.url), Receiver()
+
+    async def call_in_vain() -> None:
+        async with open_bus(settings, real_world()) as caller:
+            with pytest.raises(CallTimeoutError):
+                await caller.call("frozen", {"n": 1}, deadline_s=2.1)
+
+    async with open_bus(settings, real_world()) as bus:
+        await nursery.start(bus.serve, "frozen", receiver)
+        await bus.cast("frozen", {"n": 0})  # after recent traffic, kombu misses no heartbeat
+        await receiver.wait(1)
+        with ThreadPoolExecutor() as threads:
+            threads.submit(trio.run, call_in_vain).result()  # blocks this event loop
+        await bus.cast("frozen", {"n": 2})
+        while {"n": 2} not in (bodies := await receiver.wait(0)):
+            await receiver.wait(len(bodies) + 1)
+        assert {"n": 1} not in bodies
 
 
 @pytest.mark.slow
