@@ -3,16 +3,18 @@
 - **2+2**: four nodes store two data and two parity fragments. Neither side encrypts the traffic
   between nodes. MinIO does not sync a DELETE; Atoll does.
 - **3 copies**: three nodes. Both sides encrypt the traffic between nodes, and sync before they
-  respond. Garage's reads on one connection include waits of 40 ms that are not CPU time, so those
-  ratios say little.
+  respond. Garage's GETs of up to 1 MiB, and its HEADs on one connection, include waits of up to
+  40 ms that are not CPU time. Compare the CPU times of those rows, not the rates.
 
 All nodes share this machine's cores and its disk, so the ratios show costs rather than what
 separate machines would deliver. Clients send signed S3 requests to the first node, which has one
-worker. The CPU time is that of all nodes, Atoll's and then the peer's, until they are idle again.
-The suite runs in a sandbox, which needs root.
+worker. Reads come from the page cache, except in the rows "for the first time": Atoll's large
+writes bypass that cache. The CPU time is that of all nodes, Atoll's and then the peer's. It is
+counted until they use less than a fifth of a core, for at most 3 s more, so it omits later
+housekeeping. The suite runs in a sandbox, which needs root.
 
-Each missed target is followed by a profile of the same load: shares of all cores, by `perf`. The
-page on the object data path explains what limits each kind of request.
+Each missed target is followed by a profile of the same load: shares of all cores, by `perf`.
+[The object data path](../design/object-data-path.md) explains what limits each kind of request.
 """
 
 from __future__ import annotations
@@ -30,7 +32,7 @@ from typing import NamedTuple
 from benchmarks.cloud import Cloud
 from benchmarks.peers import stores
 from benchmarks.peers.contest import Contest
-from benchmarks.peers.work import HUGE, LARGE, SMALL, Work
+from benchmarks.peers.work import FRESH, HUGE, LARGE, SMALL, Work
 from benchmarks.report import Row
 from benchmarks.sandbox import sandboxed_rows
 
@@ -52,6 +54,7 @@ WORKS = [
     for (method, size), targets in _TARGETS.items()
     for connections, target in zip((1, 32), targets, strict=False)
 ]
+FIRST_READ = Work("GET", FRESH, 1, None)
 
 
 class Setup(NamedTuple):
@@ -71,7 +74,7 @@ FRAGMENTS = Setup(
     policy="ec:2+2",
     has_tls=False,
     peer=stores.Peer("MinIO", partial(stores.run_minio_cluster, host=MINIO_HOST), ("DELETE",)),
-    works=WORKS,
+    works=[*WORKS, FIRST_READ],
 )
 COPIES = Setup(
     name="3 copies",
@@ -79,7 +82,7 @@ COPIES = Setup(
     policy="3",
     has_tls=True,
     peer=stores.Peer("Garage", partial(stores.run_garage, nodes=3)),
-    works=[work._replace(target=1) for work in WORKS],
+    works=[*(work._replace(target=1) for work in WORKS), FIRST_READ],
 )
 
 
