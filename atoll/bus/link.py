@@ -81,6 +81,7 @@ class Link:
             if self._connection is None or not self._connection.connected:
                 self._drop()  # kombu would replace a broken connection and leave its socket open
                 self._connection = self._connect()
+                self._used_s = self._world.clock.monotonic_s()  # a silent broker takes long
             return function(self._connection, *arguments)
         except _FAILURES as error:
             self._drop()

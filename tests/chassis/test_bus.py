@@ -1,8 +1,9 @@
 """All buses carry messages at least once, answer in time, and forget nothing that was taken."""
 
+import time
 from collections.abc import AsyncIterator, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing
 from pathlib import Path
 from typing import Any
 
@@ -11,6 +12,7 @@ import trio
 
 from atoll.bus import Bus, BusSettings, CallTimeoutError, Message, open_bus
 from atoll.bus.hub import Hub
+from atoll.bus.link import Link
 from atoll.bus.memory import MemoryBus, topic_pattern
 from atoll.bus.remote import HubAddress, RemoteBus
 from atoll.failures import ConflictError, UnavailableError
@@ -253,6 +255,18 @@ async def test_a_receiver_that_was_frozen_gets_no_expired_call(
         while {"n": 2} not in (bodies := await receiver.wait(0)):
             await receiver.wait(len(bodies) + 1)
         assert {"n": 1} not in bodies
+
+
+@pytest.mark.slow
+async def test_a_slow_connect_is_not_taken_for_a_freeze(broker: RabbitMQ) -> None:
+    class SlowLink(Link):
+        def _connect(self):
+            time.sleep(2.1)  # as if the first broker of several were silent
+            return super()._connect()
+
+    with closing(SlowLink(BusSettings(url=broker.url), real_world(), heartbeat_s=1)) as link:
+        first = await link.run(lambda connection: connection)
+        assert await link.run(lambda connection: connection) is first
 
 
 @pytest.mark.slow
