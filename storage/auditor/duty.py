@@ -79,7 +79,7 @@ class AuditDuty:
                     try:
                         await self._audit(number, device)
                     except (OSError, IndexFailedError, *FAILURES) as error:
-                        log.warning("device is audited again", device=number, reason=str(error))
+                        log.warning("audit postponed", device=number, reason=str(error))
 
     async def _audit(self, number: int, device: LocalDevice) -> None:
         """Audit a device if some of it was not verified within the interval.

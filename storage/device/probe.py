@@ -38,9 +38,17 @@ async def probe(device: Path) -> str | None:
 
     Args:
         device: folder of the device.
+
+    Raises:
+        OSError: the process cannot be started.
     """
     command = [sys.executable, "-P", "-m", "storage.device.probe", str(device)]
-    done = await trio.run_process(command, check=False, stdin=b"", stdout=DEVNULL, stderr=DEVNULL)
+    try:
+        done = await trio.run_process(
+            command, check=False, stdin=b"", stdout=DEVNULL, stderr=DEVNULL
+        )
+    except RuntimeError as error:  # trio starts a process from a thread, which has the same limit
+        raise OSError(str(error)) from error
     number = -done.returncode
     return signal.Signals(number).name if number in _DEADLY else None
 

@@ -3,9 +3,11 @@
 import errno
 from types import SimpleNamespace
 
+import pytest
 import trio
 
 from storage.auditor.duty import AuditDuty
+from storage.device import probe as probes
 from storage.device.folder import DeviceFolder
 from storage.duties.duty import free_duty
 from storage.settings import StorageSettings
@@ -14,11 +16,11 @@ from tests.storage.memory_store import memory_store
 
 
 async def test_an_audit_is_postponed_while_no_process_can_start(autojump_clock):
-    probes = []
+    folders = []
 
     async def probe(folder):
-        probes.append(folder)
-        if len(probes) == 1:
+        folders.append(folder)
+        if len(folders) == 1:
             raise BlockingIOError(errno.EAGAIN, "fork failed")
 
     async with memory_store(devices=1, replicas=1) as env:
@@ -31,6 +33,15 @@ async def test_an_audit_is_postponed_while_no_process_can_start(autojump_clock):
         )
         with trio.move_on_after(150):
             await duty.run()
-        assert len(probes) == 2
+        assert len(folders) == 2
         assert list(duty.facts) == ["device_0"]
         assert device.replica.failed is None
+
+
+async def test_a_probe_that_gets_no_thread_raises_an_os_error(tmp_path, monkeypatch):
+    async def run_sync(*_, **__):
+        raise RuntimeError("can't start new thread")
+
+    monkeypatch.setattr(trio.to_thread, "run_sync", run_sync)
+    with pytest.raises(OSError, match="new thread"):
+        await probes.probe(tmp_path)
