@@ -5,7 +5,7 @@
 #   make install PYTHON=/opt/python3.13        a Python of your choice
 #   make check ARGS=compute                    the quick tests of a package
 #   make test-long JOBS=2                      two files at once
-#   make test SANDBOX=COMMAND                  run the tests inside of it, once all is installed (test-long too)
+#   make test SANDBOX=COMMAND                  run the tests inside it, once all is installed (test-long too)
 
 BUILD_INPUTS := pyproject.toml setup.py constraints.txt tools/install.sh tools/uv.sh \
                 $(wildcard native/*.py native/src/*.[ch])

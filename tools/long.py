@@ -3,7 +3,7 @@
 A part is a script of tools/long/ or a file with long tests. Arguments select tests as pytest's do.
 Results are kept in build/long.json: delete it to run everything again. The environment variable
 JOBS says how many files run at once, and the output of each goes to build/long/. SANDBOX is a
-command that each file's tests run inside of.
+command that each file's tests run inside; it must share the temporary folder.
 """
 
 import hashlib
@@ -118,6 +118,7 @@ def run_tests(commit: str, part: str, tests: list[str]) -> Result:
     has_passed, seconds = run(part, *sandbox, *environment, *PYTEST, *options, *tests)
     skips = ".//skipped[@type='pytest.skip']"
     skipped = len(ElementTree.parse(report).findall(skips)) if report.exists() else 0  # noqa: S314
+    has_passed &= report.exists()
     if has_passed:
         shutil.rmtree(folder, ignore_errors=True)
     else:
