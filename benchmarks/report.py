@@ -10,7 +10,7 @@ from typing import Generic, NamedTuple, NotRequired, TypedDict, TypeVar
 Measured = TypeVar("Measured")
 HEADINGS = ("", "measured", "reference", "ratio", "target", "")
 NUMBER_COLUMNS = (1, 2, 3)
-CPU_HEADING = "CPU ms a request"
+CPU_HEADING = "CPU ms per request"
 
 
 class Row(TypedDict):

@@ -12,7 +12,7 @@ from subprocess import CalledProcessError
 from tempfile import mkdtemp
 
 from benchmarks.cloud import Cloud
-from benchmarks.load import NotInstalledError, Process
+from benchmarks.load import NotInstalledError, Process, RefusedRequestError
 from benchmarks.peers.client import BUCKET, Answered, Client
 from benchmarks.peers.profile import busy_s, sampler
 from benchmarks.peers.stores import Peer, once_ready
@@ -54,10 +54,16 @@ class Contest:
     def rows(self, work: Work) -> Iterator[Row]:
         """Yield the row against the best peer that syncs, and one against a better that does not.
 
-        A missed target is followed by a profile.
+        A missed target is followed by a profile. A peer that fails the first round is left out of
+        the comparison, and is named below it.
         """
         ours = [work.do(self._ours, 0)]
-        theirs = {peer: [work.do(client, 0)] for peer, client in self._peers.items()}
+        theirs: dict[Peer, list[Answered]] = {}
+        for peer, client in self._peers.items():
+            with suppress(RefusedRequestError, CalledProcessError):
+                theirs[peer] = [work.do(client, 0)]
+        if not theirs:
+            raise RefusedRequestError(f"every peer failed {work.method} {work.size.name}")
         ranked = sorted(theirs, key=lambda peer: theirs[peer][0].per_s, reverse=True)
         best = ranked[0]
         fair = next((peer for peer in ranked if work.method not in peer.unsynced), best)
@@ -72,6 +78,8 @@ class Contest:
         yield judged
         if best != fair:
             yield _row("the same", work, ours, theirs[best], f"{best.name}, which does not sync")
+        if failed := [peer.name for peer in self._peers if peer not in theirs]:
+            yield row(f"    peers that failed this load: {', '.join(failed)}", len(failed))
         if judged["ok"] is False:
             with suppress(NotInstalledError, CalledProcessError):  # perf is absent or forbidden
                 yield self._profile(work)
@@ -81,7 +89,7 @@ class Contest:
         answered = work.do(self._ours, ROUNDS, sampler(file))
         busy, all_s = busy_s(file), answered.duration_s * len(os.sched_getaffinity(0))
         shares = ", ".join(f"{kind} {spent_s / all_s:.0%}" for kind, spent_s in busy.most_common())
-        return row(f"    profile: {shares}; CPU ms a request", answered.cpu_ms)
+        return row(f"    profile: {shares}; CPU ms per request", answered.cpu_ms)
 
 
 def filled(signer: Signer, folder: Path, processes: Sequence[Process] = ()) -> Client:
