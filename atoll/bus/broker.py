@@ -162,6 +162,8 @@ class BrokerBus:
 
     async def _handle_delivery(self, delivery: _Delivery, handler: Handler) -> None:
         """Handle one message, and confirm it when it is done."""
+        if not delivery.channel.is_open:  # the broker delivers the message again
+            return
         raw = delivery.raw
         properties = raw.properties
         subject = raw.delivery_info["routing_key"].removeprefix("atoll.")
@@ -196,7 +198,7 @@ class BrokerBus:
     async def _turn(self) -> None:
         """Receive the messages that have arrived. If the broker is unreachable, wait a moment."""
         try:
-            await self._link.run(_drain, tuple(self._subscriptions))
+            await self._link.run(_drain, self._link, tuple(self._subscriptions))
         except LostError as error:
             log.warning("cannot reach the message broker", reason=str(error))
             await trio.sleep(RECONNECT_DELAY_S)
@@ -245,11 +247,12 @@ def _replies(name: str) -> Queue:
     return Queue(name, expires=_REPLIES_LIFE_S)
 
 
-def _drain(connection: Any, subscriptions: tuple[_Subscription, ...]) -> None:
+def _drain(connection: Any, link: Link, subscriptions: tuple[_Subscription, ...]) -> None:
     """Receive the messages that have arrived; first subscribe receivers new on this connection."""
     for one in subscriptions:
         if one.connection is not connection:
             _join(connection, one)
+            link.note_progress()
     connection.heartbeat_check()
     with suppress(TimeoutError):
         while True:

@@ -63,6 +63,10 @@ class Link:
             with trio.move_on_after(self._heartbeat_s / 3):
                 await trio.lowlevel.wait_readable(self._connection.connection.sock)
 
+    def note_progress(self) -> None:
+        """Call this after waiting for the broker, so that the wait is not taken for a freeze."""
+        self._used_s = self._world.clock.monotonic_s()
+
     def close(self) -> None:
         """Close the connection for good, without waiting for the broker."""
         self._is_closed = True
@@ -71,21 +75,33 @@ class Link:
     def _run(self, function: Callable[..., T], *arguments: object) -> T:
         if self._is_closed:
             raise LostError("the bus is closed")
-        now_s = self._world.clock.monotonic_s()
-        if self._heartbeat_s and now_s - self._used_s > 2 * self._heartbeat_s:
-            # This process was frozen. The broker gives the messages in its socket to others, and
-            # handling them now could undo newer ones.
-            self._drop()
-        self._used_s = now_s
+        self._drop_if_frozen()
         try:
             if self._connection is None or not self._connection.connected:
                 self._drop()  # kombu would replace a broken connection and leave its socket open
                 self._connection = self._connect()
-                self._used_s = self._world.clock.monotonic_s()  # a silent broker takes long
-            return function(self._connection, *arguments)
+                self.note_progress()
+            result = function(self._connection, *arguments)
         except _FAILURES as error:
             self._drop()
             raise LostError(str(error) or type(error).__name__) from error
+        if self._drop_if_frozen():
+            raise LostError("this process was frozen")
+        return result
+
+    def _drop_if_frozen(self) -> bool:
+        """Drop the connection if this process has missed two heartbeats; return whether it has.
+
+        The broker has then given the connection's messages to other receivers, and handling them
+        here could undo newer ones.
+        """
+        gap_s = self._world.clock.monotonic_s() - self._used_s
+        was_frozen = self._connection is not None and 0 < 2 * self._heartbeat_s < gap_s
+        if was_frozen:
+            log.warning("reconnecting to the broker after a pause", seconds=round(gap_s))
+            self._drop()
+        self.note_progress()
+        return was_frozen
 
     def _connect(self) -> Any:
         """Connect to the next broker in turn. kombu itself would only ever try the first two."""

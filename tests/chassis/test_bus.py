@@ -11,8 +11,9 @@ import pytest
 import trio
 
 from atoll.bus import Bus, BusSettings, CallTimeoutError, Message, open_bus
+from atoll.bus import broker as broker_bus
 from atoll.bus.hub import Hub
-from atoll.bus.link import Link
+from atoll.bus.link import Link, LostError
 from atoll.bus.memory import MemoryBus, topic_pattern
 from atoll.bus.remote import HubAddress, RemoteBus
 from atoll.failures import ConflictError, UnavailableError
@@ -267,6 +268,41 @@ async def test_a_slow_connect_is_not_taken_for_a_freeze(broker: RabbitMQ) -> Non
     with closing(SlowLink(BusSettings(url=broker.url), real_world(), heartbeat_s=1)) as link:
         first = await link.run(lambda connection: connection)
         assert await link.run(lambda connection: connection) is first
+
+
+@pytest.mark.slow
+async def test_a_slow_subscription_is_not_taken_for_a_freeze(
+    broker: RabbitMQ, nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    join, connections = broker_bus._join, []
+
+    def join_slowly(connection, subscription):
+        connections.append(connection)
+        join(connection, subscription)
+        time.sleep(1.1)  # the bus subscribes to its replies too
+
+    monkeypatch.setattr(broker_bus, "_HEARTBEAT_S", 1)
+    monkeypatch.setattr(broker_bus, "_join", join_slowly)
+    async with open_bus(BusSettings(url=broker.url), real_world()) as bus:
+        await nursery.start(bus.serve, "slow", receiver := Receiver())
+        await bus.cast("slow", {"n": 1})
+        await receiver.wait(1)
+        bus._link._drop()  # both queues are now subscribed in one call
+        await bus.cast("slow", {"n": 2})
+        while {"n": 2} not in (bodies := await receiver.wait(0)):
+            await receiver.wait(len(bodies) + 1)
+        await bus._turn()
+        assert len(set(connections)) == 2
+
+
+@pytest.mark.slow
+async def test_a_freeze_during_a_call_drops_the_connection(broker: RabbitMQ) -> None:
+    """Closing its channels is what keeps the bus from handling the messages that it read."""
+    with closing(Link(BusSettings(url=broker.url), real_world(), heartbeat_s=1)) as link:
+        channel = await link.run(lambda connection: connection.channel())
+        with pytest.raises(LostError, match="frozen"):
+            await link.run(lambda _: time.sleep(2.1))
+        assert not channel.is_open
 
 
 @pytest.mark.slow
