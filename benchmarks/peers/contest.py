@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
@@ -55,30 +56,34 @@ class Contest:
         """Yield the row against the best peer that syncs, and one against a better that does not.
 
         A missed target is followed by a profile. A peer that fails the first round is left out of
-        the comparison, and is named below it.
+        the comparison and named below it; the row then has no target.
         """
-        ours = [work.do(self._ours, 0)]
+        ours = [_load("Atoll", self._ours, work, 0)]
         theirs: dict[Peer, list[Answered]] = {}
         for peer, client in self._peers.items():
-            with suppress(RefusedRequestError, CalledProcessError):
-                theirs[peer] = [work.do(client, 0)]
+            try:
+                theirs[peer] = [_load(peer.name, client, work, 0)]
+            except RefusedRequestError as error:
+                print(error, file=sys.stderr)
         if not theirs:
-            raise RefusedRequestError(f"every peer failed {work.method} {work.size.name}")
+            raise RefusedRequestError(f"every peer failed {work.title}")
+        failed = [peer.name for peer in self._peers if peer not in theirs]
         ranked = sorted(theirs, key=lambda peer: theirs[peer][0].per_s, reverse=True)
         best = ranked[0]
         fair = next((peer for peer in ranked if work.method not in peer.unsynced), best)
-        rivals = [(self._ours, ours), *((self._peers[one], theirs[one]) for one in {fair, best})]
+        rivals = [("Atoll", self._ours, ours)]
+        rivals += [(peer.name, self._peers[peer], theirs[peer]) for peer in {fair, best}]
         for turn in range(1, self._rounds):
             rivals.reverse()
-            for client, results in rivals:
-                results.append(work.do(client, turn))
+            for name, client, results in rivals:
+                results.append(_load(name, client, work, turn))
 
-        title = f"{work.method} {work.size.name}, {work.connections} at once"
-        judged = _row(title, work, ours, theirs[fair], fair.name, work.target)
+        target = None if failed else work.target
+        judged = _row(work.title, work, ours, theirs[fair], fair.name, target)
         yield judged
         if best != fair:
             yield _row("the same", work, ours, theirs[best], f"{best.name}, which does not sync")
-        if failed := [peer.name for peer in self._peers if peer not in theirs]:
+        if failed:
             yield row(f"    peers that failed this load: {', '.join(failed)}", len(failed))
         if judged["ok"] is False:
             with suppress(NotInstalledError, CalledProcessError):  # perf is absent or forbidden
@@ -100,6 +105,14 @@ def filled(signer: Signer, folder: Path, processes: Sequence[Process] = ()) -> C
         heads = client.sign("PUT", size.stored_names(), size.size_bytes)
         once_ready(partial(client.send, heads, 4, size.size_bytes))
     return client
+
+
+def _load(store: str, client: Client, work: Work, turn: int) -> Answered:
+    """Run one round, and name the store if it fails."""
+    try:
+        return work.do(client, turn)
+    except (RefusedRequestError, CalledProcessError) as error:
+        raise RefusedRequestError(f"{store} failed {work.title}: {error}") from error
 
 
 def _row(

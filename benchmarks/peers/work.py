@@ -46,6 +46,11 @@ class Work(NamedTuple):
     connections: int
     target: float | None
 
+    @property
+    def title(self) -> str:
+        """The start of the row's name."""
+        return f"{self.method} {self.size.name}, {self.connections} at once"
+
     def measure(self, client: Client, turn: int) -> float:
         """Return the requests a second that a store answers."""
         return self.do(client, turn).per_s

@@ -1,0 +1,44 @@
+"""A store that fails a load is named, and no target is judged without it."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from benchmarks.load import RefusedRequestError
+from benchmarks.peers import contest
+from benchmarks.peers.client import Answered
+from benchmarks.peers.stores import Peer
+from benchmarks.peers.work import SMALL, Work
+
+
+class FixedRate(Work):
+    """A load whose client is a number: its rate, or 0 for a store that fails."""
+
+    def do(self, client, turn, under=()):
+        if not client:
+            raise RefusedRequestError("503")
+        return Answered(client, 1, 1)
+
+
+@pytest.fixture
+def rows(monkeypatch, tmp_path):
+    def rows(ours, **peers):
+        monkeypatch.setattr(contest, "filled", lambda *_: ours)
+        compared = contest.Contest(SimpleNamespace(signer=int, processes=list), tmp_path, False)
+        compared._peers = {Peer(name, None): rate for name, rate in peers.items()}
+        return list(compared.rows(FixedRate("GET", SMALL, 1, 1)))
+
+    return rows
+
+
+def test_a_row_has_no_target_if_a_peer_failed(rows):
+    (complete,) = rows(10, slow=5, fast=8)
+    assert (complete["ratio"], complete["ok"]) == (1.25, True)
+    partial, remark = rows(10, slow=5, fast=0)
+    assert (partial["ratio"], partial["ok"]) == (2, None)
+    assert remark["name"].endswith("failed this load: fast")
+
+
+def test_a_failure_of_atoll_ends_the_suite(rows):
+    with pytest.raises(RefusedRequestError, match="Atoll failed GET 4 KiB, 1 at once: 503"):
+        rows(0, slow=5)
