@@ -78,8 +78,8 @@ def save(results: dict[str, Result]) -> None:
     draft.replace(RESULTS)
 
 
-def run(part: str, *command: str) -> tuple[bool, float]:
-    """Return whether a part's command succeeds, and how many seconds it takes."""
+def run(part: str, *command: str, report: Path | None = None) -> tuple[bool, float]:
+    """Return whether a part's command succeeds and writes its report, and the seconds it takes."""
     path = LOGS / f"{part}.log"
     path.parent.mkdir(parents=True, exist_ok=True)
     start_s = time.monotonic()
@@ -88,6 +88,9 @@ def run(part: str, *command: str) -> tuple[bool, float]:
             status = subprocess.call(command, stdout=log, stderr=log, timeout=PART_DEADLINE_S)
         except (subprocess.TimeoutExpired, OSError) as error:
             print(f"long: {error}", file=log)
+            status = 1
+        if report and not report.exists():
+            print(f"long: {report} is missing; does SANDBOX share the temporary folder?", file=log)
             status = 1
     seconds = time.monotonic() - start_s
     print(f"{f'FAILED, see {path}' if status else f'passed {part}'} ({seconds:.0f} s)", flush=True)
@@ -115,10 +118,11 @@ def run_tests(commit: str, part: str, tests: list[str]) -> Result:
     sandbox = [] if part.startswith(ONLINE) else shlex.split(os.environ.get("SANDBOX", ""))
     # In pytest's default folder, the parts that start later would delete them.
     environment = ("env", f"PYTEST_DEBUG_TEMPROOT={folder}")
-    has_passed, seconds = run(part, *sandbox, *environment, *PYTEST, *options, *tests)
+    has_passed, seconds = run(
+        part, *sandbox, *environment, *PYTEST, *options, *tests, report=report
+    )
     skips = ".//skipped[@type='pytest.skip']"
     skipped = len(ElementTree.parse(report).findall(skips)) if report.exists() else 0  # noqa: S314
-    has_passed &= report.exists()
     if has_passed:
         shutil.rmtree(folder, ignore_errors=True)
     else:

@@ -60,3 +60,6 @@ def test_only_what_has_not_passed_at_this_commit_runs(tmp_path):
     assert run() == (0, ["a"], ["passed", "passed earlier"])
     (tmp_path / "uncommitted.py").touch()
     assert run(jobs="2", sandbox="env INSIDE=in-") == (0, ["in-a", "in-b"], ["passed", "passed"])
+    (tmp_path / "build" / "long.json").unlink()
+    assert run(sandbox="true") == (1, [], ["FAILED", "FAILED"])
+    assert "junit.xml is missing" in (tmp_path / "build" / "long" / "test_a.py.log").read_text()
