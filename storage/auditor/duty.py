@@ -93,7 +93,7 @@ class AuditDuty:
         self._begun_s[number] = self._world.clock.monotonic_s()
         killer = await self._probe(device.folder.root)
         if killer is not None:
-            reason = f"the index kills who reads it ({killer})"
+            reason = f"reading the index crashed the process ({killer})"
             await self._world.threads.run(device.folder.fail, reason)
             log.error("device failed", device=number, reason=reason)
             return
@@ -119,5 +119,5 @@ class AuditDuty:
                     try:
                         self._count("payloads_gone", await rounds[number].run_once())
                     except (IndexFailedError, *FAILURES) as error:  # the audit will fail the device
-                        log.warning("payloads are not looked for", device=number, reason=str(error))
+                        log.warning("payload check skipped", device=number, reason=str(error))
             await rest(PRESENCE_INTERVAL_S)

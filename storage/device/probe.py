@@ -62,7 +62,7 @@ async def fail_deadly(context: RoleContext) -> None:
         with trio.move_on_after(PATIENCE_S):
             killer = await probe(devices / name)
             if killer is not None:
-                reason = f"the index kills who reads it ({killer})"
+                reason = f"reading the index crashed the process ({killer})"
                 log.error("device failed", device=name, reason=reason)
                 DeviceFolder(disk, devices / name).fail(reason)
 
