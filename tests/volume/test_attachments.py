@@ -1,6 +1,7 @@
 """Volumes in servers: by the service of servers, and by Cinder's clients in both of their ways."""
 
 import pytest
+import trio
 from sqlalchemy import select
 
 from atoll.failures import Failure, InvalidError
@@ -48,7 +49,8 @@ async def test_servers_have_volumes(cloud: Cinder) -> None:
         await volumes.delete(volume_id)
 
 
-async def test_what_cannot_be_attached_stays_available(cloud: Cinder) -> None:
+async def test_what_cannot_be_attached_stays_available(cloud: Cinder, monkeypatch) -> None:
+    monkeypatch.setattr("volume.facade.START_DEADLINE_S", 0.05)
     alice, volumes = cloud.admin, cloud.volumes
     volume = await alice.make("volume", size=1)
     with pytest.raises(InvalidError, match="elsewhere does not run"):
@@ -213,6 +215,23 @@ async def test_a_volume_follows_its_server(cloud: Cinder) -> None:
     third = Attachment(first.volume_id, server_id=first.server_id)
     await volumes.take_over(third)
     assert disk.exports == {third.id}
+
+
+@pytest.mark.parametrize("needs", ["new volume", "attachment"])
+async def test_a_server_waits_for_the_back_end_of_a_starting_host(cloud: Cinder, needs) -> None:
+    """The compute agent can report first, and the scheduler prefers its empty host."""
+    volumes, project_id, volume_id = cloud.volumes, cloud.admin.project_id, new_id()
+    if needs == "attachment":
+        await volumes.create(volume_id, project_id, Source(), 1)
+
+    async def start_late() -> None:
+        await trio.sleep(0.1)
+        await cloud.start("host2", cloud.driver.on_another_host())
+
+    cloud.nursery.start_soon(start_late)
+    await volumes.create(volume_id, project_id, Source(), 1, host="host2")
+    await volumes.attach(attachment := Attachment(volume_id, host="host2"))
+    assert cloud.driver.disks[volume_id].exports == {attachment.id}
 
 
 async def test_another_host_finishes_what_a_dead_one_was_to_end(cloud: Cinder) -> None:

@@ -58,6 +58,8 @@ from volume.settings import VolumeSettings
 
 HOST_DEADLINE_S = 60.0
 """How long to wait for a host. This is enough to detect and fence a dead one."""
+START_DEADLINE_S = 20.0
+"""How long to wait for the first report of a back end whose host already takes servers."""
 AGENT_DEADLINE_S = 2.0
 
 
@@ -312,7 +314,7 @@ class Volumes(VolumeRunner):
             if not tx.find(model.volumes, volume_id):
                 volumes.create(tx, new)
 
-        await self.write(await self._member(project_id), run)
+        await self._write_for(host, await self._member(project_id), run)
         await self._await(volumes.get, volume_id, lambda row: row["disk_id"])
 
     async def extend(self, volume_id: str, size_gib: int) -> None:
@@ -402,7 +404,7 @@ class Volumes(VolumeRunner):
             )
             attachments.serve(tx, attachment.id, attachment.host, attachment.device)
 
-        await self.write(SYSTEM, run)
+        await self._write_for(attachment.host, SYSTEM, run)
         try:
             return await self.served(attachment.id)
         except Failure:
@@ -477,6 +479,19 @@ class Volumes(VolumeRunner):
 
     async def _member(self, project_id: str) -> Caller:
         return Caller(project_id=project_id, quotas=await self.quotas(project_id))
+
+    async def _write_for(
+        self, host: str, caller: Caller, run: Callable[[Transaction], None]
+    ) -> None:
+        """Make a change that needs a back end on a host, which may still be starting."""
+        try:
+            await self.write(caller, run)
+        except (NoHostError, InvalidError):
+            if not host:
+                raise
+            with trio.move_on_after(START_DEADLINE_S):
+                await self.until(lambda tx: backends.reaches_all_clusters(tx, host))
+            await self.write(caller, run)
 
     async def _await(
         self,

@@ -83,6 +83,12 @@ def live_member(tx: Transaction, name: str) -> str:
     return backend.name if backend.is_up else get(tx, backend.pool).name
 
 
+def reaches_all_clusters(tx: Transaction, host: str) -> bool:
+    """Return whether a host has a live back end in each cluster that has one on any host."""
+    live = [one for one in by_name(tx).values() if one.cluster and one.is_up]
+    return {one.cluster for one in live} == {one.cluster for one in live if one.host == host}
+
+
 def check_capacity(
     tx: Transaction, name: str, size_bytes: int, data_bytes: int | None = None
 ) -> None:
