@@ -95,6 +95,9 @@ async def test_floating_ips_and_port_forwardings_exclude_each_other(cloud: Neutr
     assert forwarding["internal_ip_address"] == address(port)
     await alice.refused(400, "BadRequest", *create, port_forwarding=second)
     await alice.refused(409, "FipInUseByPortForwarding", "DELETE", path)
+    # In this order Neutron allows both, so the forwarding must stay changeable.
+    await alice.put(f"floatingips/{associated['id']}", floatingip={"port_id": port["id"]})
+    await alice.put(f"{path}/port_forwardings/{forwarding['id']}", port_forwarding=second)
 
 
 async def test_the_owner_of_a_network_deletes_but_cannot_change_its_ports(cloud: Neutron) -> None:

@@ -56,8 +56,10 @@ def _attach(tx: Transaction, body: Json) -> Json:
         tx, address, body["internal_port_id"], body.get("internal_ip_address")
     )
     table, port_id = model.forwardings, body["internal_port_id"]
-    for other_ip in tx.where(model.floating_ips, port_id=port_id, fixed_ip_address=inside):
-        raise PortHasFloatingIp(inside, port_id, other_ip["id"])
+    # As in Neutron, an address can get a floating IP after its forwardings, which stay valid.
+    if not tx.count(table, id=body["id"], internal_port_id=port_id, internal_ip_address=inside):
+        for other_ip in tx.where(model.floating_ips, port_id=port_id, fixed_ip_address=inside):
+            raise PortHasFloatingIp(inside, port_id, other_ip["id"])
     target = pick(body, "internal_port_id", "internal_first", "internal_last", "protocol")
     for other in tx.where(table, table.c.id != body["id"], internal_ip_address=inside, **target):
         raise BadRequest("port_forwarding", f"A duplicate port forwarding exists: {other['id']}")

@@ -121,10 +121,11 @@ resource "openstack_networking_port_v2" "web" {
   }
 }
 
+# An address that already has a floating IP cannot get a port forwarding.
 resource "openstack_networking_floatingip_v2" "web" {
   pool       = "public"
   port_id    = openstack_networking_port_v2.web.id
-  depends_on = [openstack_networking_router_interface_v2.v4]
+  depends_on = [openstack_networking_portforwarding_v2.ssh]
 }
 
 resource "openstack_networking_floatingip_v2" "shared" {
