@@ -18,7 +18,7 @@ from pathlib import Path
 from atoll.compiled import is_current
 from benchmarks.load import NotInstalledError
 from benchmarks.machine import Others, describe
-from benchmarks.page import page, section, sections_of
+from benchmarks.page import machine_of, page, section, sections_of
 from benchmarks.report import Row, lines
 
 SUITES = (
@@ -62,6 +62,8 @@ def main() -> int:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # so that what was started is stopped
     machine = describe(Path(__file__).parent)
     print("\n".join(machine))
+    if options.page and options.only and _is_foreign(options.page, machine):
+        sys.exit(f"{options.page} is from another machine; run all suites, or name another file")
     results: dict[str, list[Row]] = {}
     failed = False
     for name in options.only or SUITES:
@@ -97,9 +99,15 @@ def _build(quick: bool) -> str:
     return f"Commit {commit}, {datetime.now(UTC):%Y-%m-%d}{remarks}"
 
 
+def _is_foreign(file: Path, machine: list[str]) -> bool:
+    """Return whether a page has results that were measured on another machine."""
+    return file.exists() and machine_of(file.read_text()) not in ([], machine)
+
+
 def _update(file: Path, machine: list[str], suite: str, text: str) -> None:
     """Replace a suite's section of the page."""
-    sections = (sections_of(file.read_text()) if file.exists() else {}) | {suite: text}
+    keeps_others = file.exists() and not _is_foreign(file, machine)
+    sections = (sections_of(file.read_text()) if keeps_others else {}) | {suite: text}
     file.write_text(page(machine, {name: sections[name] for name in SUITES if name in sections}))
 
 

@@ -19,7 +19,8 @@ METHOD = """\
 ## Method
 
 `make bench` runs all suites, and `make bench ARGS="--only NAME"` runs one. With
-`--page docs/reference/benchmarks.md`, it replaces their sections of this page.
+`--page docs/reference/benchmarks.md`, it replaces their sections of this page. On another machine,
+it starts the page anew, and refuses `--only`.
 
 - Absolute numbers depend on the machine, so Atoll and a reference are measured in alternating
   rounds of the same run. The ratio is the median of the rounds' ratios; it can differ from the
@@ -58,6 +59,11 @@ def sections_of(text: str) -> dict[str, str]:
     """Return the sections of a page by their headings."""
     _, *parts = re.split(r"\n## (.*)\n\n", text)
     return dict(zip(parts[::2], parts[1::2], strict=True))
+
+
+def machine_of(text: str) -> list[str]:
+    """Return the description of the machine that a page was measured on; empty if it has none."""
+    return sections_of(text).get("Method", "").partition("```text\n")[2].splitlines()[:-1]
 
 
 def page(machine: Sequence[str], sections: Mapping[str, str]) -> str:

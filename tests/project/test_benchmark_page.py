@@ -1,6 +1,9 @@
 """A run of some suites rewrites the benchmarks page without losing the others."""
 
-from benchmarks.page import HEADLINES, page, sections_of
+import pytest
+
+from benchmarks import __main__ as command
+from benchmarks.page import HEADLINES, machine_of, page, sections_of
 from tests.schedule import ROOT
 
 PAGE = (ROOT / "docs" / "reference" / "benchmarks.md").read_text()
@@ -8,8 +11,8 @@ PAGE = (ROOT / "docs" / "reference" / "benchmarks.md").read_text()
 
 def regenerate(**replacements):
     sections = sections_of(PAGE)
-    machine = sections.pop("Method").split("```")[1].splitlines()[1:]
-    return page(machine, sections | replacements)
+    del sections["Method"]
+    return page(machine_of(PAGE), sections | replacements)
 
 
 def test_the_page_is_unchanged_without_new_results():
@@ -26,3 +29,15 @@ def test_a_new_result_replaces_its_section_and_its_headline():
     assert f"{row} [guests](#guests) |" in text
     before, after = sections_of(PAGE), sections_of(text)
     assert [suite for suite in before if before[suite] != after[suite]] == ["guests"]
+
+
+def test_results_of_two_machines_are_never_on_one_page(tmp_path, monkeypatch):
+    (file := tmp_path / "page.md").write_text(PAGE)
+    monkeypatch.setattr(command, "describe", lambda _: ["another CPU"])
+    monkeypatch.setattr("signal.signal", lambda *_: None)
+    monkeypatch.setattr("sys.argv", ["benchmarks", "--only=ring", f"--page={file}"])
+    with pytest.raises(SystemExit, match="another machine"):
+        command.main()
+    assert file.read_text() == PAGE
+    command._update(file, ["another CPU"], "ring", "results\n")
+    assert list(sections_of(file.read_text())) == ["Method", "ring"]
