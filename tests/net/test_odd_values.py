@@ -25,6 +25,11 @@ PLAIN = {
     "security_group_default_statefulness": {"stateful": True},
     "flavor": {"service_type": "L3_ROUTER_NAT"},
     "flavorprofile": {"name": "a", "provider_name": "amphora", "flavor_data": "{}"},
+    "availability_zone_profile": {
+        "name": "a",
+        "provider_name": "amphora",
+        "availability_zone_data": "{}",
+    },
     "firewall_rule": {"protocol": "tcp"},
     "member": {"address": "10.0.0.9", "protocol_port": 1},
     "rule": {"type": "PATH", "compare_type": "REGEX", "value": "/"},
@@ -105,7 +110,10 @@ async def rare_examples(admin: Project, outside: Any, port: Any) -> dict[str, An
     subnet = await admin.subnet("fd01::/64")
     router = await admin.router(subnet, outside=outside, enable_ndp_proxy=True)
     profile = await admin.make("flavorprofile", "lbaas", **PLAIN["flavorprofile"])
+    kind = "availability_zone_profile"
+    zones = await admin.ask("POST", "lbaas/availabilityzoneprofiles", {kind: PLAIN[kind]})
     return {
+        "availability_zone": {"name": "a", f"{kind}_id": zones.json[kind]["id"]},
         "ndp_proxy": {"router_id": router["id"], "port_id": (await admin.port(subnet))["id"]},
         "local_ip": {"network_id": port["network_id"]},
         "port_association": {"fixed_port_id": port["id"]},
