@@ -141,11 +141,15 @@ class Host:
         before = {id_: self._problems.pop(id_, None) for id_ in (*due, UPLINKS, PLUGIN)}
         self.pending -= before.keys()
         existing = self._reconcile_namespaces(due)  # first, as veth pairs connect namespaces
-        networks = self.networks()
+        networks, hosts = self.networks(), self._hosts
         with self._recording_problem(UPLINKS):
             self._reconcile_host(networks, existing, is_check=ids is None)
         if ids is None:
             due = {id_ for id_ in due if before[id_] or before[PLUGIN] or not self._is_intact(id_)}
+        elif self._hosts - hosts:  # each router has rules that keep its guests from the hosts
+            routers = {id_ for id_, one in self.desired.items() if isinstance(one.thing, Router)}
+            before |= {id_: self._problems.get(id_) for id_ in routers - due}
+            due |= routers
         self._reconcile_some(due, networks, existing)
         if self._waiting:
             self._reconcile_some(self.desired.keys() & self._waiting, networks, existing)

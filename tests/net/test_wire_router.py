@@ -5,7 +5,7 @@ import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack
 from dataclasses import replace
-from ipaddress import IPv4Network
+from ipaddress import IPv4Address, IPv4Network
 
 import pytest
 
@@ -225,6 +225,21 @@ def test_a_guest_reaches_only_the_apis_on_its_host(wire: Lab) -> None:
         if apis:
             assert caller(guest, "", host, 8080) == "172.30.0.50"
         assert is_stopped(guest, "", host, 8081 if apis else 8080)
+
+
+def test_a_new_host_is_protected_from_guests_at_once(world: None) -> None:
+    """Only the network's document changes, but the rule is in the router."""
+    port = guest_port(11, OPEN)
+    network, router, outside = routed(port)
+    with lab() as wire:
+        wire.address = IPv4Address("192.0.2.1")
+        wire.begin_again()
+        wire.reconcile(network, router, outside)
+        guest = wire.leased(port).name
+        assert caller(guest, "world", WORLD)
+        segment = Segment(kind="vxlan", number=1, peers=(IPv4Address(WORLD),))
+        wire.reconcile(changed(network, segment=segment))
+        assert is_stopped(guest, "world", WORLD)
 
 
 def test_extra_routes_lead_on_and_a_scan_does_not_fill_the_table_of_neighbours(
