@@ -160,10 +160,10 @@ class Neutron:
             while await self.net.read(SYSTEM, lambda tx: tx.exists(is_behind)):
                 await trio.sleep(0.05)
 
-    async def outside(self) -> Any:
+    async def outside(self, cidr: str = "172.30.0.0/24") -> Any:
         """Make the default external network, and return its subnet."""
         return await self.admin.subnet(
-            "172.30.0.0/24", {"router:external": True, "is_default": True}, enable_dhcp=False
+            cidr, {"router:external": True, "is_default": True}, enable_dhcp=False
         )
 
 

@@ -14,9 +14,11 @@ from tests.net.test_wire_cloud import cloud  # noqa: F401 - networks with a real
 
 pytestmark = [pytest.mark.slow, pytest.mark.sandbox]
 
+PUBLIC = "203.0.113.0/24"
+"""The outside has a route to the floating IPs here. Verdicts assume that only of a public range."""
 FEW = [
     CASES.index(one)
-    for one in (("hairpin", "ingress_rule"), ("chain", "no_way_back"), ("lan", "silent"))
+    for one in (("hairpin", "ingress_rule"), ("chain", "no_way_back"), ("inbound", "silent"))
 ]
 ALL = [
     pytest.param(range(first, first + 25), marks=pytest.mark.long) for first in range(0, 200, 25)
@@ -39,7 +41,7 @@ def _far() -> Iterator[None]:
 
 @pytest.mark.parametrize("seeds", [FEW, *ALL], ids=str)
 async def test_verdicts_and_remedies_are_true(cloud: Neutron, seeds: Iterable[int]) -> None:  # noqa: F811
-    outside, wrong = await cloud.outside(), []
+    outside, wrong = await cloud.outside(PUBLIC), []
     for seed in seeds:
         site = Site(cloud, outside, seed)
         with ExitStack() as stack:
