@@ -27,6 +27,8 @@ BUS = f"""<busconfig><listen>unix:path={SOCKET}</listen><policy context="default
 @pytest.fixture
 def stack(monkeypatch: pytest.MonkeyPatch) -> Iterator[ExitStack]:
     monkeypatch.setenv("PATH", f"{UNPACKED}/usr/bin:{UNPACKED}/usr/sbin", prepend=":")
+    # dbus-daemon needs the library of its own build, which may be newer than this machine's.
+    monkeypatch.setenv("LD_LIBRARY_PATH", ":".join(map(str, UNPACKED.glob("**/*-linux-gnu"))))
     monkeypatch.setenv("PYTHONPATH", f"{UNPACKED}/usr/lib/python3/dist-packages")
     monkeypatch.setenv("DBUS_SYSTEM_BUS_ADDRESS", f"unix:path={SOCKET}")
     with ExitStack() as made:
