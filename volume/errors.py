@@ -61,6 +61,10 @@ class NoHostError(UnavailableError):
         super().__init__(f"No valid backend was found. {reason}")
 
 
+class MissingBackendError(InvalidError):
+    """A host does not run the back end that a volume is on."""
+
+
 class NoCapacityError(TooLargeError, NoHostError):
     """The disk exceeds the free capacity. The status is 413, because clients retry after 503."""
 

@@ -28,7 +28,7 @@ from atoll.world import wall_ms
 from identity.facade import Identity
 from volume import model
 from volume.clients.images import Images
-from volume.errors import NoHostError, NotFoundError
+from volume.errors import MissingBackendError, NoCapacityError, NoHostError, NotFoundError
 from volume.model import DiskRow, VolumeRow
 from volume.protocol import UPLOADED, Answer, DiskFormat, Report, address_of
 from volume.service import (
@@ -486,11 +486,11 @@ class Volumes(VolumeRunner):
         """Make a change that needs a back end on a host, which may still be starting."""
         try:
             await self.write(caller, run)
-        except (NoHostError, InvalidError):
-            if not host:
+        except (NoHostError, MissingBackendError) as error:
+            if not host or isinstance(error, NoCapacityError):
                 raise
             with trio.move_on_after(START_DEADLINE_S):
-                await self.until(lambda tx: backends.reaches_all_clusters(tx, host))
+                await self.until(lambda tx: backends.has_started(tx, host))
             await self.write(caller, run)
 
     async def _await(

@@ -14,7 +14,7 @@ from sqlalchemy import select
 
 from atoll.agent import liveness
 from atoll.failures import ConflictError, InvalidError
-from volume.errors import NotFoundError, StateError
+from volume.errors import MissingBackendError, NotFoundError, StateError
 from volume.model import AttachmentRow, VolumeRow, attachments, volumes
 from volume.protocol import Close, Open
 from volume.service import backends, messages, qos, tasks, types
@@ -111,7 +111,7 @@ def serve(tx: Transaction, attachment_id: str, host: str, device: str = "") -> N
     volume, by_name = get_volume(tx, attachment["volume_id"]), backends.by_name(tx)
     owner, target = by_name[volume["host"]], by_name.get(backend_on(host, volume))
     if target is None and owner.cluster:
-        raise InvalidError(f"Host {host} does not run the volume back end {owner.cluster}.")
+        raise MissingBackendError(f"Host {host} does not run the volume back end {owner.cluster}.")
     if target is None or target.pool != owner.pool:
         raise InvalidError(
             f"Volume {volume['id']} is stored on host {owner.host} and can be attached only to "

@@ -83,10 +83,12 @@ def live_member(tx: Transaction, name: str) -> str:
     return backend.name if backend.is_up else get(tx, backend.pool).name
 
 
-def reaches_all_clusters(tx: Transaction, host: str) -> bool:
-    """Return whether a host has a live back end in each cluster that has one on any host."""
-    live = [one for one in by_name(tx).values() if one.cluster and one.is_up]
-    return {one.cluster for one in live} == {one.cluster for one in live if one.host == host}
+def has_started(tx: Transaction, host: str) -> bool:
+    """Return whether a host has a live default back end, and a member of each live cluster."""
+    live = [one for one in by_name(tx).values() if one.is_up]
+    own = [one for one in live if one.host == host]
+    missing = {one.cluster for one in live if one.cluster} - {one.cluster for one in own}
+    return not missing and any(one.is_default for one in own)
 
 
 def check_capacity(
