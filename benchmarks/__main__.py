@@ -62,8 +62,8 @@ def main() -> int:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # so that what was started is stopped
     machine = describe(Path(__file__).parent)
     print("\n".join(machine))
-    if options.page and options.only and _is_foreign(options.page, machine):
-        sys.exit(f"{options.page} is from another machine; run all suites, or name another file")
+    if options.page and _is_foreign(options.page, machine):
+        sys.exit(f"{options.page} is from another machine or system; delete it, or name a new file")
     results: dict[str, list[Row]] = {}
     failed = False
     for name in options.only or SUITES:
@@ -106,8 +106,7 @@ def _is_foreign(file: Path, machine: list[str]) -> bool:
 
 def _update(file: Path, machine: list[str], suite: str, text: str) -> None:
     """Replace a suite's section of the page."""
-    keeps_others = file.exists() and not _is_foreign(file, machine)
-    sections = (sections_of(file.read_text()) if keeps_others else {}) | {suite: text}
+    sections = (sections_of(file.read_text()) if file.exists() else {}) | {suite: text}
     file.write_text(page(machine, {name: sections[name] for name in SUITES if name in sections}))
 
 

@@ -19,8 +19,8 @@ METHOD = """\
 ## Method
 
 `make bench` runs all suites, and `make bench ARGS="--only NAME"` runs one. With
-`--page docs/reference/benchmarks.md`, it replaces their sections of this page. On another machine,
-it starts the page anew, and refuses `--only`.
+`--page docs/reference/benchmarks.md`, it replaces their sections of this page. It refuses a page
+that names another machine.
 
 - Absolute numbers depend on the machine, so Atoll and a reference are measured in alternating
   rounds of the same run. The ratio is the median of the rounds' ratios; it can differ from the

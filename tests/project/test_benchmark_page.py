@@ -39,5 +39,3 @@ def test_results_of_two_machines_are_never_on_one_page(tmp_path, monkeypatch):
     with pytest.raises(SystemExit, match="another machine"):
         command.main()
     assert file.read_text() == PAGE
-    command._update(file, ["another CPU"], "ring", "results\n")
-    assert list(sections_of(file.read_text())) == ["Method", "ring"]
