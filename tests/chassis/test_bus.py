@@ -306,6 +306,27 @@ async def test_a_freeze_during_a_call_drops_the_connection(broker: RabbitMQ) -> 
 
 
 @pytest.mark.slow
+async def test_a_message_of_a_dropped_connection_is_handled_only_when_redelivered(
+    broker: RabbitMQ, nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    drain, drops = broker_bus._drain, [True]
+
+    def drain_and_drop(connection, link, subscriptions):
+        drain(connection, link, subscriptions)
+        if any(one.deliveries for one in subscriptions) and drops and drops.pop():
+            link._drop()
+
+    monkeypatch.setattr(broker_bus, "_drain", drain_and_drop)
+    async with open_bus(BusSettings(url=broker.url), real_world()) as bus:
+        await nursery.start(bus.serve, "dropped", receiver := Receiver())
+        await bus.cast("dropped", {"n": 1})
+        await receiver.wait(1)
+        await bus.cast("dropped", {"n": 2})
+        assert await receiver.wait(2) == [{"n": 1}, {"n": 2}]
+        assert not drops
+
+
+@pytest.mark.slow
 async def test_every_broker_is_tried(broker: RabbitMQ, nursery: trio.Nursery) -> None:
     url = f"amqp://127.0.0.1:1//;amqp://127.0.0.1:2//;{broker.url}"
     async with open_bus(BusSettings(url=url), real_world()) as bus:
