@@ -4,7 +4,8 @@ Each runs as one node with one replica, on all cores; `benchmarks/peers/stores.p
 Reads are compared with the fastest peer, and writes with the fastest peer that syncs before it
 responds, as Atoll does. MinIO syncs PUTs but not DELETEs, SeaweedFS neither, and the others both.
 Long or concurrent uploads bypass Atoll's page cache, so first reads have their own rows.
-Garage's small GETs can include waits of 40 ms, so they understate its speed.
+Garage's small GETs can include waits of 40 ms, so they understate its speed. The first round
+decides which peer is the fastest, so noise can select a slower one.
 
 Each missed target is followed by a profile of the same load: shares of all cores, by `perf`. The
 remainder is idle time and kernel threads. These are the limits:
