@@ -51,6 +51,7 @@ def _show(
     views = [protections.split(records.attributes_of(image))[0] for image in rows]
     for image in views:
         del image["data"]
+        image["owner"] = image["owner"] or None
         if (failed := image["os_glance_failed_import"]) is None:
             del image["os_glance_failed_import"], image["os_glance_importing_to_stores"]
         if names := stores[image["id"]] or read_only & {failed}:  # Glance names a refused one too

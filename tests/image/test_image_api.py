@@ -191,6 +191,17 @@ async def test_metadata_definitions(admin: Person, guest: Person) -> None:
     assert (tag["name"], found["namespace"]) == ("x", "b")
 
 
+async def test_a_missing_owner_is_null(cloud, admin, guest):
+    """For an empty owner, Horizon lists all projects, and logs out a member who may not."""
+    service = cloud.apps["image"].state
+    await service.write(SYSTEM, service.add, {"name": "tiny", "visibility": "public"}, {})
+    (image,) = (await guest.get("/v2/images"))["images"]
+    assert image["owner"] is None
+    await change(admin, image, {"op": "replace", "path": "/name", "value": "small"})
+    renamed = await guest.get(image["self"])
+    assert (renamed["name"], renamed["owner"]) == ("small", None)
+
+
 async def test_a_reader_without_a_project_does_not_own_what_has_no_owner(cloud):
     """A token for a domain has no project, and neither has what a system administrator creates."""
     service, reader = cloud.apps["image"].state, Caller()

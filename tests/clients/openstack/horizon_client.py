@@ -28,6 +28,8 @@ HORIZONS_BUGS = re.compile(
     "invalid literal for int.. with base 10: 'horizon'"
     # The launch wizard misspells OS::Cinder::Volume, and then fails on the empty list.
     "|OS::Cinder::Volumes|max_workers must be greater|Server Error: /api/glance/metadefs/"
+    # Its route for an image's owner takes only hexadecimal ids; it then shows the id, or nothing.
+    r"|404 \S+/api/keystone/projects/(demo|null)$"
 )
 SECRETS = re.compile('name="(auth_key|app_cred_secret)"')
 """A form that creates a secret shows it, instead of redirecting."""
