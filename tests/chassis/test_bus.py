@@ -287,7 +287,7 @@ async def test_a_slow_subscription_is_not_taken_for_a_freeze(
         await nursery.start(bus.serve, "slow", receiver := Receiver())
         await bus.cast("slow", {"n": 1})
         await receiver.wait(1)
-        bus._link._drop()  # both queues are now subscribed in one call
+        await bus._link.run(lambda _: bus._link._drop())  # the next call subscribes both queues
         await bus.cast("slow", {"n": 2})
         while {"n": 2} not in (bodies := await receiver.wait(0)):
             await receiver.wait(len(bodies) + 1)
