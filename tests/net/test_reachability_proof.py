@@ -18,7 +18,12 @@ PUBLIC = "203.0.113.0/24"
 """The outside has a route to the floating IPs here. Verdicts assume that only of a public range."""
 FEW = [
     CASES.index(one)
-    for one in (("hairpin", "ingress_rule"), ("chain", "no_way_back"), ("inbound", "silent"))
+    for one in (
+        ("hairpin", "ingress_rule"),
+        ("chain", "no_way_back"),
+        ("lan", "silent"),
+        ("inbound", "silent"),
+    )
 ]
 ALL = [
     pytest.param(range(first, first + 25), marks=pytest.mark.long) for first in range(0, 200, 25)
