@@ -217,15 +217,21 @@ async def test_a_volume_follows_its_server(cloud: Cinder) -> None:
     assert disk.exports == {third.id}
 
 
-@pytest.mark.parametrize("needs", ["new volume", "attachment", "only back end"])
+async def test_a_host_has_not_started_while_no_back_end_is_up(cloud: Cinder) -> None:
+    def run(tx: Transaction) -> list[bool]:
+        before = backends.has_started(tx, HOST)
+        backends.change(tx, f"{HOST}@simulated", heard_ms=0)
+        return [before, backends.has_started(tx, HOST)]
+
+    assert await cloud.volumes.write(SYSTEM, run) == [True, False]
+
+
+@pytest.mark.parametrize("needs", ["new volume", "attachment"])
 async def test_a_server_waits_for_the_back_end_of_a_starting_host(cloud: Cinder, needs) -> None:
     """The compute agent can report first, and the scheduler prefers its empty host."""
     volumes, project_id, volume_id = cloud.volumes, cloud.admin.project_id, new_id()
     if needs == "attachment":
         await volumes.create(volume_id, project_id, Source(), 1)
-    elif needs == "only back end":
-        cloud.agents["host1@simulated"].cancel()
-        await cloud.mark_down("host1@simulated")
 
     async def start_late() -> None:
         await trio.sleep(0.1)
