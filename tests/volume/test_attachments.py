@@ -10,6 +10,7 @@ from atoll.sql.transaction import SYSTEM
 from storage.volume.model import Limits, Rate
 from tests.volume.cinder import HOST, Attachment, Cinder, Source
 from tests.volume.disk_rigs import CLOUD, new_id
+from tests.volume.simulated_driver import SimulatedDriver
 from volume import model
 from volume.errors import StateError
 from volume.protocol import Capacity, Open, Outcome, Report
@@ -217,10 +218,13 @@ async def test_a_volume_follows_its_server(cloud: Cinder) -> None:
     assert disk.exports == {third.id}
 
 
-async def test_a_host_has_not_started_while_no_back_end_is_up(cloud: Cinder) -> None:
+@pytest.mark.parametrize("change", [{"heard_ms": 0}, {"is_default": False}], ids=str)
+async def test_a_host_has_not_started_without_a_live_default_back_end(
+    cloud: Cinder, change
+) -> None:
     def run(tx: Transaction) -> list[bool]:
         before = backends.has_started(tx, HOST)
-        backends.change(tx, f"{HOST}@simulated", heard_ms=0)
+        backends.change(tx, f"{HOST}@simulated", **change)
         return [before, backends.has_started(tx, HOST)]
 
     assert await cloud.volumes.write(SYSTEM, run) == [True, False]
@@ -241,6 +245,23 @@ async def test_a_server_waits_for_the_back_end_of_a_starting_host(cloud: Cinder,
     await volumes.create(volume_id, project_id, Source(), 1, host="host2")
     await volumes.attach(attachment := Attachment(volume_id, host="host2"))
     assert cloud.driver.disks[volume_id].exports == {attachment.id}
+
+
+async def test_a_server_waits_for_the_only_back_end_of_its_volume_type(cloud: Cinder) -> None:
+    await cloud.admin.kind("local", volume_backend_name="local")
+    local, volume_id = SimulatedDriver("local", is_shared=False), new_id()
+
+    async def start_late() -> None:
+        await trio.sleep(0.1)
+        await cloud.start("host2", local, is_default=False)
+        await cloud.start("host2", cloud.driver.on_another_host())
+
+    cloud.nursery.start_soon(start_late)
+    project_id = cloud.admin.project_id
+    await cloud.volumes.create(
+        volume_id, project_id, Source(), 1, host="host2", volume_type="local"
+    )
+    assert list(local.disks) == [volume_id]
 
 
 async def test_another_host_finishes_what_a_dead_one_was_to_end(cloud: Cinder) -> None:

@@ -164,6 +164,8 @@ def create(tx: Transaction, new: NewVolume) -> VolumeRow:
     try:
         backend = backends.schedule(tx, request)
     except UnmatchedTypeError as error:
+        if new.host and not backends.has_started(tx, new.host):
+            raise  # the matching back end may not have reported yet, so the caller can wait
         messages.record_for_volume(tx, volume, "schedule allocate volume", str(error))
         return volume
     id_ = volume["id"]
