@@ -109,7 +109,10 @@ class Resharding:
             if current is not None:
                 for shard in shards.targets + shards.sources:
                     await self._router.publish(current, shard_name(root, shard.number))
-        (_SPLIT if len(shards.targets) > 1 else _MERGED).reached()
+        if len(shards.targets) > 1:
+            _SPLIT.reached()
+        elif len(shards.sources) > 1:
+            _MERGED.reached()
         counts = {"before": len(shards.sources), "after": len(shards.targets)}
         log.info("shards replaced", account=root.account, container=root.name, **counts)
 

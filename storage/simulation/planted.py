@@ -20,6 +20,7 @@ import storage.object.effects
 import storage.object.server
 import storage.proxy.agreement.voters
 import storage.proxy.registers.registers
+import storage.sharder.copier
 import storage.simulation.run
 from atoll.errors import OperatorError
 from atoll.world import Random
@@ -238,6 +239,16 @@ async def _skip_versions(real: Real, copier: Any, root: Any, rows: Any, of_versi
     await real(copier, root, {} if of_versions else rows, of_versions)
 
 
+def _first_source(real: Real, copier: Any, *arguments: Any) -> None:
+    real(copier, *arguments)
+    first = copier.shards.sources[0].number
+    copier._pending = [one for one in copier._pending if one[0] == first]
+
+
+def _first_page(real: Real, pages: Any, stop: bytes, needed: int) -> Any:
+    return real(pages[:1], stop, 1)
+
+
 # Bugs in what is reported
 
 
@@ -280,6 +291,7 @@ def _shaped(shape: Shape) -> Patch:
 _SMALL = _shaped(Shape(1, 3, 3, 2))
 _WITH_SPARE = _shaped(Shape(1, 4, 3, 1))
 _SHARDED = _shaped(Shape(1, 4, 3, 2, has_shards=True))
+_SHARDED_NODES = _shaped(Shape(4, 1, 3, 1, has_shards=True))
 _RETURNS = _suffering(DEVICE_DIES, RETURNS)
 _EMPTIED = _suffering("a device is emptied")
 _POWER_CUTS = _suffering("power goes out at a step", rate=0.002)
@@ -430,6 +442,23 @@ BUGS = {
     "uncopied-versions": Bug(
         "a split does not copy the rows of versions",
         (Patch(ShardCopier, "_write", _skip_versions), _SHARDED, _VERSIONS, _suffering()),
+    ),
+    "half-merged": Bug(
+        "a merge copies only its first shard",
+        (Patch(ShardCopier, "__init__", _first_source), _SHARDED_NODES, _LISTED_WRITES),
+        nodes=4,
+        seed=2,
+        is_rare=True,
+    ),
+    "minority-copy": Bug(
+        "a split or merge copies the rows of one replica, which may have missed some",
+        (
+            Patch(storage.sharder.copier, "compare_pages", _first_page),
+            _SHARDED_NODES,
+            _LISTED_WRITES,
+        ),
+        nodes=4,
+        is_rare=True,
     ),
     "unread-payloads": Bug(
         "the audit does not read payloads",

@@ -56,6 +56,19 @@ def test_every_promise_is_kept(seed: int) -> None:
     check(seed)
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", [11, 17])
+@pytest.mark.sample(seed=[17])
+def test_nodes_split_and_merge_shards_under_faults(seed: int) -> None:
+    before = branches()
+    report = simulate(seed, STEPS)
+    assert not report.violation
+    assert report.shape.nodes > 1
+    assert report.faults.total()
+    for branch in ("shards: a shard was split", "shards: shards were merged"):
+        assert branches()[branch] > before[branch]
+
+
 @pytest.mark.long
 def test_promises_are_kept_by_fresh_seeds() -> None:
     first = random.SystemRandom().randrange(cli.SEEDS_MAX)
@@ -167,7 +180,15 @@ def test_the_run_that_finds_a_bug_of_the_repair_passes_without_it(bug: str) -> N
 
 @pytest.mark.long
 @pytest.mark.parametrize(
-    "bug", ["stale-writer", "stale-reader", "single-write", "uncopied-versions"]
+    "bug",
+    [
+        "stale-writer",
+        "stale-reader",
+        "single-write",
+        "uncopied-versions",
+        "half-merged",
+        "minority-copy",
+    ],
 )
 def test_the_run_that_finds_a_bug_of_sharding_passes_without_it(bug: str) -> None:
     with replace(BUGS[bug], patches=BUGS[bug].patches[1:]).planted():
