@@ -7,7 +7,9 @@ from typing import Any
 
 import pytest
 
-from storage.node.report import Report, ask_nodes
+from storage.node.change import SHARDS
+from storage.node.report import Report, all_nodes_have, ask_nodes
+from storage.rpc.errors import RpcError
 
 
 async def test_a_silent_supervisor_is_an_error_of_its_own() -> None:
@@ -21,3 +23,35 @@ async def test_a_silent_supervisor_is_an_error_of_its_own() -> None:
     peers: Any = SimpleNamespace(known={})
     with pytest.raises(ConnectionRefusedError):
         await ask_nodes(identity, rings, peers, ask)
+
+
+def keeper_report(**status) -> Report:
+    return {"roles": [{"role": "keeper", "phase": "running", "status": status}]}
+
+
+UPGRADED = keeper_report(rings=1, features=[SHARDS])
+
+
+@pytest.mark.parametrize(
+    ("other", "expected"),
+    [
+        pytest.param(UPGRADED, True, id="upgraded"),
+        pytest.param(keeper_report(rings=1), False, id="older"),
+        pytest.param(keeper_report(rings=1, features=["other"]), False, id="other features"),
+        pytest.param(keeper_report(), False, id="starting"),
+        pytest.param(None, False, id="silent"),
+    ],
+)
+async def test_a_feature_needs_every_node(other: Report | None, expected: bool) -> None:
+    async def ask(question: str) -> Report:
+        return UPGRADED
+
+    async def call(*arguments: object) -> SimpleNamespace:
+        if other is None:
+            raise RpcError("no response")
+        return SimpleNamespace(value=other)
+
+    identity: Any = SimpleNamespace(address="a:1")
+    rings: Any = SimpleNamespace(members={"a:1", "b:1"})
+    peers: Any = SimpleNamespace(known={"b:1": SimpleNamespace(peer=SimpleNamespace(call=call))})
+    assert await all_nodes_have(SHARDS, identity, rings, peers, ask) is expected
