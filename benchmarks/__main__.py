@@ -63,7 +63,7 @@ def main() -> int:
     machine = describe(Path(__file__).parent)
     print("\n".join(machine))
     if options.page and _is_foreign(options.page, machine):
-        sys.exit(f"{options.page} is from another machine or system; delete it, or name a new file")
+        sys.exit(f"{options.page} is not a page of results from this system; name a new file")
     results: dict[str, list[Row]] = {}
     failed = False
     for name in options.only or SUITES:
@@ -100,8 +100,8 @@ def _build(quick: bool) -> str:
 
 
 def _is_foreign(file: Path, machine: list[str]) -> bool:
-    """Return whether a page has results that were measured on another machine."""
-    return file.exists() and machine_of(file.read_text()) not in ([], machine)
+    """Return whether a file contains anything but results of this machine and system."""
+    return file.exists() and file.stat().st_size > 0 and machine_of(file.read_text()) != machine
 
 
 def _update(file: Path, machine: list[str], suite: str, text: str) -> None:

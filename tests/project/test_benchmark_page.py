@@ -31,11 +31,14 @@ def test_a_new_result_replaces_its_section_and_its_headline():
     assert [suite for suite in before if before[suite] != after[suite]] == ["guests"]
 
 
-def test_results_of_two_machines_are_never_on_one_page(tmp_path, monkeypatch):
-    (file := tmp_path / "page.md").write_text(PAGE)
+@pytest.mark.parametrize("only", [["--only=ring"], []], ids=["one suite", "all suites"])
+@pytest.mark.parametrize("text", [PAGE, "# My notes\n"], ids=["another machine", "another file"])
+def test_only_a_page_of_this_machine_is_updated(tmp_path, monkeypatch, only, text):
+    (file := tmp_path / "page.md").write_text(text)
+    monkeypatch.setattr(command, "SUITES", ("ring",))
     monkeypatch.setattr(command, "describe", lambda _: ["another CPU"])
     monkeypatch.setattr("signal.signal", lambda *_: None)
-    monkeypatch.setattr("sys.argv", ["benchmarks", "--only=ring", f"--page={file}"])
-    with pytest.raises(SystemExit, match="another machine"):
+    monkeypatch.setattr("sys.argv", ["benchmarks", *only, f"--page={file}"])
+    with pytest.raises(SystemExit, match="not a page of results from this"):
         command.main()
-    assert file.read_text() == PAGE
+    assert file.read_text() == text
