@@ -20,7 +20,7 @@ METHOD = """\
 
 `make bench` runs all suites, and `make bench ARGS="--only NAME"` runs one. With
 `--page docs/reference/benchmarks.md`, it replaces their sections of this page. It refuses a page
-that names another machine.
+that names another machine, kernel or Python, and any other file that is not empty.
 
 - Absolute numbers depend on the machine, so Atoll and a reference are measured in alternating
   rounds of the same run. The ratio is the median of the rounds' ratios; it can differ from the
