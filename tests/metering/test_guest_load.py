@@ -69,6 +69,24 @@ async def test_load_becomes_measures_that_never_decrease(tmp_path, monkeypatch):
                 await trio.sleep(0.02)
 
 
+@pytest.mark.slow
+async def test_a_rescue_disk_is_measured_apart_from_the_root_disk(tmp_path):
+    async with heat_cloud(tmp_path, metering=SERVICE) as heat:
+        await hosts_are_there(heat)
+        server_id = await boot(heat, heat.tenant)
+        gnocchi, nova = heat.tenant.at("metering"), heat.tenant.at("compute")
+        path = f"/v2.1/servers/{server_id}"
+        await nova.do("POST", f"{path}/action", {"rescue": {}}, 200)
+        with trio.fail_after(10):
+            while (await nova.get(path))["server"]["status"] != "RESCUE":
+                await trio.sleep(0.02)
+            while not await gnocchi.get("/v1/resource/instance"):
+                await trio.sleep(0.02)
+        assert await heat.cloud.apps["metering"].state.sample_guests() == {"guests": 1}
+        disks = await gnocchi.get("/v1/resource/instance_disk")
+        assert sorted(disk["name"] for disk in disks) == ["rescue", "vda"]
+
+
 async def test_old_and_failing_agents_do_not_affect_other_hosts():
     async def call_host(host, _request, _deadline_s):
         if error := {"old": InvalidError, "down": UnavailableError}.get(host):
