@@ -133,7 +133,7 @@ def simulate_command(
     if plant == "list":
         click.echo("\n".join(f"{name:24}{bug.what}" for name, bug in BUGS.items()))
         return
-    if plant is not None and is_current() and not os.environ.get(INTERPRETED):
+    if plant is not None and _is_compiled():
         _interpret()
     world = real_world()
     silence()  # the trace shows what happens
@@ -192,13 +192,21 @@ def _again(given: Mapping[str, object], seed: int) -> str:
 
 
 def commit() -> str:
-    """Return the commit of the running code, or its version if there is no repository."""
+    """Return the commit of the running code, or its version, and whether it is compiled.
+
+    Compiled and interpreted code make different runs of the same seed.
+    """
+    mode = "compiled" if _is_compiled() else f"with {INTERPRETED}=1"
     command = ["git", "-C", str(Path(__file__).parent), "describe", "--always", "--dirty"]
     try:
         found = subprocess.run(command, capture_output=True, text=True, check=False, timeout=10)
     except (OSError, subprocess.TimeoutExpired):
-        return f"atoll {__version__}"
-    return found.stdout.strip() or f"atoll {__version__}"
+        return f"atoll {__version__}, {mode}"
+    return f"{found.stdout.strip() or f'atoll {__version__}'}, {mode}"
+
+
+def _is_compiled() -> bool:
+    return is_current() and not os.environ.get(INTERPRETED)
 
 
 def _interpret() -> NoReturn:

@@ -326,7 +326,7 @@ class Quiet:
         return await ledger.read(away=() if away is None else (away,))
 
     def _count(self, away: int | None) -> object:
-        """Count the copies on the disks, without those on `away`.
+        """Count the copies on the disks, without those on `away` and on removed devices.
 
         The result is cached until a device commits something.
         """
@@ -334,6 +334,7 @@ class Quiet:
             (number, index.transactions)
             for machine in self._cluster.machines
             for number, index in machine.indexes.items()
+            if number not in self._cluster.drained
         ]
         known = self._counted.get(away)
         if known is not None and known[0] == commits:
@@ -347,7 +348,7 @@ class Quiet:
             OpenDevice(number, index, machine.folder(number).payloads)
             for machine in self._cluster.machines
             for number, index in machine.indexes.items()
-            if number != away
+            if number != away and number not in self._cluster.drained
         ]
         hasher = self._cluster.hasher
         return Fsck(self._cluster.placement, hasher, devices, reads_payloads=reads_payloads).run()

@@ -20,14 +20,17 @@ from storage.model.row import Counters, Row
 from storage.model.timestamp import Timestamp
 from storage.placement.rings import write_rings
 from storage.placement.rings_file import Stage
+from storage.proxy.engine import Attributes, BytesBody
 from storage.simulation import cli
 from storage.simulation.checker import Checker, ViolationError, payload_bytes
 from storage.simulation.cluster import HOUR_S, SHAPES, Cluster
+from storage.simulation.doors.exchange import ACCOUNT
 from storage.simulation.faults import DATA, FaultInjector
 from storage.simulation.operators import Operators
 from storage.simulation.planted import BUGS, Patch, PlantedError, planted
-from storage.simulation.quiet import SETTLE_S
+from storage.simulation.quiet import SETTLE_S, Quiet
 from storage.simulation.run import Report, simulate
+from storage.simulation.seeded import run_seeded
 
 STEPS = 100
 FIXED = range(7)
@@ -141,6 +144,33 @@ async def test_rings_may_wait_for_the_hour_that_a_clock_was_ahead(
             waiting = await Operators(cluster, random.Random(0)).wait()
             nursery.cancel_scope.cancel()
         assert bool(waiting) == (not count)
+
+
+def test_a_device_that_returns_after_its_removal_is_not_counted() -> None:
+    """It died while it was drained, so it still has its copies, but the ledger cannot ask it."""
+    faults = FaultInjector(random.Random(0), OPERATED.devices_of_all, lambda who, what: None)
+    faults.is_quiet = True
+    cluster = Cluster(OPERATED, random.Random(0), faults)
+
+    async def put(store) -> None:
+        await store.create_container(ACCOUNT, "c", {})
+        container = await store.container(ACCOUNT, "c")
+        await store.put_object(container, "o", Attributes("text/plain", {}, {}), BytesBody(b"x"))
+
+    async def main() -> None:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(cluster.run)
+            await trio.sleep(SETTLE_S)
+            await cluster.workers[0].call(put)
+            await trio.sleep(SETTLE_S)
+            for device in cluster.devices:
+                machine, removed = cluster.machine_of(device), 100 + device
+                machine.lost[removed] = machine.copy(device)
+                machine.revive(removed)
+            await Quiet(cluster, Checker(), None)._check_ledger()  # raises if they disagree
+            nursery.cancel_scope.cancel()
+
+    run_seeded(0, main)
 
 
 def test_a_missing_payload_is_excused_only_on_a_dead_device() -> None:
