@@ -3,6 +3,10 @@
 The peak is the better of two closed loops that shed nothing. The overload follows a
 schedule, with up to 3,000 connections to each node; when all wait for answers, fewer requests are
 sent than scheduled. Large uploads use `Expect: 100-continue`.
+
+Each refused large upload costs a connection. Accepting and refusing them takes about a third of two
+cores, which the nodes share with the load generator. The peak is measured first, so a disk that
+slows down under sustained writes lowers the ratio further.
 """
 
 from __future__ import annotations

@@ -13,12 +13,15 @@ import pytest
 from benchmarks.cloud import Cloud, request
 from benchmarks.load import HOST, MIB
 from benchmarks.open_loop import SHED
-from benchmarks.overload import FACTOR, RATIO_MIN, overload
+from benchmarks.overload import FACTOR, overload
 from tests.storage.swift.test_swift_bulk import archive
 
 pytestmark = [pytest.mark.long, pytest.mark.process]
 
 BUSY_PROCESSES = 6
+SERVED_RATIO_MIN = 0.25
+"""Without shedding, the rate falls below a tenth of the peak. The benchmark has a stricter target,
+which depends on whether the disk keeps its speed for the 10 GB that a run writes."""
 
 
 @pytest.fixture
@@ -43,7 +46,7 @@ def test_tenfold_load_is_shed_and_the_rest_is_served(cloud):
     (shed,) = [line for line in metrics if line.startswith("atoll_requests_shed_total")]
     assert float(shed.split()[-1]) > 0
     assert "nothing was heard" not in log_of(cloud)
-    assert outcome.served_per_s >= RATIO_MIN * result.peak_per_s
+    assert outcome.served_per_s >= SERVED_RATIO_MIN * result.peak_per_s
 
 
 def test_parallel_archives_on_a_busy_machine_are_stored(cloud):
