@@ -163,7 +163,7 @@ def frees_space(group: Sequence[Mutation]) -> bool:
 
 def _grows(mutation: Mutation) -> bool:
     if isinstance(mutation, PutContainer):  # deletions and purges need the records of shards
-        return not is_shard(mutation.record.name)
+        return mutation.record.alive and not is_shard(mutation.record.name)
     return isinstance(mutation, _GROWING)
 
 
@@ -173,7 +173,7 @@ def _adds_data(mutation: Mutation) -> bool:
         record = mutation.record
         return record.state == State.DATA and not may_use_reserve(record.account, record.container)
     if isinstance(mutation, PutContainer):
-        return mutation.record.account != SYSTEM_ACCOUNT and not is_shard(mutation.record.name)
+        return mutation.record.account != SYSTEM_ACCOUNT and _grows(mutation)
     if isinstance(mutation, PutAccount):
         return mutation.record.name != SYSTEM_ACCOUNT
     return isinstance(mutation, (AmendObject, CopyRows))

@@ -74,17 +74,22 @@ class FaultyDisk:
     @contextmanager
     def full(self) -> Iterator[None]:
         """Have no room until the block ends."""
-        filler = self.folder / "filler"
-        with filler.open("wb", buffering=0) as file, suppress(OSError):
-            while file.write(bytes(2**20)):
-                pass
-        with filler.open("ab", buffering=0) as file, suppress(OSError):
-            while file.write(bytes(4096)):
-                pass
-        try:
+        with filled(self.folder):
             yield
-        finally:
-            filler.unlink()
+
+
+@contextmanager
+def filled(folder: Path) -> Iterator[None]:
+    """Take all free space of a folder's file system until the block ends."""
+    filler = folder / "filler"
+    for size_bytes in (2**20, 4096):
+        with filler.open("ab", buffering=0) as file, suppress(OSError):
+            while file.write(bytes(size_bytes)):
+                pass
+    try:
+        yield
+    finally:
+        filler.unlink()
 
 
 def _run(*command: str, check: bool = True) -> int:

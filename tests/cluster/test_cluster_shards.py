@@ -1,15 +1,19 @@
 """Real nodes split and merge buckets with a low threshold, while clients write and nodes die."""
 
 import json
+import os
+import signal
+import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 
 import pytest
 from botocore.exceptions import BotoCoreError, ClientError
 
 from tests.cloud.running_cloud import wait_for
 from tests.cloud.swift_client import SwiftClient, log_in
+from tests.cluster.faulty_disk import filled
 from tests.cluster.running_cluster import RunningCluster
 from tests.tiers import needs
 
@@ -139,3 +143,42 @@ def test_versions_and_uploads_are_listed_across_shards(cluster):
         paginator = other.get_paginator(operation)
         pages = paginator.paginate(Bucket="kept", PaginationConfig={"PageSize": 7})
         assert [(one["Key"], one[name]) for page in pages for one in page[field]] == expected
+
+
+@pytest.mark.root
+@pytest.mark.process
+@pytest.mark.parametrize("has_begun", [False, True])
+def test_a_split_that_finds_the_disks_full_ends_once_there_is_room(tmp_path, has_begun):
+    def signal_keepers(sign):
+        for pid in keepers:
+            os.kill(pid, sign)
+
+    data = tmp_path / "data"
+    data.mkdir()
+    keys = [f"{number:03}" for number in range(8 * ROWS_MAX)]
+    with ExitStack() as stack:
+        subprocess.run(["mount", "-t", "tmpfs", "-o", "size=2g", "tmpfs", data], check=True)
+        stack.callback(subprocess.run, ["umount", "--lazy", data], check=True)
+        cluster = RunningCluster(data)
+        stack.callback(cluster.end)
+        cluster.start(*FLAGS)
+        cluster.wait_until_whole()
+        s3, other = cluster.nodes[0].s3(), cluster.nodes[2].s3()
+        s3.create_bucket(Bucket="full")
+        keepers = [node.pid("keeper") for node in cluster.nodes]
+        signal_keepers(signal.SIGSTOP)
+        for key in keys:
+            s3.put_object(Bucket="full", Key=key)
+        if has_begun:
+            signal_keepers(signal.SIGCONT)
+            wait_for(lambda: "replacing shards" in cluster.errors, PATIENCE_S)
+            signal_keepers(signal.SIGSTOP)
+        with filled(data):
+            signal_keepers(signal.SIGCONT)
+            for _ in range(20):  # deletions are how users make room
+                time.sleep(0.5)
+                s3.delete_object(Bucket="full", Key=keys.pop())
+                assert listed(other, "full") == keys
+        wait_for(lambda: sum(replacements(cluster, "full")) >= len(keys) // ROWS_MAX, PATIENCE_S)
+        assert listed(other, "full") == keys
+        wait_for(lambda: cluster.atoll("fsck").returncode == 0, PATIENCE_S)

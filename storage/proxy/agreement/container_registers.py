@@ -29,7 +29,7 @@ from storage.model.timestamp import ZERO, Timestamp
 from storage.proxy.agreement.ballots import Ballot, Ballots, OutvotedError
 from storage.proxy.agreement.coalescing import Coalescing
 from storage.proxy.agreement.context import EngineContext
-from storage.proxy.agreement.quorum import Verdict, majority
+from storage.proxy.agreement.quorum import Verdict, in_majority, majority
 from storage.proxy.agreement.voters import Votes
 from storage.replica import reads
 
@@ -45,6 +45,7 @@ The last argument lists the voters that take no rows meanwhile, if that was aske
 
 _LAGGING = Branch("container: brought to replicas that missed it")
 _UNFINISHED = Branch("container: an unfinished change was brought to a majority by a reader")
+_PASSED_OVER = Branch("container: a reader ignored an unfinished change that full devices refuse")
 _LED = Branch("container: a reader led a round to finish what another one kept from a majority")
 _UNSETTLED = Branch("container: a round told what became of a change that some may have taken")
 _RELEASED = Branch("container: a deletion was given up, and rows are taken again")
@@ -101,8 +102,12 @@ class ContainerRegisters:
         ballot: Ballot | None,
         *,
         everyone: bool = False,
+        is_change: bool = False,
     ) -> ContainerRecord | None:
         """Return what a majority knows. What only a minority has is brought to a majority first.
+
+        If full devices refuse that, a plain read returns the record on which a majority agrees, as
+        if it had asked only them. Otherwise nobody could delete objects to make room.
 
         Raises:
             UnavailableError: too few replicas answer, or accept that record.
@@ -134,6 +139,10 @@ class ContainerRegisters:
             record, lagging, agreeing = _renewed(record, ballot.timestamp), list(found), set()
         votes = await self._tell(name_hash, record, lagging, ballot)
         if len(agreeing.union(votes.accepted_by())) < needed:
+            holder = None if everyone or is_change else in_majority(found, needed)
+            if holder is not None and votes.refused_by(Status.FULL):
+                _PASSED_OVER.reached()
+                return found[holder]
             is_outvoted = votes.refused_by(Status.PROMISED) or votes.refused_by(Status.STALE)
             error = OutvotedError if is_outvoted else UnavailableError
             raise error("too few replicas take what one of them knows")
@@ -184,7 +193,7 @@ class ContainerRegisters:
             began = trio.current_time()
             try:
                 ballot = await self._ballots.prepare(name_hash, numbers, is_deletion=is_deletion)
-                held = await self._see(name_hash, numbers, ballot)
+                held = await self._see(name_hash, numbers, ballot, is_change=True)
                 if ballot.is_spent or (held is not None and held.latest >= ballot.timestamp):
                     raise OutvotedError("another change had to be finished first")
                 if sent is not None and held is not None and _has_counted(sent, held):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from enum import Enum
 
 from storage.model.mutation import Status
@@ -19,6 +19,12 @@ class Verdict(Enum):
 def majority(voters: int) -> int:
     """Return how many voters are a majority of this number."""
     return voters // 2 + 1
+
+
+def in_majority(answers: Mapping[int, object], needed: int) -> int | None:
+    """Return a device whose answer at least `needed` devices gave, or None."""
+    values = list(answers.values())
+    return next((number for number, one in answers.items() if values.count(one) >= needed), None)
 
 
 def blocking(voters: int) -> int:

@@ -34,7 +34,7 @@ from storage.proxy.agreement.coalescing import Coalescing
 from storage.proxy.agreement.container_registers import ContainerRegisters
 from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.leases import Leases, run_out
-from storage.proxy.agreement.quorum import Verdict, majority
+from storage.proxy.agreement.quorum import Verdict, in_majority, majority
 from storage.proxy.agreement.voters import Votes
 from storage.proxy.listings.containers import Containers
 from storage.proxy.listings.listings import Owner, exact_counters, list_merged
@@ -101,8 +101,13 @@ class Accounts:
         if lagging:
             ask = PutAccount(name_hash, newest)
             votes = await self._voters.write({number: [ask] for number in lagging}, lagging)
-            if len(found) - len(lagging) + len(votes.accepted_by()) < majority(len(numbers)):
-                raise UnavailableError("too few replicas take what one of them knows")
+            needed = majority(len(numbers))
+            if len(found) - len(lagging) + len(votes.accepted_by()) < needed:
+                # As for containers, full devices must not make the account unreadable.
+                holder = in_majority(found, needed)
+                if holder is None or not votes.refused_by(Status.FULL):
+                    raise UnavailableError("too few replicas take what one of them knows")
+                return found[holder]
         return newest
 
     async def summary(self, account: str) -> tuple[AccountRecord, Counters] | None:
