@@ -15,7 +15,7 @@ from compute import model
 from compute.model.rows import DiskRow
 from compute.protocol.samples import REQUEST, HostSample, parse
 from compute.service.hosts.hosts import HOSTS, is_up
-from compute.service.servers import RESCUE
+from compute.service.servers import disk_name
 from compute.service.transaction import Transaction
 
 DEADLINE_S = 5.0
@@ -61,7 +61,7 @@ def attribute(tx: Transaction, samples: Mapping[str, HostSample]) -> list[Load]:
         for server_id in sample.guests.keys() & tx.column(servers):
             guest = sample.guests[server_id]
             devices = [
-                DeviceLoad("instance_disk", _disk_name(disks[id_]), values)
+                DeviceLoad("instance_disk", disk_name(disks[id_]), values)
                 for id_, values in guest.disks.items()
                 if id_ in disks and disks[id_]["server_id"] == server_id
             ] + [
@@ -71,8 +71,3 @@ def attribute(tx: Transaction, samples: Mapping[str, HostSample]) -> list[Load]:
             ]
             loads.append(Load(server_id, guest.values, devices))
     return loads
-
-
-def _disk_name(disk: DiskRow) -> str:
-    """Return a name that is unique in the server: a rescue disk has the root disk's device name."""
-    return RESCUE if disk["role"] == RESCUE else disk["device"].removeprefix("/dev/")

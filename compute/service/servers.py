@@ -238,6 +238,15 @@ def device_name(number: int, bus: str = "virtio") -> str:
     return f"/dev/{'vd' if bus == 'virtio' else 'sd'}{letters}"
 
 
+def disk_name(disk: DiskRow) -> str:
+    """Return the name of a disk in statistics, such as "vda".
+
+    A rescue disk and a replaced root have the root disk's device, so they are named by their role.
+    """
+    is_named_by_role = disk["role"] in (RESCUE, REPLACED)
+    return disk["role"] if is_named_by_role else disk["device"].removeprefix("/dev/")
+
+
 def free_number(tx: Transaction, table: Table, server_id: str) -> int:
     """Return a server's lowest unused disk number or interface number, depending on `table`.
 

@@ -66,7 +66,8 @@ def record(tx: Transaction, loads: Sequence[Load], at_ms: int, interval_s: int =
     after a gap. That nearly halves the cost, and counters still have their exact value at the end.
     """
     is_step_end = (at_ms // 1000 + interval_s) % COARSE_S == 0
-    subjects = list(_subjects(tx, loads))
+    # One guest with two devices of the same name must not fail the whole batch.
+    subjects = {subject.id: subject for subject in _subjects(tx, loads)}.values()
     of_servers = SAMPLED.c.server_id.in_([load.server_id for load in loads])
     stored = {row["resource_id"]: row for row in tx.where(SAMPLED, of_servers)}
     measures: list[Measure] = []

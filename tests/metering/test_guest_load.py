@@ -7,11 +7,13 @@ import trio
 
 from atoll.failures import InvalidError, UnavailableError
 from atoll.sql.transaction import SYSTEM
+from atoll.usage import DeviceLoad, Load
 from compute.agent import polling
 from compute.driver.interface import Diagnostics, DiskCounters, Found, Phase
 from compute.protocol.samples import HostSample
 from compute.service import samples as server_samples
 from metering.declaration import SERVICE
+from metering.service import samples
 from net.protocol.taps import Traffic
 from tests.metering.test_whole_cloud_usage import boot, hosts_are_there
 from tests.orchestration.heat_cloud import HOST, heat_cloud
@@ -82,9 +84,16 @@ async def test_a_rescue_disk_is_measured_apart_from_the_root_disk(tmp_path):
                 await trio.sleep(0.02)
             while not await gnocchi.get("/v1/resource/instance"):
                 await trio.sleep(0.02)
-        assert await heat.cloud.apps["metering"].state.sample_guests() == {"guests": 1}
+        metering = heat.cloud.apps["metering"].state
+        assert await metering.sample_guests() == {"guests": 1}
         disks = await gnocchi.get("/v1/resource/instance_disk")
         assert sorted(disk["name"] for disk in disks) == ["rescue", "vda"]
+        diagnostics = await heat.cloud.admin_of("compute").get(f"{path}/diagnostics")
+        assert {"rescue_read", "vda_read"} <= diagnostics.keys()
+
+        twins = [DeviceLoad("instance_disk", "twin", {})] * 2
+        await metering.write(SYSTEM, samples.record, [Load(server_id, {}, twins)], 1)
+        assert len(await gnocchi.get("/v1/resource/instance_disk")) == 3
 
 
 async def test_old_and_failing_agents_do_not_affect_other_hosts():

@@ -215,7 +215,7 @@ def _old_diagnostics(diagnostics: Diagnostics, disks: list[DiskRow]) -> Json:
     view = {f"cpu{number}_time": time_ns for number, time_ns in enumerate(diagnostics.cpu_times_ns)}
     for disk in disks:
         if counters := diagnostics.disks.get(disk["id"]):
-            name = disk["device"].removeprefix("/dev/")
+            name = servers.disk_name(disk)
             view |= {
                 f"{name}_read": counters.read_bytes,
                 f"{name}_read_req": counters.read_requests,
