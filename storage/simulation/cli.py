@@ -151,8 +151,7 @@ def simulate_command(
                 if trace:
                     click.echo("\n".join(report.events))
                 click.echo(f"seed {number} of {report.shape} broke a promise: {report.violation}")
-                again = _again(context.params, number)
-                click.echo(f"repeat at {commit()}: atoll simulate {again}")
+                click.echo(how_to_repeat(context.params, number))
     if as_json:
         click.echo(summary.as_json())
     else:
@@ -184,25 +183,25 @@ def _simulate_volumes(
     context.exit(EXIT_VIOLATION if broken else 0)
 
 
-def _again(given: Mapping[str, object], seed: int) -> str:
-    """Return the command line options that repeat a run."""
+def how_to_repeat(given: Mapping[str, object], seed: int) -> str:
+    """Return the commit and the command that repeat a run with the given options."""
     options: dict[str, object] = {"seed": seed, "seeds": 1}
-    options |= {name: given[name] for name in ("nodes", "minutes", "steps", "plant") if given[name]}
-    return " ".join(f"--{name} {value}" for name, value in options.items())
+    names = ("nodes", "minutes", "steps", "plant")
+    options |= {name: given[name] for name in names if given.get(name)}
+    flags = " ".join(f"--{name} {value}" for name, value in options.items())
+    # Compiled and interpreted code produce different runs from the same seed.
+    mode = "" if _is_compiled() else f"{INTERPRETED}=1 "
+    return f"repeat at {commit()}: {mode}atoll simulate {flags}"
 
 
 def commit() -> str:
-    """Return the commit of the running code, or its version, and whether it is compiled.
-
-    Compiled and interpreted code make different runs of the same seed.
-    """
-    mode = "compiled" if _is_compiled() else f"with {INTERPRETED}=1"
+    """Return the commit of the running code, or its version if there is no repository."""
     command = ["git", "-C", str(Path(__file__).parent), "describe", "--always", "--dirty"]
     try:
         found = subprocess.run(command, capture_output=True, text=True, check=False, timeout=10)
     except (OSError, subprocess.TimeoutExpired):
-        return f"atoll {__version__}, {mode}"
-    return f"{found.stdout.strip() or f'atoll {__version__}'}, {mode}"
+        return f"atoll {__version__}"
+    return found.stdout.strip() or f"atoll {__version__}"
 
 
 def _is_compiled() -> bool:

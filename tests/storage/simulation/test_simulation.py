@@ -49,7 +49,7 @@ def report_of(seed: int) -> Report:
 
 def check(seed: int) -> None:
     report = report_of(seed)
-    assert not report.violation, f"seed {seed} at {cli.commit()}: {report.violation}"
+    assert not report.violation, f"{report.violation}; {cli.how_to_repeat({'steps': STEPS}, seed)}"
     assert report.operations == STEPS
 
 
@@ -65,7 +65,7 @@ def test_every_promise_is_kept(seed: int) -> None:
 def test_nodes_split_and_merge_shards_under_faults(seed: int) -> None:
     before = branches()
     report = simulate(seed, STEPS)
-    assert not report.violation
+    assert not report.violation, cli.how_to_repeat({"steps": STEPS}, seed)
     assert report.shape.nodes > 1
     assert report.faults.total()
     for branch in ("shards: a shard was split", "shards: shards were merged"):
@@ -273,11 +273,12 @@ def test_the_command_tells_of_broken_promises(monkeypatch: pytest.MonkeyPatch) -
         return report
 
     monkeypatch.setattr(cli, "simulate", broken)
+    monkeypatch.setenv("ATOLL_INTERPRETED", "1")
     code, text = run_cli("--seed", "4", "--seeds", "3", "--steps", "7", "--nodes", "3")
     assert code == cli.EXIT_VIOLATION
     assert "seed 5 of" in text
     assert "it was lost" in text
-    assert "atoll simulate --seed 5 --seeds 1 --nodes 3 --steps 7" in text
+    assert "ATOLL_INTERPRETED=1 atoll simulate --seed 5 --seeds 1 --nodes 3 --steps 7" in text
     assert "3 runs, 21 operations" in text
     assert "client 0" not in text
     assert "client 0: put c/a: done" in run_cli("--seed", "5", "--seeds", "1", "--trace")[1]
