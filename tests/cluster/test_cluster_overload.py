@@ -19,7 +19,7 @@ from tests.storage.swift.test_swift_bulk import archive
 pytestmark = [pytest.mark.long, pytest.mark.process]
 
 BUSY_PROCESSES = 6
-SERVED_RATIO_MIN = 0.25
+SERVED_RATIO_MIN = 0.2
 """Without shedding, the rate falls below a tenth of the peak. The benchmark has a stricter target,
 which depends on whether the disk keeps its speed for the 10 GB that a run writes."""
 

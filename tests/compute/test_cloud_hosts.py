@@ -116,7 +116,7 @@ def test_a_guest_outlives_host_and_control_and_never_answers_twice(
     assert inside("cat /root/note") == ["kept"]
     if user.becomes(server_id) == "one":  # the host took too long to boot
         user.migrate_live(server_id, "two")
-    # No write is to stall it. The root is busy until the guest's boot scripts have ended.
+    # Read-only, so that no write can block the guest. The root is busy until its boot scripts end.
     inside("until mount -o remount,ro /; do sleep 1; done")
     old, lease = process_of(hosts.two, server_id), Lease(hosts.two.folder.root, real_world())
 

@@ -137,6 +137,7 @@ def create(tx: Transaction, new: NewVolume) -> VolumeRow:
         InvalidError: its size or zone is invalid.
         TooLargeError: the project would exceed a quota.
         NoHostError: no back end can take it.
+        UnmatchedTypeError: its type matches no back end, and its host is still starting.
     """
     origin = _origin(tx, new)
     kind = types.usable(_type(tx, new, origin))
