@@ -14,6 +14,7 @@ from functools import reduce
 import trio
 
 from storage.model.account import RECORD_VERSION, AccountRecord, merge_accounts
+from storage.model.collections import Collections
 from storage.model.errors import (
     AccountMissingError,
     OutcomeUnknownError,
@@ -24,7 +25,7 @@ from storage.model.errors import (
 from storage.model.listing import LIMIT_MAX, Entry, Query
 from storage.model.metadata import stamp
 from storage.model.mutation import ClearOutbox, Mutation, PutAccount, PutRow, Status, WithdrawRow
-from storage.model.path import NAME_HASH_SIZE_BYTES, RESERVED_PREFIX, collection_id
+from storage.model.path import RESERVED_PREFIX, collection_id
 from storage.model.quotas import ACCOUNT_QUOTAS
 from storage.model.reserved import bucket_of_payloads
 from storage.model.row import MODIFIED, TIER_BYTES, Counters, Row
@@ -239,17 +240,21 @@ class Accounts:
                 if failures:
                     raise failures[0]
                 break
-        voters = self._placement.container(account_hash or bytes(NAME_HASH_SIZE_BYTES))
-        if devices is None and silent >= majority(len(voters)):
-            raise UnavailableError(f"{silent} devices cannot say what they owe")
+        if devices is None and silent and self._may_hide_reports(silent):
+            raise UnavailableError(f"{len(silent)} devices cannot say what they owe")
         return delivered
+
+    def _may_hide_reports(self, silent: set[int]) -> bool:
+        """Tell whether devices are a majority of any container; otherwise others owe the same."""
+        groups = set(self._placement.voters_of_collections(Collections.CONTAINERS))
+        return any(len(silent.intersection(one)) >= majority(len(one)) for one in groups)
 
     async def _owing(
         self, account_hash: bytes, devices: Collection[int] | None, rest_s: float
-    ) -> tuple[dict[tuple[str, str], list[tuple[int, Debt]]], int]:
+    ) -> tuple[dict[tuple[str, str], list[tuple[int, Debt]]], set[int]]:
         """Return one page of owed reports by container, each with the device that owes it.
 
-        The second value is the number of devices that did not answer.
+        The second value holds the devices that did not answer.
         """
         owing: dict[tuple[str, str], list[tuple[int, Debt]]] = {}
         found = await self._voters.read_each(
@@ -261,10 +266,7 @@ class Accounts:
             for debt in debts:
                 if is_page or milliseconds(debt.stamp) <= latest_ms:
                     owing.setdefault((debt.account, _bucket_of(debt)), []).append((number, debt))
-        silent = len(self._voters.replicas) - len(
-            found
-        )  # a container's other replicas owe the same
-        return owing, silent
+        return owing, self._voters.replicas.keys() - found.keys()
 
     async def _try_report(
         self,

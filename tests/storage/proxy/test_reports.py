@@ -1,6 +1,12 @@
 """Containers are reported to their accounts once they rest, or when somebody reads."""
 
+from contextlib import nullcontext
+
+import pytest
+
+from storage.model.errors import UnavailableError
 from storage.proxy.engine import Attributes
+from storage.replica.absent import AbsentReplica
 from tests.storage.memory_store import BytesBody, MemoryStore, memory_store
 
 
@@ -35,3 +41,15 @@ async def test_who_reads_an_account_waits_for_no_rest() -> None:
         found = await env.store.account("AUTH_a")
         assert found is not None
         assert found[1].size_bytes == 1
+
+
+@pytest.mark.parametrize("are_voters", [False, True])
+async def test_silent_devices_block_an_account_only_if_they_are_a_majority(are_voters) -> None:
+    """Dead devices that automatic repair has marked out stay in the rings, without a vote."""
+    async with memory_store(devices=3, replicas=3) as env:
+        await env.store.create_container("AUTH_a", "c", {})
+        await put(env, "o")
+        for number in (0, 1) if are_voters else (0, 3, 4):
+            env.voters.replicas[number] = AbsentReplica(number, "it is dead")
+        with pytest.raises(UnavailableError) if are_voters else nullcontext():
+            assert await env.store.accounts.collect() > 0
