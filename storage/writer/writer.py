@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import Any
 
 import storage.account.server
@@ -22,6 +23,8 @@ from storage.device.events import append_event, remove_events, withdraw_event
 from storage.device.payload import PayloadFolder
 from storage.device.space import HEADROOM_RATIO_MAX, RESERVE_FILE, may_use_reserve
 from storage.device.transaction import Decision, Transaction
+from storage.model.account import read_account
+from storage.model.container import read_container
 from storage.model.due import DueKind
 from storage.model.index import Index, IndexCorruptedError, IndexFailedError, IndexFullError
 from storage.model.mutation import (
@@ -179,6 +182,25 @@ def _adds_data(mutation: Mutation) -> bool:
     return isinstance(mutation, (AmendObject, CopyRows))
 
 
+def _replaces_record(txn: Transaction, group: Sequence[Mutation]) -> bool:
+    """Tell whether a group only replaces the record of a container or account that is here.
+
+    A full device accepts that. A record that only some voters took could otherwise never reach a
+    majority, which would block its readers, and the ring change that brings new space.
+    """
+    if len(group) != 1:
+        return False
+    ask = group[0]
+    with suppress(DamagedError):
+        if isinstance(ask, PutContainer) and ask.expected is None:  # set if there is one replica
+            container = read_container(txn.batch, ask.name_hash)
+            return container is not None and container.alive
+        if isinstance(ask, PutAccount):
+            account = read_account(txn.batch, ask.name_hash)
+            return account is not None and account.alive
+    return False
+
+
 class _GroupFailedError(Exception):
     """An effect failed, so the batch must run again without its group."""
 
@@ -261,7 +283,9 @@ class Writer:
             )
             for number, group in enumerate(groups):
                 verdict = verdicts.get(number)
-                if verdict is not None:
+                if verdict is not None and not (
+                    verdict.status == Status.FULL and _replaces_record(txn, group)
+                ):
                     answers.append([verdict] * len(group))
                     continue
                 answers.append(self._apply_group(txn, number, group))
