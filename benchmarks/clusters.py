@@ -13,8 +13,8 @@ writes bypass that cache. The CPU time is that of all nodes, Atoll's and then th
 counted until they use less than a fifth of a core, for at most 3 s more, so it omits later
 housekeeping. The suite runs in a sandbox, which needs root.
 
-Rows that depend on the disk also vary between runs. With the same data path, one client's 2+2 PUTs
-of 1 MiB have also measured 0.87, and first GETs of 64 MiB 1.02.
+The rows of large PUTs and first reads vary between runs of the same code, for both sides. The ratio
+of one client's 2+2 PUTs of 1 MiB ranges from 0.87 to 1.19, so read that row as a tie.
 
 Each missed target is followed by a profile of the same load: shares of all cores, by `perf`. It is
 one extra round with the sampler running, so its CPU time can be well above the row's.
