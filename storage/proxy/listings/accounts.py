@@ -241,13 +241,20 @@ class Accounts:
                     raise failures[0]
                 break
         if devices is None and silent and self._may_hide_reports(silent):
-            raise UnavailableError(f"{len(silent)} devices cannot say what they owe")
+            raise UnavailableError(f"{len(silent)} devices did not report their pending updates")
         return delivered
 
     def _may_hide_reports(self, silent: set[int]) -> bool:
-        """Tell whether devices are a majority of any container; otherwise others owe the same."""
-        groups = set(self._placement.voters_of_collections(Collections.CONTAINERS))
-        return any(len(silent.intersection(one)) >= majority(len(one)) for one in groups)
+        """Return whether the silent devices may be the only ones that accepted some write.
+
+        During a ring change, that write may be from before a voter joined.
+        """
+        voters = self._placement.voters_of_collections(Collections.CONTAINERS)
+        copies = self._placement.copies_of_collections(Collections.CONTAINERS)
+        return any(
+            len(silent.intersection(group)) >= majority(min(len(group), count))
+            for group, count in set(zip(voters, copies, strict=True))
+        )
 
     async def _owing(
         self, account_hash: bytes, devices: Collection[int] | None, rest_s: float

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from storage.model.account import AccountRecord
+from storage.model.collections import Collections
 from storage.model.container import ContainerRecord
 from storage.model.quotas import (
     NOTHING,
@@ -97,7 +98,8 @@ class Usages:
         owed = await self._voters.read_each(
             lambda replica: replica.read(reads.OWED, account_hash, 1)
         )
-        if len(owed) < len(self._voters.replicas) or any(owed.values()):
+        groups = set(self._placement.voters_of_collections(Collections.CONTAINERS))
+        if any(owed.values()) or not all(map(set(owed).issuperset, groups)):
             return False
         account = await self._accounts.find(scope.account)
         numbers = self._placement.account(account_hash)

@@ -4,7 +4,9 @@ from contextlib import nullcontext
 
 import pytest
 
+from storage.model.collections import Collections
 from storage.model.errors import UnavailableError
+from storage.model.quotas import Scope
 from storage.proxy.engine import Attributes
 from storage.replica.absent import AbsentReplica
 from tests.storage.memory_store import BytesBody, MemoryStore, memory_store
@@ -53,3 +55,21 @@ async def test_silent_devices_block_an_account_only_if_they_are_a_majority(are_v
             env.voters.replicas[number] = AbsentReplica(number, "it is dead")
         with pytest.raises(UnavailableError) if are_voters else nullcontext():
             assert await env.store.accounts.collect() > 0
+
+
+async def test_a_joining_voter_does_not_make_up_for_a_silent_one(monkeypatch) -> None:
+    """It may not have the writes yet that only the silent two of the three others accepted."""
+    async with memory_store(devices=4, replicas=4) as env:
+        ranges = len(env.placement.voters_of_collections(Collections.CONTAINERS))
+        monkeypatch.setattr(env.placement, "copies_of_collections", lambda _: [3] * ranges)
+        for number in (0, 1):
+            env.voters.replicas[number] = AbsentReplica(number, "it is dead")
+        with pytest.raises(UnavailableError):
+            await env.store.accounts.collect()
+
+
+@pytest.mark.parametrize(("silent", "is_settled"), [(0, False), (3, True)])
+async def test_the_usage_of_an_account_waits_only_for_voters(silent, is_settled) -> None:
+    async with memory_store(devices=3, replicas=3) as env:
+        env.voters.replicas[silent] = AbsentReplica(silent, "it is dead")
+        assert await env.store.quotas._usages.is_settled(Scope("AUTH_a", "")) is is_settled
