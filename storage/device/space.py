@@ -8,6 +8,7 @@ write                               leaves free
 new data of objects and volumes     the *floor*: the reserve, and headroom for closing segments
 index entries of repairs            the reserve
 trims and maps of volumes           three quarters of the reserve
+changes of containers and accounts  half of the reserve
 closed segments, rings, commit log  an eighth of the reserve
 deletions                           nothing
 ==================================  =============================================================

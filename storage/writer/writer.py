@@ -160,7 +160,7 @@ _GROWING = (AmendObject, PutAccount, PutFragment, PutStretch, PutRows)
 
 
 def frees_space(group: Sequence[Mutation]) -> bool:
-    """Tell whether a full device accepts a group, because it deletes or is internal bookkeeping."""
+    """Tell whether a group deletes or is internal bookkeeping; a full device accepts those."""
     return not any(_grows(one) or _adds_data(one) for one in group)
 
 
@@ -183,10 +183,10 @@ def _adds_data(mutation: Mutation) -> bool:
 
 
 def _replaces_record(txn: Transaction, group: Sequence[Mutation]) -> bool:
-    """Tell whether a group only replaces the record of a container or account that is here.
+    """Tell whether a group only replaces the record of a container or account on this device.
 
-    A full device accepts that. A record that only some voters took could otherwise never reach a
-    majority, which would block its readers, and the ring change that brings new space.
+    That may use half of the reserve. A record that only some voters accepted could otherwise never
+    reach a majority, which would block its readers, and the ring change that brings new space.
     """
     if len(group) != 1:
         return False
@@ -256,25 +256,28 @@ class Writer:
         """
         verdicts: dict[int, Outcome] = {}
         full, room_bytes = Outcome(Status.FULL), self._room_bytes()
-        if self._index.is_nearly_full() or room_bytes < self._reserve_bytes:
+        is_index_full = self._index.is_nearly_full()
+        if is_index_full or room_bytes < self._reserve_bytes:
             verdicts = {n: full for n, group in enumerate(groups) if not frees_space(group)}
         elif room_bytes < self._floor_bytes:
             verdicts = {n: full for n, group in enumerate(groups) if any(map(_adds_data, group))}
+        may_replace = bool(verdicts) and not is_index_full and 2 * room_bytes >= self._reserve_bytes
         while True:
             try:
-                return self._attempt(groups, verdicts)
+                return self._attempt(groups, verdicts, may_replace)
             except _GroupFailedError as failure:
                 verdicts[failure.number] = Outcome(Status.DAMAGED)
             except (IndexFullError, DiskFullError, IndexFailedError) as error:
                 if isinstance(error, IndexFailedError) and not self._was_cut_short(error):
                     raise
                 refused = {n for n, group in enumerate(groups) if not frees_space(group)}
-                if refused <= verdicts.keys() and not self._release_reserve():
+                if refused <= verdicts.keys() and not may_replace and not self._release_reserve():
                     return [[Outcome(Status.FULL)] * len(group) for group in groups]
                 verdicts |= dict.fromkeys(refused, Outcome(Status.FULL))
+                may_replace = False
 
     def _attempt(
-        self, groups: Sequence[list[Mutation]], verdicts: dict[int, Outcome]
+        self, groups: Sequence[list[Mutation]], verdicts: dict[int, Outcome], may_replace: bool
     ) -> list[list[Outcome]]:
         answers: list[list[Outcome]] = []
         with self._index.batch() as batch:
@@ -284,7 +287,7 @@ class Writer:
             for number, group in enumerate(groups):
                 verdict = verdicts.get(number)
                 if verdict is not None and not (
-                    verdict.status == Status.FULL and _replaces_record(txn, group)
+                    may_replace and verdict.status == Status.FULL and _replaces_record(txn, group)
                 ):
                     answers.append([verdict] * len(group))
                     continue

@@ -722,6 +722,20 @@ def test_a_commit_without_room_gives_the_reserve_to_deletions(error: Exception) 
     assert reserve in bench.disk.files
 
 
+def test_a_changed_container_gives_way_to_deletions(bench: Bench) -> None:
+    bench.accept(bench.samples.put("a", b"1"))
+    bench.writer._reserve_bytes = bench.disk.free_bytes(ROOT) + 1
+    errors = [IndexFullError("injected")]
+
+    def full_once() -> None:
+        if errors:
+            raise errors.pop()
+
+    bench.memory.before_commit = full_once
+    outcomes = bench.writer.apply([[bench.samples.container()], bench.samples.delete("a")])
+    assert [group[0].status for group in outcomes] == [Status.FULL, Status.ACCEPTED]
+
+
 def test_a_commit_that_never_has_room_refuses_all(bench: Bench) -> None:
     bench.accept(bench.samples.put("a", b"1"))
 

@@ -1,5 +1,7 @@
 """Users can read and delete while some or all of a container's devices are full."""
 
+from pathlib import Path
+
 import pytest
 
 from storage.model.errors import StoreError
@@ -22,9 +24,27 @@ async def memory(request, autojump_clock):
         yield memory
 
 
-def fill(memory, count, *, is_full=True):
+def fill(memory, count, reserve_ratio=1.5):
+    """Make the reserve of some devices this many times their free space."""
     for device in list(memory.devices.values())[:count]:
-        device.writer._reserve_bytes = 1 << 62 if is_full else 0
+        device.writer._reserve_bytes = int(reserve_ratio * memory.disk.free_bytes(Path("/")))
+
+
+async def records(store):
+    return await store.container("a", "c"), await store.accounts.find("a")
+
+
+@pytest.mark.parametrize("change", CHANGES)
+async def test_half_of_the_reserve_is_kept_for_deletions(memory, change):
+    store = memory.store
+    before = await records(store)
+    await put(store, before[0], "a", "z")
+    fill(memory, 2, 3)
+    with pytest.raises(StoreError):
+        await CHANGES[change](store)
+    assert await records(store) == before
+    await store.delete_object(before[0], "a")
+    assert await names_in(store) == ["z"]
 
 
 @pytest.mark.parametrize("change", CHANGES)
@@ -33,8 +53,10 @@ async def test_a_container_can_be_changed_emptied_and_deleted(memory, full_count
     store = memory.store
     await put(store, await store.container("a", "c"), "a", "z")
     await store.account("a")
+    before = await records(store)
     fill(memory, full_count)
     await CHANGES[change](store)
+    assert await records(store) != before
     for name, rest in (("a", ["z"]), ("z", [])):
         await store.delete_object(await store.container("a", "c"), name)
         assert await names_in(store) == rest
@@ -54,5 +76,5 @@ async def test_a_creation_that_only_one_device_took_is_invisible_until_there_is_
     with pytest.raises(StoreError):
         await create(*names, {})
     assert await find(*names) is None
-    fill(memory, 2, is_full=False)
+    fill(memory, 2, 0)
     assert await find(*names) is not None

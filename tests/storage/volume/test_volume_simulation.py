@@ -20,7 +20,7 @@ PLANTED_SEEDS_MAX = 40
 
 def check(seed: int) -> None:
     report = simulate_volumes(seed, STEPS)
-    assert not report.violation, f"seed {seed} at {commit()}, interpreted: {report.violation}"
+    assert not report.violation, f"seed {seed} at {commit()}: {report.violation}"
     assert report.outcomes["write: done"]
 
 
