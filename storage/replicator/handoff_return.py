@@ -7,7 +7,8 @@ are removed without being handed on (`storage.replicator.obsolete`).
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Mapping, Sequence
+from contextlib import aclosing
 from dataclasses import dataclass
 
 from atoll.branch import Branch
@@ -105,9 +106,10 @@ class HandoffReturn:
             awaited = awaited_ranges(self._local.number, voters, newcomers)
             for number in await self._unconfirmed(policy, awaited):
                 others = [self._replicas[one] for one in voters[number]]
-                async for ours in self._pages(policy, number):
-                    found = await obsolete.find(policy, ours, others, majority(len(others)))
-                    is_clean &= found is not None and await self._drop(policy, found)
+                async with aclosing(self._pages(policy, number)) as pages:
+                    async for ours in pages:
+                        found = await obsolete.find(policy, ours, others, majority(len(others)))
+                        is_clean &= found is not None and await self._drop(policy, found)
         return is_clean
 
     async def _unconfirmed(self, policy: int, mask: bytes) -> list[int]:
@@ -130,7 +132,7 @@ class HandoffReturn:
             _OBSOLETE.reached()
         return await self._withdraw(policy, copies)
 
-    async def _pages(self, policy: int, number: int) -> AsyncIterator[list[Copy]]:
+    async def _pages(self, policy: int, number: int) -> AsyncGenerator[list[Copy], None]:
         """Yield the records of a range, a bundle of whole names at a time."""
         mask, after = ranges_mask(iter((number,))), b""
         while True:
@@ -153,13 +155,14 @@ class HandoffReturn:
         report: ReturnReport,
     ) -> None:
         others = [self._replicas[one] for one in voters]
-        async for ours in self._pages(policy, number):
-            found = await obsolete.find(policy, ours, others, len(others)) if obsolete else []
-            if found is None or not await self._drop(policy, found):
-                report.foreign += len({one.name_hash for one in ours})
-                continue
-            if kept := [one for one in ours if one not in found]:
-                await self._return_names(policy, kept, voters, report)
+        async with aclosing(self._pages(policy, number)) as pages:
+            async for ours in pages:
+                found = await obsolete.find(policy, ours, others, len(others)) if obsolete else []
+                if found is None or not await self._drop(policy, found):
+                    report.foreign += len({one.name_hash for one in ours})
+                    continue
+                if kept := [one for one in ours if one not in found]:
+                    await self._return_names(policy, kept, voters, report)
 
     async def _return_names(
         self, policy: int, ours: Sequence[Copy], voters: Sequence[int], report: ReturnReport
