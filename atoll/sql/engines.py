@@ -8,6 +8,7 @@ start over.
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import lru_cache
@@ -17,6 +18,7 @@ from typing import Any
 from pydantic_core import from_json
 from sqlalchemy import URL, Connection, Engine, create_engine, event, make_url
 
+from atoll.log import get_logger
 from atoll.patterns import Pattern
 
 # SQLite calls the progress handler after so many steps of its virtual machine, which is about every
@@ -24,6 +26,19 @@ from atoll.patterns import Pattern
 _STEPS_PER_LOOK = 50_000
 _PRAGMAS = ("journal_mode=WAL", "synchronous=FULL", "foreign_keys=ON", "case_sensitive_like=ON")
 _compile = lru_cache(maxsize=16)(Pattern)
+
+log = get_logger()
+
+
+class _DriverLog(logging.Handler):
+    """Passes psycopg's warnings to Atoll's log; by default they are printed as plain text."""
+
+    def emit(self, record: logging.LogRecord) -> None:
+        """Log one warning."""
+        log.warning("the database driver reported a problem", reason=record.getMessage())
+
+
+_DRIVER_LOG = _DriverLog(logging.WARNING)
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,6 +113,7 @@ def _regexp(pattern: str, text: str | None) -> bool | None:
 
 def postgresql_engines(url: str, schema: str, *, connections: int, deadline_s: float) -> Engines:
     """Return engines for a schema of a PostgreSQL database."""
+    logging.getLogger("psycopg").addHandler(_DRIVER_LOG)  # adding it again has no effect
     deadline_ms = round(deadline_s * 1000)
     options = {
         "search_path": schema,

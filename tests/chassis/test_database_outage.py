@@ -1,5 +1,6 @@
 """No background work of any service ends the control process when the database is gone."""
 
+import logging
 from pathlib import Path
 
 import pytest
@@ -13,6 +14,7 @@ from atoll.control.opening import open_services
 from atoll.registry import SERVICES, load
 from atoll.roles import RoleContext
 from atoll.sql import DatabaseError
+from atoll.sql.engines import postgresql_engines
 from atoll.world import real_world
 from tests.chassis.asgi_client import ask
 from tests.identity.identity_cloud import QUICK
@@ -56,3 +58,13 @@ async def test_all_services_wait_for_it(tmp_path: Path, monkeypatch: pytest.Monk
             await until_roster_fails(range(3, 1000))
         await until_roster_fails(range(1))
         assert await log_in() == 401
+
+
+def test_warnings_of_the_driver_become_events(capsys):
+    """The standard library would print them as plain text, between the JSON lines of the log."""
+    for _ in range(2):
+        postgresql_engines("postgresql://127.0.0.1:1/none", "s", connections=1, deadline_s=1)
+    logging.getLogger("psycopg").warning("error ignored terminating %s", "a pipeline")
+    (line,) = capsys.readouterr().err.splitlines()
+    assert "the database driver reported a problem" in line
+    assert "error ignored terminating a pipeline" in line
