@@ -60,11 +60,11 @@ async def test_all_services_wait_for_it(tmp_path: Path, monkeypatch: pytest.Monk
         assert await log_in() == 401
 
 
-def test_warnings_of_the_driver_become_events(capsys):
+def test_warnings_of_the_driver_become_events(capfd):
     """The standard library would print them as plain text, between the JSON lines of the log."""
     for _ in range(2):
         postgresql_engines("postgresql://127.0.0.1:1/none", "s", connections=1, deadline_s=1)
     logging.getLogger("psycopg").warning("error ignored terminating %s", "a pipeline")
-    (line,) = capsys.readouterr().err.splitlines()
+    (line,) = capfd.readouterr().err.splitlines()
     assert "the database driver reported a problem" in line
     assert "error ignored terminating a pipeline" in line
