@@ -49,6 +49,8 @@ def test_a_small_disk_beside_large_ones(tmp_path_factory: pytest.TempPathFactory
             if number == 3:
                 move_to_small_disk(node, number)
             node.start(*STORE)
+        # On the way from one replica to three, the small disk can be one of only two voters.
+        wait_for(is_whole, PATIENCE_S)
         with SwiftClient(first) as client:
             assert client.put("/c").status == 201
             for number in range(OBJECTS):
