@@ -85,7 +85,7 @@ class Usages:
         return Usage(container_limit(record.values), used)
 
     async def is_settled(self, scope: Scope) -> bool:
-        """Tell whether all replicas answer and agree, so that no write is on only some of them."""
+        """Tell whether all voters answer and agree, so that no write is on only some of them."""
         if scope.container:
             tiers = tiers_of(scope.container, self._placement.known)
             for name in (scope.container, parts_of(scope.container), *tiers.values()):

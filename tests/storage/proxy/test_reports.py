@@ -58,7 +58,7 @@ async def test_silent_devices_block_an_account_only_if_they_are_a_majority(are_v
 
 
 async def test_a_joining_voter_does_not_make_up_for_a_silent_one(monkeypatch) -> None:
-    """It may not have the writes yet that only the silent two of the three others accepted."""
+    """It may lack writes that only the two silent voters accepted."""
     async with memory_store(devices=4, replicas=4) as env:
         ranges = len(env.placement.voters_of_collections(Collections.CONTAINERS))
         monkeypatch.setattr(env.placement, "copies_of_collections", lambda _: [3] * ranges)
