@@ -175,7 +175,7 @@ BANS = (
     Ban("pickle", "msgpack with a magic and a version"),
     Ban("marshal", "msgpack with a magic and a version"),
     Ban("shelve", "msgpack with a magic and a version"),
-    Ban("logging", "atoll.log"),
+    Ban("logging", "atoll.log", ("atoll/sql/engines.py",)),  # it forwards psycopg's warnings there
 )
 VAGUE_NAMES = {"utils", "util", "common", "helpers", "helper", "misc", "manager", "stuff"}
 
