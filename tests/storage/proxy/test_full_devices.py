@@ -65,6 +65,12 @@ async def test_a_container_can_be_changed_emptied_and_deleted(memory, full_count
     assert await store.account("a") is not None
 
 
+async def test_an_empty_container_can_be_deleted_with_the_rest_of_the_reserve(memory):
+    fill(memory, 3, 3)
+    await memory.store.delete_container("a", "c")
+    assert await memory.store.container("a", "c") is None
+
+
 @pytest.mark.parametrize("kind", ["container", "account"])
 async def test_a_creation_that_only_one_device_took_is_invisible_until_there_is_room(memory, kind):
     store = memory.store
