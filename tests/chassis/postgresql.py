@@ -30,13 +30,26 @@ class PostgreSQL:
         folder: of its socket.
     """
 
-    def __init__(self, folder: Path, user: int) -> None:
+    def __init__(self, folder: Path) -> None:
         self.folder = folder
-        self._user = user
+        self._user = os.getuid() or pwd.getpwnam("nobody").pw_uid  # it refuses to run as root
 
-    def start(self) -> None:
+    def initialize(self, *flags: str) -> None:
+        """Create the data folder; `flags` are for `initdb`."""
+        os.chown(self.folder, self._user, -1)
+        self.folder.chmod(0o755)  # a cloud that root starts connects as another user
+        subprocess.run(
+            [PROGRAMS / "initdb", "-D", "data", "-U", "atoll", "-A", "trust", *flags],
+            user=self._user,
+            cwd=self.folder,
+            stdout=subprocess.DEVNULL,
+            check=True,
+        )
+
+    def start(self, **overrides: str) -> None:
         """Start the server, on what it knew before."""
         settings = {"listen_addresses": "", "unix_socket_directories": self.folder, "fsync": "off"}
+        settings |= overrides
         log = self.folder / "log"  # no pipe: it would stop the server once it is full
         with log.open("wb") as said:
             self.process = subprocess.Popen(
@@ -75,21 +88,10 @@ def postgresql() -> Iterator[PostgreSQL]:
     """Run a server until the end of the block; skips the test where it is not installed."""
     if PROGRAMS is None:
         pytest.skip("postgresql is not installed; see tools/clients.sh")
-    # A socket's path is short; and the server refuses to run as root.
-    folder = Path(tempfile.mkdtemp(prefix="atoll-postgresql-"))
-    user = pwd.getpwnam("nobody").pw_uid if os.getuid() == 0 else os.getuid()
-    os.chown(folder, user, -1)
-    folder.chmod(0o755)  # a cloud that root starts connects as another user
-    data = folder / "data"
+    folder = Path(tempfile.mkdtemp(prefix="atoll-postgresql-"))  # a socket's path is short
     try:
-        subprocess.run(
-            [PROGRAMS / "initdb", "-D", data, "-U", "atoll", "-A", "trust", "--no-sync"],
-            user=user,
-            cwd=folder,
-            stdout=subprocess.DEVNULL,
-            check=True,
-        )
-        server = PostgreSQL(folder, user)
+        server = PostgreSQL(folder)
+        server.initialize("--no-sync")
         try:
             server.start()
             yield server

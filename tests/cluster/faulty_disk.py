@@ -25,13 +25,13 @@ class FaultyDisk:
         self._image = image
         self.folder = folder
 
-    def mount(self) -> bool:
+    def mount(self, size_bytes: int = SIZE_BYTES) -> bool:
         """Mount a new file system; tell whether that can be done here."""
         if os.geteuid():
             return False
         self._image.unlink(missing_ok=True)
         with self._image.open("wb") as file:
-            file.truncate(SIZE_BYTES)
+            file.truncate(size_bytes)
         self.folder.mkdir(parents=True, exist_ok=True)
         options = ["-q", "-m", "0", "-O", "^has_journal", "-E", "root_owner=0:0"]
         _run("mkfs.ext4", *options, str(self._image))
