@@ -52,6 +52,7 @@ SUITES = (
     "ec2",
     "volume",
     "volume_copies",
+    "volume_peers",
     "volume_scale",
 )
 

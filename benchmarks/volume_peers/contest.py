@@ -1,0 +1,104 @@
+"""Runs the loads on Atoll and its reference in turn, and prints the rows as JSON."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import sys
+from contextlib import closing
+from dataclasses import dataclass, field
+from functools import partial
+from operator import attrgetter
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from benchmarks.report import Comparison, Row, comparison, lines, ratio_row, take_turns
+from benchmarks.volume_peers import loads
+from benchmarks.volume_peers.stores import Atoll, Ceph, QemuNbd, Store
+
+
+@dataclass
+class Contest:
+    """Atoll and a reference, and their rows so far."""
+
+    ours: Atoll
+    reference: Store
+    rounds: int
+    rows: list[Row] = field(default_factory=list)
+
+    def prepare(self, load: loads.Load) -> None:
+        """Run a load on both, without a row."""
+        for store in (self.ours, self.reference):
+            load.measure(store)
+
+    def compare(self, state: str, load: loads.Load, at_least: float) -> Comparison:
+        """Add the row of a load, and return its CPU times."""
+        measures = (partial(load.measure, store) for store in (self.ours, self.reference))
+        turns = take_turns(self.rounds, *measures)
+        rate, cpu = (comparison(turns, attrgetter(name)) for name in loads.Result._fields)
+        row = ratio_row(f"{state}: {load.name}", rate, at_least=at_least)
+        self.rows.append(row | {"cpu_ms": (cpu.value, cpu.reference)})
+        print(lines(self.rows)[-1], file=sys.stderr)  # progress, since all rows take minutes
+        return cpu
+
+
+def _replicated(contest: Contest) -> None:
+    cpu = contest.compare("3 copies", loads.FILL, 1.5)
+    contest.rows.append(ratio_row("3 copies: CPU ms of a 1 MiB write", cpu, at_most=2))
+    contest.compare("3 copies", loads.COLD, 2)
+    contest.prepare(loads.WARMING)
+    contest.compare("3 copies", loads.WARM, 3.6)
+    contest.ours.attach_over_tcp()
+    contest.prepare(loads.WARMING)
+    contest.compare("3 copies, --tcp", loads.WARM, 2)
+    contest.ours.settle()
+    contest.prepare(loads.DURABLE)
+    contest.compare("3 copies", loads.DURABLE, 3)
+    contest.prepare(loads.AGING)
+    contest.compare("3 copies, aged", loads.COLD, 2)
+    contest.ours.attach_without_copy()
+    for load, at_least in ((loads.COLD_SINGLE, 1), (loads.COLD, 1.5), (loads.COLD_LARGE, 1)):
+        contest.compare("no local copy, aged", load, at_least)
+
+
+def _coded(contest: Contest) -> None:
+    contest.prepare(loads.FILL)
+    contest.compare("2+1", loads.COLD, 1.2)
+    contest.compare("2+1", loads.COLD_LARGE, 1)
+    contest.prepare(loads.AGING)
+    contest.compare("2+1, aged", loads.COLD_LARGE, 1)
+
+
+def _single(contest: Contest) -> None:
+    contest.prepare(loads.FILL)
+    for load in (loads.COLD, loads.MIXED):
+        contest.compare("one node, against qemu-nbd", load, 1)
+
+
+PARTS = {
+    "replicated": (_replicated, partial(Atoll, nodes=3), Ceph),
+    "coded": (_coded, partial(Atoll, nodes=3, policy="ec:2+1"), Ceph),
+    "single": (_single, partial(Atoll, nodes=1), QemuNbd),
+}
+
+
+def main() -> None:
+    """Measure the selected parts."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--rounds", type=int, default=1)
+    parser.add_argument("--only", action="append", choices=PARTS)
+    options = parser.parse_args()
+    rows: list[Row] = []
+    for name in options.only or PARTS:
+        measure, start_ours, start_reference = PARTS[name]
+        with (
+            TemporaryDirectory() as scratch,
+            closing(start_reference(Path(scratch, "reference"))) as reference,
+            closing(start_ours(Path(scratch, "atoll"))) as ours,
+        ):
+            measure(Contest(ours, reference, options.rounds, rows))
+    print(json.dumps(rows))
+
+
+if __name__ == "__main__":
+    main()
