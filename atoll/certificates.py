@@ -12,7 +12,9 @@ import ssl
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
-from typing import Final, NoReturn
+from typing import Final, Generic, NoReturn
+
+from typing_extensions import TypeVar
 
 from atoll import linux
 from atoll.errors import RefusedError, explain
@@ -21,11 +23,12 @@ from atoll.text_files import decode_text
 from atoll.world import Clock
 
 LOOK_INTERVAL_S: Final = 1.0
+Context = TypeVar("Context", default=ssl.SSLContext)
 
 log = get_logger()
 
 
-class Certificates:
+class Certificates(Generic[Context]):
     """Provides the TLS context for new connections; call it for each connection.
 
     Args:
@@ -37,9 +40,7 @@ class Certificates:
         RefusedError: the files cannot be used.
     """
 
-    def __init__(
-        self, make: Callable[[], ssl.SSLContext], files: Sequence[Path], clock: Clock
-    ) -> None:
+    def __init__(self, make: Callable[[], Context], files: Sequence[Path], clock: Clock) -> None:
         self._make = make
         self._files = files
         self._clock = clock
@@ -50,7 +51,7 @@ class Certificates:
         except (OSError, ValueError) as error:
             raise RefusedError(self._describe_error(error)) from error
 
-    def __call__(self) -> ssl.SSLContext:
+    def __call__(self) -> Context:
         """Return the context for the next connection."""
         now_s = self._clock.monotonic_s()
         if now_s - self._looked_s >= LOOK_INTERVAL_S:
@@ -99,17 +100,17 @@ def load_chain(context: ssl.SSLContext, certificate: Path, key: Path) -> None:
         OSError: a file cannot be read; `ssl.SSLError` if certificate and key do not match.
         ValueError: the key is encrypted with a password.
     """
-    with _plain(certificate) as chain, _plain(key) as secret:
+    with pem_file(certificate) as chain, pem_file(key) as secret:
         context.load_cert_chain(chain, secret, password=_refuse_password)
 
 
 def load_authority(context: ssl.SSLContext, authority: Path) -> None:
     """Have a context trust the authorities in a PEM file; see `load_chain`."""
-    with _plain(authority) as certificates:
+    with pem_file(authority) as certificates:
         context.load_verify_locations(certificates)
 
 
-def _plain(path: Path) -> AbstractContextManager[Path]:
+def pem_file(path: Path) -> AbstractContextManager[Path]:
     """Yield a path from which OpenSSL can read a PEM file, whatever text encoding the file has."""
     return memory_file(decode_text(path.read_bytes()).encode(errors="surrogateescape"))
 

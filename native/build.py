@@ -7,6 +7,7 @@ its own functions, and all other code runs on every CPU of the architecture.
 from __future__ import annotations
 
 import os
+import re
 from pathlib import Path
 
 from cffi import FFI
@@ -16,7 +17,9 @@ _SOURCES = _ROOT / "native" / "src"
 
 
 COMPILER_FLAGS = ["-O3", "-std=gnu11", "-Wall", "-Wextra", "-fvisibility=hidden"]
-_HEADERS = ("kernels.h", "volume.h")
+LIBRARIES = ["ssl", "crypto"]
+"""The system's OpenSSL. No object is shared with Python's `ssl`, which may have its own copy."""
+_HEADERS = ("kernels.h", *re.findall('#include "(.+)"', (_SOURCES / "volume.h").read_text("utf-8")))
 
 
 def _declarations() -> str:
@@ -35,6 +38,7 @@ ffibuilder.set_source(
     sources=sorted(str(path.relative_to(_ROOT)) for path in _SOURCES.glob("*.c")),
     depends=sorted(str(path.relative_to(_ROOT)) for path in _SOURCES.glob("*.h")),
     include_dirs=[str(_SOURCES.relative_to(_ROOT))],
+    libraries=LIBRARIES,
     extra_compile_args=COMPILER_FLAGS,
 )
 

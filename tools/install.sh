@@ -5,9 +5,9 @@
 #   tools/install.sh check   the environment for checks and quick tests, without any server
 #   tools/install.sh test    both
 #
-# What the machine lacks (Python 3.11 or later with headers, a C compiler) is installed with
-# apt-get or dnf, as root or through sudo; for root, `atoll setup` runs as well. PYTHON names an
-# interpreter to use instead of looking for one.
+# What the machine lacks (Python 3.11 or later with headers, a C compiler, OpenSSL's headers) is
+# installed with apt-get or dnf, as root or through sudo; for root, `atoll setup` runs as well.
+# PYTHON names an interpreter to use instead of looking for one.
 set -eu
 cd "$(dirname "$0")/.."
 
@@ -61,11 +61,12 @@ install_packages() {
     as_root=
     [ "$(id -u)" = 0 ] || as_root=sudo
     # shellcheck disable=SC2046 # a list of words
-    $as_root dnf -q -y install $(echo "$@" | sed 's/libc6/glibc/; s/-venv//g; s/-dev/-devel/g')
+    $as_root dnf -q -y install $(echo "$@" | sed 's/libc6/glibc/; s/libssl/openssl/; s/-venv//g; s/-dev/-devel/g')
 }
 
 missing=
 command -v cc >/dev/null || missing="gcc libc6-dev"
+echo '#include <openssl/ssl.h>' | cc -E - >/dev/null 2>&1 || missing="$missing libssl-dev"
 if [ -x .venv/bin/python ] && is_new_enough .venv/bin/python; then
     python=.venv/bin/python
 else

@@ -6,17 +6,11 @@
  */
 #define _GNU_SOURCE
 #include <endian.h>
-#include <errno.h>
-#include <poll.h>
 #include <string.h>
-#include <sys/resource.h>
-#include <sys/socket.h>
-#include <sys/uio.h>
-#include <time.h>
-#include <unistd.h>
 
-#include "kernels.h"
-#include "volume.h"
+#include "clock.h"
+#include "volume_flush.h"
+#include "volume_write.h"
 
 enum {
     REQUEST_BYTES = 28,
@@ -28,9 +22,7 @@ enum {
     WRITE = 1,
     FLUSH = 3,
     FUA = 1,
-    WRITES_MAX = 64, /* of a group */
-    BLOCKS_MAX = VOLUME_SERVE_BYTES / VOLUME_BLOCK_BYTES,
-    LOOK_RUNS = 16, /* between two looks at whether a read comes from the disk */
+    THROTTLE_US = 2000, /* a longer delay is left to the caller, where other requests can overtake */
     WAIT_US = 100,
     SPIN_US = 60,
     SYNC_BUDGETS = 4 /* a client whose flushes are answered here has the disk to itself */
@@ -43,22 +35,12 @@ struct request {
     uint32_t length;
 } __attribute__((packed));
 
-/* Writes that go to the log together. */
-struct group {
-    size_t count, blocks;
-    struct iovec data[WRITES_MAX];
-    uint64_t cookies[WRITES_MAX], addresses[WRITES_MAX];
-    uint8_t is_forced[WRITES_MAX];
-    uint8_t entries[BLOCKS_MAX * VOLUME_ENTRY_BYTES];
-    uint64_t places[BLOCKS_MAX];
+/* Requests that arrived together. */
+struct batch {
+    struct write_group group;
+    struct request writes[GROUP_WRITES];
+    size_t reads, read_bytes;
 };
-
-static int64_t now_us(void)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return now.tv_sec * 1000000 + now.tv_nsec / 1000;
-}
 
 static void put(struct volume_front *front, const void *data, size_t length)
 {
@@ -91,136 +73,70 @@ static void put_data_head(struct volume_front *front, const struct request *requ
     put(front, &head, sizeof head);
 }
 
-static int read_run(struct volume_file *files, uint64_t place, size_t count, uint8_t *data)
+static void add_flush(struct volume_front *front, uint64_t cookie)
 {
-    uint32_t segment = (uint32_t)(place >> 40);
-    struct volume_file *file = &files[segment % VOLUME_FILES];
-    uint64_t block = place >> 27 & (VOLUME_SEGMENT_BLOCKS - 1);
-    if (!segment || file->segment != segment || (file->slots && !(block = file->slots[block])))
+    if (!front->flush_count)
+        front->flush_us = front->received_us;
+    front->flushes[front->flush_count++] = cookie;
+}
+
+/* Puts the answer to a read into `out`. Returns 0 if the caller has to do the read. */
+static int take_read(int level, struct volume_front *front, struct batch *batch,
+                     const struct request *request)
+{
+    size_t before = front->out_length, length = be32toh(request->length);
+    put_data_head(front, request);
+    if (!volume_fetch(level, front->map, front->files, be64toh(request->offset) / VOLUME_BLOCK_BYTES,
+                      length / VOLUME_BLOCK_BYTES, front->out + front->out_length)) {
+        front->out_length = before;
         return 0;
-    struct iovec part = {data, count * VOLUME_BLOCK_BYTES};
-    off_t offset = (off_t)(file->offset + block * VOLUME_BLOCK_BYTES);
-    return preadv2(file->descriptor, &part, 1, offset, RWF_NOWAIT) == (ssize_t)part.iov_len;
-}
-
-/* Whether this thread has used a disk since the last call. A quick one answers without a wait. */
-static int has_used_disk(long *sectors)
-{
-    struct rusage usage;
-    long before = *sectors;
-    *sectors = getrusage(RUSAGE_THREAD, &usage) ? -1 : usage.ru_inblock;
-    return before >= 0 && before != *sectors;
-}
-
-size_t volume_gather(struct volume_file *files, const uint64_t *places, size_t count, uint8_t *data,
-                     uint64_t *missed)
-{
-    size_t left = 0, runs = 0, look_runs = missed ? 1 : LOOK_RUNS;
-    long sectors = -1;
-    for (size_t i = 0, run; i < count; i += run) {
-        uint8_t *at = data + i * VOLUME_BLOCK_BYTES;
-        run = 1;
-        if (!places[i]) {
-            memset(at, 0, VOLUME_BLOCK_BYTES);
-            continue;
-        }
-        while (i + run < count && places[i + run] >> 27 == (places[i] >> 27) + run)
-            run++;
-        int is_read = read_run(files, places[i], run, at);
-        int is_cold = ++runs % look_runs == 0 && has_used_disk(&sectors);
-        if (is_read && !is_cold) {
-            files[(places[i] >> 40) % VOLUME_FILES].hits++;
-            continue;
-        }
-        if (!missed)
-            return count - i;
-        for (size_t block = i; block < i + run; block++)
-            missed[left++] = block;
     }
-    return left;
-}
-
-/* Reads blocks if the system has them in memory; 0 if not, or if they are not what they should be. */
-static int fetch(int level, const struct volume_front *front, uint64_t address, size_t count,
-                 uint8_t *data)
-{
-    static _Thread_local uint64_t places[BLOCKS_MAX];
-    return !volume_map_read(front->map, address, count, places) &&
-           !volume_gather(front->files, places, count, data, NULL) &&
-           volume_verify(level, data, places, count) == count;
-}
-
-static int write_all(int file, struct iovec *parts, size_t count, uint64_t offset)
-{
-    while (count) {
-        ssize_t done = pwritev(file, parts, (int)count, (off_t)offset);
-        if (done <= 0) {
-            if (done < 0 && errno == EINTR)
-                continue;
-            return -1;
-        }
-        offset += (uint64_t)done;
-        for (; count && (size_t)done >= parts->iov_len; parts++, count--)
-            done -= (ssize_t)parts->iov_len;
-        if (count) {
-            parts->iov_base = (uint8_t *)parts->iov_base + done;
-            parts->iov_len -= (size_t)done;
-        }
-    }
-    return 0;
-}
-
-/* Takes a write into the group; 0 if the segment has no room for it, or the map has a gap. */
-static int take_write(int level, const struct volume_front *front, struct group *group,
-                      const struct request *request, const uint8_t *data)
-{
-    uint64_t address = be64toh(request->offset) / VOLUME_BLOCK_BYTES;
-    size_t count = be32toh(request->length) / VOLUME_BLOCK_BYTES, done = group->blocks;
-    struct volume_gap gap;
-    if (front->log < 0 || front->index + done + count > front->blocks ||
-        front->block + done + count > front->blocks ||
-        volume_map_gap(front->map, address, count, 0, &gap))
-        return 0;
-    volume_write_entries(level, group->entries + done * VOLUME_ENTRY_BYTES, front->key,
-                         front->segment, front->index + (uint32_t)done, VOLUME_DATA, address,
-                         front->block + (uint32_t)done, front->lag + (uint32_t)done, data, count,
-                         group->places + done);
-    group->data[group->count] = (struct iovec){(void *)data, count * VOLUME_BLOCK_BYTES};
-    group->addresses[group->count] = address;
-    group->is_forced[group->count] = request->flags != 0;
-    group->cookies[group->count++] = request->cookie;
-    group->blocks += count;
+    front->out_length += length;
+    batch->reads++;
+    batch->read_bytes += length;
     return 1;
 }
 
-/* Writes a group to the log, then to the map, and acknowledges what needs no flush. */
-static int commit(struct volume_front *front, struct group *group)
+static int take_write(int level, const struct volume_front *front, struct batch *batch,
+                      const struct request *request, const uint8_t *data)
 {
-    uint64_t data_offset = front->data_offset + (uint64_t)front->block * VOLUME_BLOCK_BYTES;
-    uint64_t offset = VOLUME_BLOCK_BYTES + (uint64_t)front->index * VOLUME_ENTRY_BYTES;
-    struct iovec entries = {group->entries, group->blocks * VOLUME_ENTRY_BYTES}, parts[WRITES_MAX];
-    memcpy(parts, group->data, group->count * sizeof *parts);
-    if (!group->count)
-        return 0;
-    if (write_all(front->log, parts, group->count, data_offset) ||
-        write_all(front->log, &entries, 1, offset))
+    batch->writes[batch->group.count] = *request;
+    return write_group_add(level, front, &batch->group, be64toh(request->offset) / VOLUME_BLOCK_BYTES,
+                           be32toh(request->length) / VOLUME_BLOCK_BYTES, data);
+}
+
+/* Takes a read or write within the limits. Returns VOLUME_IDLE if it did; only then is it charged. */
+static int take(int level, struct volume_front *front, struct batch *batch,
+                const struct request *request, const uint8_t *data)
+{
+    int is_write = request->command == htobe16(WRITE);
+    size_t length = be32toh(request->length);
+    double now_s = front->limits ? (double)now_us() / 1e6 + front->limits->clock_offset_s : 0;
+    double delay_s = front->limits ? volume_limits_delay(front->limits, now_s, is_write, 1, length) : 0;
+    /* A request is throttled only once. Otherwise other clients could take its tokens for ever. */
+    front->delay_s = front->delay_s > 0 || delay_s > THROTTLE_US / 1e6 ? 0 : delay_s;
+    if (delay_s > 0)
+        return front->delay_s > 0 ? VOLUME_THROTTLED : VOLUME_OTHER;
+    if (is_write ? !take_write(level, front, batch, request, data)
+                 : !take_read(level, front, batch, request))
+        return VOLUME_OTHER;
+    if (front->limits)
+        volume_limits_charge(front->limits, now_s, is_write, 1, length);
+    return VOLUME_IDLE;
+}
+
+/* Commits the writes, and acknowledges those that need no flush. Returns 0, or -1 on failure. */
+static int finish(struct volume_front *front, const struct batch *batch)
+{
+    const struct write_group *group = &batch->group;
+    if (write_group_commit(front, group))
         return -1;
-    if (front->watermark)
-        front->watermark[0] = front->start + front->index + group->blocks;
-    const uint64_t *places = group->places;
-    for (size_t i = 0; i < group->count; i++) {
-        size_t count = group->data[i].iov_len / VOLUME_BLOCK_BYTES;
-        if (volume_map_write(front->map, group->addresses[i], count, places))
-            return -1;
-        places += count;
-        if (group->is_forced[i])
-            front->flushes[front->flush_count++] = group->cookies[i];
-        else
-            acknowledge(front, group->cookies[i]);
-    }
-    front->index += (uint32_t)group->blocks;
-    front->block += (uint32_t)group->blocks;
-    front->lag += (uint32_t)group->blocks;
+    for (size_t i = 0; i < group->count; i++)
+        (batch->writes[i].flags ? add_flush : acknowledge)(front, batch->writes[i].cookie);
+    int64_t latency_us = now_us() - front->received_us;
+    volume_count(front->counters, VOLUME_OP_READ, batch->reads, batch->read_bytes, latency_us);
+    volume_count(front->counters, VOLUME_OP_WRITE, group->count, group->blocks * VOLUME_BLOCK_BYTES,
+                 latency_us);
     return 0;
 }
 
@@ -238,19 +154,19 @@ static int is_simple(const struct volume_front *front, const struct request *req
 /* Does what was received; returns VOLUME_IDLE if it did all that it could. */
 static int burst(int level, struct volume_front *front)
 {
-    static _Thread_local struct group group;
+    static _Thread_local struct batch batch;
     size_t at = 0, flush_count = front->flush_count;
     int outcome = VOLUME_IDLE;
-    group.count = group.blocks = 0;
-    while (front->received_length - at >= REQUEST_BYTES && group.count < WRITES_MAX) {
+    batch.group.count = batch.group.blocks = batch.reads = batch.read_bytes = 0;
+    while (front->received_length - at >= REQUEST_BYTES && batch.group.count < GROUP_WRITES) {
         struct request request;
         memcpy(&request, front->received + at, sizeof request);
         size_t length = be32toh(request.length);
         int is_write = request.command == htobe16(WRITE);
-        int has_room = front->flush_count + group.count < VOLUME_FLUSHES;
+        int has_room = front->flush_count + batch.group.count < VOLUME_FLUSHES;
         if (has_room && request.magic == htobe32(MAGIC) && request.command == htobe16(FLUSH) &&
             !request.flags) {
-            front->flushes[front->flush_count++] = request.cookie;
+            add_flush(front, request.cookie);
             at += REQUEST_BYTES;
             continue;
         }
@@ -262,21 +178,12 @@ static int burst(int level, struct volume_front *front)
             break;
         if (!is_write && front->out_length + HEAD_BYTES + length > VOLUME_SERVE_BYTES + HEAD_BYTES)
             break; /* once the answers before it are sent */
-        const uint8_t *data = front->received + at + REQUEST_BYTES;
-        size_t before = front->out_length;
-        if (!is_write)
-            put_data_head(front, &request);
-        if (is_write ? !take_write(level, front, &group, &request, data)
-                     : !fetch(level, front, be64toh(request.offset) / VOLUME_BLOCK_BYTES,
-                              length / VOLUME_BLOCK_BYTES, front->out + front->out_length)) {
-            front->out_length = before;
-            outcome = VOLUME_OTHER;
+        outcome = take(level, front, &batch, &request, front->received + at + REQUEST_BYTES);
+        if (outcome != VOLUME_IDLE)
             break;
-        }
-        front->out_length += is_write ? 0 : length;
         at += REQUEST_BYTES + (is_write ? length : 0);
     }
-    if (commit(front, &group)) { /* nothing of this burst is answered, and the caller does it again */
+    if (finish(front, &batch)) { /* nothing of this burst is answered, and the caller does it again */
         front->out_length = 0;
         front->flush_count = flush_count;
         return VOLUME_FAILED;
@@ -289,20 +196,15 @@ static int burst(int level, struct volume_front *front)
 static int send_answers(struct volume_front *front)
 {
     size_t sent = 0;
-    while (sent < front->out_length) {
-        ssize_t done = send(front->socket, front->out + sent, front->out_length - sent,
-                            MSG_DONTWAIT | MSG_NOSIGNAL);
-        if (done < 0 && errno == EINTR)
-            continue;
-        if (done < 0)
-            break;
+    int64_t done = 0;
+    while (sent < front->out_length &&
+           (done = connection_send(front->client, front->out + sent, front->out_length - sent)) > 0)
         sent += (size_t)done;
-    }
     front->out_length -= sent;
     memmove(front->out, front->out + sent, front->out_length);
     if (!front->out_length)
         return VOLUME_IDLE;
-    return errno == EAGAIN ? VOLUME_BLOCKED : VOLUME_GONE;
+    return done < 0 ? VOLUME_GONE : VOLUME_BLOCKED;
 }
 
 /* Waits a moment for more bytes. Waking this process would cost a busy client more than its request. */
@@ -311,126 +213,34 @@ static int receive(struct volume_front *front, int64_t stop_us)
     size_t room = VOLUME_SERVE_BYTES + REQUEST_BYTES - front->received_length;
     int64_t sleep_us = now_us() + SPIN_US;
     for (;;) {
-        ssize_t got = recv(front->socket, front->received + front->received_length, room, MSG_DONTWAIT);
-        if (got > 0) {
+        int64_t got = connection_receive(front->client, front->received + front->received_length, room);
+        if (got < 0)
+            return -1;
+        if (got) {
             front->received_length += (size_t)got;
+            front->received_us = now_us();
             return 1;
         }
-        if (got == 0 || (errno != EAGAIN && errno != EINTR))
-            return -1;
         if (now_us() >= stop_us)
             return 0;
-        struct pollfd ready = {front->socket, POLLIN, 0};
-        struct timespec wait = {0, WAIT_US * 1000};
-        int count = 0;
-        while (front->is_brisk && !count && now_us() < sleep_us)
-            count = poll(&ready, 1, 0);
-        if (!count)
-            count = ppoll(&ready, 1, &wait, NULL);
+        int is_ready = 0;
+        while (front->is_brisk && !is_ready && now_us() < sleep_us)
+            is_ready = connection_wait(front->client, 0, 0);
+        if (!is_ready)
+            is_ready = connection_wait(front->client, 0, now_us() + WAIT_US);
         front->is_brisk = now_us() < sleep_us;
-        if (count <= 0)
+        if (!is_ready)
             return 0;
     }
 }
 
-/* Waits until a socket is ready; 0 if the time is over first. */
-static int await(int socket, short events, int64_t stop_us)
-{
-    int64_t left_us = stop_us - now_us();
-    struct pollfd ready = {socket, events, 0};
-    struct timespec wait = {left_us / 1000000, left_us % 1000000 * 1000};
-    return left_us > 0 && ppoll(&ready, 1, &wait, NULL) > 0;
-}
-
-static int read_all(int file, uint8_t *data, size_t length, uint64_t offset)
-{
-    return pread(file, data, length, (off_t)offset) == (ssize_t)length;
-}
-
-/* Puts what the mirror lacks into `out`, verified, as an append. Returns its length; 0 if it cannot. */
-static size_t put_append(int level, struct volume_front *front)
-{
-    struct volume_entry entries[VOLUME_SYNC_ENTRIES];
-    uint64_t places[VOLUME_SYNC_ENTRIES];
-    struct volume_append head = {.index = front->line.sent, .count = front->index - front->line.sent};
-    uint8_t *table = front->out + sizeof head;
-    if (!head.count || head.count > VOLUME_SYNC_ENTRIES ||
-        !read_all(front->log, table, head.count * VOLUME_ENTRY_BYTES,
-                  VOLUME_BLOCK_BYTES + head.index * VOLUME_ENTRY_BYTES))
-        return 0;
-    volume_read_entries(level, table, front->key, front->segment, head.index, head.count, entries);
-    for (size_t i = 0; i < head.count; i++) {
-        if (!entries[i].kind)
-            return 0;
-        if (entries[i].place)
-            places[head.blocks++] = entries[i].place;
-    }
-    head.block = front->block - head.blocks;
-    uint8_t *data = table + head.count * VOLUME_ENTRY_BYTES;
-    if (!read_all(front->log, data, head.blocks * VOLUME_BLOCK_BYTES,
-                  front->data_offset + (uint64_t)head.block * VOLUME_BLOCK_BYTES) ||
-        volume_verify(level, data, places, head.blocks) != head.blocks)
-        return 0;
-    size_t length = (size_t)(data - front->out) + head.blocks * VOLUME_BLOCK_BYTES, skip = sizeof head.check;
-    memcpy(front->out, &head, sizeof head);
-    front->line.check = (uint32_t)crc_update(level, CRC_32C, 0, front->out + skip, length - skip);
-    memcpy(front->out, &front->line.check, skip);
-    return length;
-}
-
-/* Has the mirror sync all entries; 0 if it was not asked. No answer to the client waits in `out`. */
-static int ask_mirror(int level, struct volume_front *front)
-{
-    struct volume_line *line = &front->line;
-    int64_t stop_us = now_us() + line->patience_us;
-    size_t length = put_append(level, front);
-    for (size_t at = 0; at < length;) {
-        ssize_t done = send(line->socket, front->out + at, length - at, MSG_DONTWAIT | MSG_NOSIGNAL);
-        if (done > 0) {
-            at += (size_t)done;
-        } else if (errno != EAGAIN || !await(line->socket, POLLOUT, stop_us)) {
-            line->is_broken = 1;
-            return 0;
-        }
-    }
-    if (length)
-        line->sent = front->index;
-    return length != 0;
-}
-
-/* Whether the mirror has synced in time. Anything but its whole answer stays in the socket. */
-static int hear_mirror(struct volume_line *line)
-{
-    uint32_t check;
-    if (!await(line->socket, POLLIN, now_us() + line->patience_us) ||
-        recv(line->socket, &check, sizeof check, MSG_DONTWAIT | MSG_PEEK) != sizeof check ||
-        check != line->check || recv(line->socket, &check, sizeof check, MSG_DONTWAIT) != sizeof check)
-        return 0;
-    line->synced = line->sent;
-    return 1;
-}
-
-/* Syncs the log and its mirror side by side, and answers all who wait for that, if both did. */
+/* Answers the requests that wait for a flush, if the log becomes durable in time. */
 static int flush(int level, struct volume_front *front)
 {
-    if (front->lag) {
-        int has_mirror = front->line.socket >= 0;
-        if (has_mirror && !ask_mirror(level, front))
-            return VOLUME_IDLE;
-        int64_t begin_us = now_us();
-        if (fdatasync(front->log))
-            return VOLUME_FAILED;
-        int64_t took_us = now_us() - begin_us;
-        if (took_us > front->sync_us_max)
-            front->sync_us_max = took_us;
-        front->sync_count++;
-        front->synced = front->index;
-        if (has_mirror && !hear_mirror(&front->line))
-            return VOLUME_IDLE;
-        front->lag = 0;
-    }
-    if (front->watermark)
-        front->watermark[1] = front->start + front->index;
+    int result = volume_flush(level, front);
+    if (result <= 0)
+        return result ? VOLUME_FAILED : VOLUME_IDLE;
+    volume_count(front->counters, VOLUME_OP_FLUSH, front->flush_count, 0, now_us() - front->flush_us);
     for (size_t i = 0; i < front->flush_count; i++)
         acknowledge(front, front->flushes[i]);
     front->flush_count = 0;
@@ -440,6 +250,8 @@ static int flush(int level, struct volume_front *front)
 int volume_serve(int level, struct volume_front *front, int budget_us)
 {
     int64_t begin_us = now_us(), stop_us = begin_us + budget_us;
+    if (!front->received_us)
+        front->received_us = begin_us;
     for (;;) {
         size_t before = front->received_length;
         int outcome = burst(level, front);

@@ -20,6 +20,10 @@ HEALING = ReleaseFeature("healing", "0.3.0", Scope.PEER, "automatic repairs and 
 
 All nodes are checked before each use. Nothing lasts beyond the change, so no node is excluded.
 """
+VOLUME_CHANNELS = ReleaseFeature(
+    "volume-channels", "0.4.0", Scope.PEER, "native connections for volumes"
+)
+"""The node accepts the connections of `storage.volume.channels`."""
 
 SHARDS = ReleaseFeature("shards", "0.3.0", Scope.CLUSTER, "sharded containers")
 TIERS = ReleaseFeature("tiers", "0.3.0", Scope.CLUSTER, "storage tiers and policy changes")

@@ -11,6 +11,7 @@ from typing import Any, Final, NamedTuple, Protocol
 
 from typing_extensions import Buffer
 
+from native.connection import NativeStream
 from storage.rpc.connection import Reply
 from storage.volume.model import Origin
 
@@ -161,8 +162,8 @@ class Cluster(Protocol):
     def is_sound(self, site: Site) -> bool:
         """Tell whether a device answers, and is not being drained."""
 
-    def line_address(self, node: str) -> str | None:
-        """Return where another node takes lines, if it does."""
+    async def connect(self, node: str) -> NativeStream | None:
+        """Start a channel (`storage.volume.channels`), if a node accepts them; raises OSError."""
 
     async def call(
         self, node: str, method: str, arguments: tuple[Any, ...], data: Buffer = b""

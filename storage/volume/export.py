@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from itertools import pairwise
 from typing import NamedTuple, Protocol
 
 import numpy as np
 
 from native.volume import BLOCK_BYTES, Front, Outcome, PageMap
+from native.volume_counters import Counters
 from storage.volume.segments.reading import Reader
 
 EXTENTS_BLOCKS_MIN, EXTENTS_BLOCKS_MAX = 64, 1 << 18
@@ -31,6 +32,8 @@ class Export(Protocol):
     All methods raise the errors of `storage.volume.errors`.
     """
 
+    counters: Counters
+
     @property
     def size_bytes(self) -> int:
         """How large it was when the client came."""
@@ -45,8 +48,11 @@ class Export(Protocol):
     def read_now(self, offset: int, size_bytes: int) -> memoryview | None:
         """Return the same if memory has it, or None. Whoever wants to know more calls `read`."""
 
-    def serve(self, front: Front, budget_us: int) -> Outcome:
-        """Let native code serve a client for a moment."""
+    def begin(self, front: Front) -> Callable[[], Outcome] | None:
+        """Prepare for `Front.run`, and return what to call after it; None if Python has to serve.
+
+        No other task may run until that call.
+        """
 
     async def extents(self, offset: int, size_bytes: int, count_max: int) -> list[Extent]:
         """Tell which bytes from the offset on are holes, in at most so many extents."""
@@ -121,6 +127,7 @@ class FrozenExport:
 
     def __init__(self, reader: Reader, page_map: PageMap, size_bytes: int) -> None:
         self.size_bytes = size_bytes
+        self.counters = Counters()
         self._map = page_map
         self._files = reader.files
         self._bytes = MappedBytes(reader)
@@ -138,10 +145,10 @@ class FrozenExport:
         """Return some bytes if memory has them."""
         return self._bytes.read_now(self._map, offset, size_bytes)
 
-    def serve(self, front: Front, budget_us: int) -> Outcome:
-        """Let native code answer reads for a moment."""
-        outcome, _ = front.serve(self._map, self.size_bytes, self._files, None, budget_us)
-        return outcome
+    def begin(self, front: Front) -> Callable[[], Outcome]:
+        """Prepare native code to answer reads."""
+        front.begin(self._map, self.size_bytes, self._files, None)
+        return lambda: front.finish()[0]
 
     async def extents(self, offset: int, size_bytes: int, count_max: int) -> list[Extent]:
         """Tell which bytes are holes."""

@@ -11,6 +11,7 @@ import pytest
 
 import native
 from atoll.invariant import InvariantError
+from native.build import LIBRARIES
 from native.volume import (
     BLOCK_BYTES,
     BLOCKS_MAX,
@@ -29,6 +30,7 @@ from native.volume import (
 SOURCES = Path(native.__file__).parent / "src"
 CHECK = Path(__file__).with_name("volume_check.c")
 FLAGS = ("-std=gnu11", "-O1", "-g", "-fsanitize=address,undefined", "-fno-sanitize-recover=all")
+LINKED = [f"-l{name}" for name in LIBRARIES]
 KEY = 0x1122334455667788
 DATA = bytes(range(256)) * 16 + bytes(4096)
 
@@ -38,7 +40,9 @@ def test_maps_are_what_was_written_to_them(tmp_path: Path) -> None:
     """Thousands of random changes, copies and stored pages, in C with sanitizers."""
     program = tmp_path / "check"
     sources = [str(CHECK), *map(str, sorted(SOURCES.glob("*.c")))]
-    subprocess.run(["gcc", *FLAGS, f"-I{SOURCES}", *sources, "-o", str(program)], check=True)
+    subprocess.run(
+        ["gcc", *FLAGS, f"-I{SOURCES}", *sources, *LINKED, "-o", str(program)], check=True
+    )
     done = subprocess.run([str(program), "60"], capture_output=True, text=True, timeout=120)
     assert (done.returncode, done.stderr) == (0, "")
 

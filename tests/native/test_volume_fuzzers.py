@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.native.test_volume_core import FLAGS, SOURCES
+from tests.native.test_volume_core import FLAGS, LINKED, SOURCES
 
 pytestmark = [pytest.mark.long, pytest.mark.process]
 
@@ -17,7 +17,7 @@ FACTOR = int(os.environ.get("FUZZ_FACTOR", "1"))
 def fuzzer(tmp_path_factory):
     program = tmp_path_factory.mktemp("fuzzer") / "volume_fuzz"
     sources = [Path(__file__).with_name("volume_fuzz.c"), *sorted(SOURCES.glob("*.c"))]
-    subprocess.run(["gcc", *FLAGS, f"-I{SOURCES}", *sources, "-o", program], check=True)
+    subprocess.run(["gcc", *FLAGS, f"-I{SOURCES}", *sources, *LINKED, "-o", program], check=True)
     return program
 
 

@@ -97,7 +97,7 @@ static int converse(struct session *s)
         if (outcome == VOLUME_OTHER)
             return 1;
         uint8_t byte;
-        int is_drained = !left && recv(s->front.socket, &byte, 1, MSG_DONTWAIT | MSG_PEEK) < 0;
+        int is_drained = !left && recv(connection_socket(s->front.client), &byte, 1, MSG_DONTWAIT | MSG_PEEK) < 0;
         int is_unchanged = before == s->answers_length + s->front.received_length;
         idle = is_drained && is_unchanged ? idle + 1 : 0;
         /* Under ASan a call may need more time to get to its socket, but an idle one spins it away. */
@@ -171,6 +171,7 @@ static void fuzz_nbd(void)
 {
     static struct session session, *s = &session;
     static struct volume_file files[VOLUME_FILES];
+    struct volume_counters counters = {0};
     uint64_t watermark[2], beyond[BLOCKS];
     int sockets[2];
     FILE *log = tmpfile();
@@ -180,10 +181,10 @@ static void fuzz_nbd(void)
     s->client = sockets[0];
     s->front = (struct volume_front){
         .map = volume_map_new(0), .files = files, .size_bytes = (uint64_t)BLOCKS * BLOCK,
-        .data_offset = DATA_OFFSET, .socket = sockets[1], .has_chunks = (int)draw(2),
+        .data_offset = DATA_OFFSET, .client = connection_new(sockets[1]), .has_chunks = (int)draw(2),
         .log = fileno(log), .segment = SEGMENT, .blocks = draw(2) ? 3000 : 1 + (uint32_t)draw(200),
         .key = draw(0), .watermark = watermark, .received = malloc(BUFFER_BYTES),
-        .out = malloc(BUFFER_BYTES), .may_sync = !draw(16), .line = {.socket = -1}};
+        .out = malloc(BUFFER_BYTES), .may_sync = !draw(16), .counters = &counters};
     for (int is_over = 0; !is_over; s->front.flush_count = 0) {
         int is_damaged = !draw(6);
         add_batch(s, (uint16_t)draw(2));
@@ -199,6 +200,7 @@ static void fuzz_nbd(void)
     volume_map_free(s->front.map);
     free(s->front.received);
     free(s->front.out);
+    connection_free(s->front.client);
     fclose(log);
     close(sockets[0]);
     close(sockets[1]);

@@ -19,6 +19,7 @@ FALLBACKS = {
     "replace": "storage/fleet/test_older_peers:an_older_node_is_not_asked_to_replace_a_disk",
     "join-classes": "storage/fleet/test_older_peers:an_older_seed_gets_no_device_classes",
     "healing": "storage/fleet/test_healing:guards_of_nodes",
+    "volume-channels": "storage/volume/test_channels:an_older_node_gets_no_channel",
     "exits": "compute/test_ec2_vpcs:routes_decide_the_way_out",
     "guest-samples": "compute/test_volume_swap:an_older_agent_is_neither_sampled_nor_asked_to_swap",
     "volume-swaps": "compute/test_volume_swap:an_older_agent_is_neither_sampled_nor_asked_to_swap",

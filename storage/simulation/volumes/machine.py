@@ -14,8 +14,10 @@ from typing_extensions import Buffer
 
 from atoll.world import World
 from atoll.world.memory_disk import MemoryDisk
+from native.connection import NativeStream
 from storage.rpc.connection import Reply
 from storage.simulation.volumes.objects import ModelLender, ModelObjects
+from storage.volume import channels
 from storage.volume.cluster import NO_DEVICE, Lender, Memory, Method, Objects, Site
 from storage.volume.errors import ERRORS, EndedError, UnreachableError
 from storage.volume.maintenance import Upkeep
@@ -258,10 +260,10 @@ class Process:
         """Return where home copies go."""
         return [Site(self.node, NO_DEVICE) if self._machine.is_leaving else self._machine.site]
 
-    def line_address(self, node: str) -> str | None:
-        """Return where another node takes lines, if it does."""
+    async def connect(self, node: str) -> NativeStream | None:
+        """Start a channel (`storage.volume.channels`), if a node accepts them; raises OSError."""
         real = self._fleet.machines[int(node)].real
-        return str(real[1] / "lines") if real else None
+        return await channels.connect(real[0].network, f"{real[1]}/lines", None) if real else None
 
     def is_sound(self, site: Site) -> bool:
         """Tell whether a device takes copies."""

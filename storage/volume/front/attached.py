@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final
 
 import trio
 from typing_extensions import Buffer
 
 from native.volume import Front, Outcome
+from native.volume_counters import Counters
 from storage.rpc.connection import Reply
 from storage.volume.catalog.register import Attachment, Register
 from storage.volume.export import Extent
@@ -30,10 +31,16 @@ class Attached:
     """Implements `storage.volume.export.Export`."""
 
     def __init__(
-        self, register: Register, attachment: Attachment, route: Route, owner: Owner
+        self,
+        register: Register,
+        attachment: Attachment,
+        route: Route,
+        owner: Owner,
+        counters: Counters,
     ) -> None:
         self.size_bytes = register.size_bytes
         self.is_read_only = attachment.is_read_only
+        self.counters = counters
         self._token = attachment.token
         self._route = route
         self._open = owner.open
@@ -42,7 +49,10 @@ class Attached:
     def _here(self) -> Volume | None:
         """Return the volume if this process has it, and nothing has to be waited for."""
         volume = self._open.get(self._route.ref.id)
-        return volume if volume and volume.admits(self._token) and volume.throttle.is_idle else None
+        if not volume or not volume.admits(self._token):
+            return None
+        self._has_limits = not volume.throttle.is_idle
+        return volume
 
     async def _call(self, method: str, *arguments: Any, data: Buffer = b"") -> Reply:
         return await self._route.call(
@@ -61,16 +71,20 @@ class Attached:
                 due_s = min(due_s, trio.current_time() + debt.value)
             await trio.sleep_until(due_s)
 
-    def serve(self, front: Front, budget_us: int) -> Outcome:
-        """Let native code serve a client for a moment."""
+    def begin(self, front: Front) -> Callable[[], Outcome] | None:
+        """Prepare native code to serve a client, if this process has the volume."""
         if volume := self._here():
-            return volume.serve(front, self.size_bytes, budget_us, writes=not self.is_read_only)
-        return Outcome.OTHER
+            return volume.begin(front, self.size_bytes, writes=not self.is_read_only)
+        return None
 
     def read_now(self, offset: int, size_bytes: int) -> memoryview | None:
-        """Return some bytes if memory has them."""
-        volume = self._here()
-        return volume.read_now(offset, size_bytes) if volume else None
+        """Return some bytes if memory has them, and the limits allow it."""
+        volume, now_s = self._here(), trio.current_time()
+        if not volume or volume.throttle.delay_s(now_s, 1, size_bytes, is_write=False):
+            return None
+        if (data := volume.read_now(offset, size_bytes)) is not None:
+            volume.throttle.charge(now_s, 1, size_bytes, is_write=False)
+        return data
 
     async def read(self, offset: int, size_bytes: int) -> memoryview:
         """Return some bytes."""

@@ -1,40 +1,54 @@
-"""The quality of service of a volume: token buckets that can go into debt. No I/O."""
+"""The quality of service of a volume: its limits as token buckets. No I/O."""
 
 from __future__ import annotations
 
 from dataclasses import fields
+from typing import Final
 
+import trio
+
+from native.volume_limits import Buckets
 from storage.volume.model import Limits, Rate
 
+PACE_BURST_S: Final = 0.1
+_PACE: Final = len(fields(Limits))
+"""The bucket after those of the limits."""
 
-class Throttle:
-    """Tells how long requests have to wait.
 
-    Attributes:
-        is_idle: whether there are none.
-    """
+class Throttle(Buckets):
+    """Computes how long requests have to wait."""
 
-    def __init__(self, limits: Limits) -> None:
-        self.limits = limits
-        self.is_idle = not any(getattr(limits, one.name).per_s for one in fields(limits))
-        self._full_at: dict[str, float] = {}
+    def __init__(self) -> None:
+        super().__init__()
+        self._known = Limits()
+        self._has_limits = self._is_paced = False
+        self.configure(_PACE, 1, PACE_BURST_S, reads=False, writes=True, counts_bytes=True)
+        self.set_rate(_PACE, 0, 0)
 
-    def charge(self, now_s: float, requests: int, size_bytes: int, *, is_write: bool) -> float:
-        """Take the tokens of some requests; return in how many seconds they will be there."""
-        return max(
-            self._charge(f"{direction}_{unit}", amount, now_s)
-            for direction in ("total", "write" if is_write else "read")
-            for unit, amount in (("iops", requests), ("bytes", size_bytes))
-        )
+    @property
+    def is_idle(self) -> bool:
+        """Whether nothing is limited."""
+        return not (self._has_limits or self._is_paced)
 
-    def debt_s(self, now_s: float) -> float:
-        """Return in how many seconds all buckets will be full; no request waits longer."""
-        return max([now_s, *self._full_at.values()]) - now_s
+    def set_limits(self, limits: Limits) -> None:
+        """Apply the volume's limits. If they have changed, their buckets start full."""
+        if limits is not self._known and limits != self._known:
+            self._has_limits = False
+            for index, field in enumerate(fields(limits)):
+                rate: Rate = getattr(limits, field.name)
+                direction, unit = field.name.split("_")
+                self.configure(
+                    index,
+                    rate.per_s,
+                    rate.burst or rate.per_s,
+                    reads=direction != "write",
+                    writes=direction != "read",
+                    counts_bytes=unit == "bytes",
+                )
+                self._has_limits |= rate.per_s > 0
+        self._known = limits
 
-    def _charge(self, bucket: str, amount: int, now_s: float) -> float:
-        rate: Rate = getattr(self.limits, bucket)
-        if not rate.per_s or not amount:
-            return 0.0
-        full_at = max(self._full_at.get(bucket, now_s), now_s) + amount / rate.per_s
-        self._full_at[bucket] = full_at
-        return max(0.0, full_at - now_s - (rate.burst or rate.per_s) / rate.per_s)
+    def pace(self, bytes_per_s: float) -> None:
+        """Slow the clients' writes to a rate, in addition to the limits; 0 ends that."""
+        self.set_rate(_PACE, bytes_per_s, trio.current_time())
+        self._is_paced = bytes_per_s > 0

@@ -91,7 +91,7 @@ class Volume:
         self.tickets: dict[str, str] = {}
         self.scattering = Scattering()
         self.used_at = self.sealed_at = trio.current_time()
-        self._throttle = Throttle(lease.register.limits)
+        self._throttle = Throttle()
         self._states = [_State(position, one) for position, one in sorted(found.frozen.items())]
         for state in self._states:
             state.is_known.set()
@@ -116,11 +116,7 @@ class Volume:
     @property
     def throttle(self) -> Throttle:
         """What keeps its limits."""
-        limits = self.register.limits
-        if self._throttle.limits is not limits:
-            if self._throttle.limits != limits:
-                self._throttle = Throttle(limits)
-            self._throttle.limits = limits
+        self._throttle.set_limits(self.register.limits)
         return self._throttle
 
     # clients
@@ -149,10 +145,15 @@ class Volume:
         if not self._has(token):
             raise EndedError(f"the attachment of {self.register.name} has ended")
 
-    def serve(self, front: Front, size_bytes: int, budget_us: int, *, writes: bool) -> Outcome:
-        """Let native code serve a client for a moment."""
+    def begin(self, front: Front, size_bytes: int, *, writes: bool) -> Callable[[], Outcome]:
+        """See `storage.volume.export.Export.begin`."""
         tail = self.log.tail() if writes and not self._holds else None
-        outcome, blocks = front.serve(self.log.map, size_bytes, self._reader.files, tail, budget_us)
+        front.limit(None if self.throttle.is_idle else self._throttle, trio.current_time())
+        front.begin(self.log.map, size_bytes, self._reader.files, tail)
+        return partial(self._finish, front)
+
+    def _finish(self, front: Front) -> Outcome:
+        outcome, blocks = front.finish()
         self.log.extend(blocks, front.take_syncs(), has_failed=outcome == Outcome.FAILED)
         return outcome
 

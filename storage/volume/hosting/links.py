@@ -6,7 +6,7 @@ who asks, and that wakes a process that had no volumes so far.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from functools import partial
 from typing import Any, Final
@@ -14,10 +14,13 @@ from typing import Any, Final
 import trio
 from typing_extensions import Buffer
 
+from atoll.certificates import Certificates
 from atoll.log import get_logger
 from atoll.node_tls import NodesSettings
 from atoll.world import Listener, Stream, World
 from atoll.world.real import SocketStream
+from native.connection import NativeStream, NativeTls
+from storage.model.features import VOLUME_CHANNELS
 from storage.node.node import Node
 from storage.node.peers import VOLUME_PORT
 from storage.rpc.connection import Reply
@@ -26,9 +29,9 @@ from storage.rpc.peer import Peer
 from storage.rpc.server import Handler, RpcServer
 from storage.rpc.session import Session
 from storage.rpc.settings import RpcSettings
+from storage.volume.channels import GREETING, HANDSHAKE_S, Channels, connect
 from storage.volume.cluster import Method
 from storage.volume.errors import ERRORS, UnreachableError, error_named
-from storage.volume.segments.line import GREETING, GREETING_S, LineServer
 
 LOOK_S: Final = 0.5
 COPY_DEADLINE_S: Final = 20.0
@@ -36,24 +39,23 @@ DEADLINE_S: Final = 60.0
 MEETING_S: Final = 3.0
 _SETTINGS: Final = RpcSettings(patience_s=0.1, reconnect_s_max=0.5, bulk_connections=0)
 CONNECTIONS_MAX: Final = 8192
-"""Of lines, and of connections that have said nothing yet."""
+"""Of channels, and of connections that have said nothing yet."""
 
 log = get_logger()
 
 
 class Links:
-    """Two connections to each node: a forwarded write must not wait in front of its own copy.
-
-    Attributes:
-        line_addresses: the addresses of the nodes that take lines. With TLS none does: native code
-            has none.
-    """
+    """Two connections to each node: a forwarded write must not wait in front of its own copy."""
 
     def __init__(self, world: World, node: Node, tls: NodesSettings) -> None:
-        self.line_addresses: dict[str, str] = {}
+        self._addresses: dict[str, str] = {}
         self._world = world
         self._node = node
         self._tls = tls
+        self._native_tls: Callable[[], NativeTls | None] = lambda: None
+        if tls.tls_certificate and tls.tls_key and tls.tls_authority:
+            files = tls.tls_certificate, tls.tls_key, tls.tls_authority
+            self._native_tls = Certificates(partial(NativeTls, *files), files, world.clock)
         self._peers: dict[str, tuple[Peer, Peer]] = {}
 
     def up(self) -> list[str]:
@@ -84,8 +86,15 @@ class Links:
             raise error_named(kind, value)
         return Reply(value, answer)
 
+    async def connect(self, node: str) -> NativeStream | None:
+        """See `storage.volume.cluster.Cluster.connect`."""
+        hello = self._peers[node][0].hello if node in self._peers else None
+        if hello is None or VOLUME_CHANNELS.name not in hello.features:
+            return None
+        return await connect(self._world.network, self._addresses[node], self._native_tls())
+
     async def run(
-        self, listener: Listener, methods: Mapping[str, Method], lines: LineServer
+        self, listener: Listener, methods: Mapping[str, Method], channels: Channels
     ) -> None:
         """Answer other nodes, and stay connected to them, until cancelled."""
         handlers = {name: Handler(partial(_answer, method)) for name, method in methods.items()}
@@ -93,9 +102,8 @@ class Links:
         server = RpcServer(self._world, peers.identity, handlers, _SETTINGS, tls)
         followed: set[str] = set()
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(
-                server.serve, listener if tls else _Calls(listener, lines, nursery), trio.Event()
-            )
+            calls = _Calls(listener, lambda new: channels.serve(new, self._native_tls()), nursery)
+            nursery.start_soon(server.serve, calls, trio.Event())
             while True:
                 for node in peers.known.keys() - followed:
                     followed.add(node)
@@ -117,8 +125,7 @@ class Links:
         node_id = known.peer.hello.node_id if known and known.peer.hello else None
         dial = partial(Peer, self._world, peers.identity, address, _SETTINGS, node_id, tls)
         self._peers[node] = dial(), dial()
-        if tls is None:
-            self.line_addresses[node] = address
+        self._addresses[node] = address
         async with trio.open_nursery() as nursery:
             for peer in self._peers[node]:
                 nursery.start_soon(peer.run)
@@ -127,8 +134,7 @@ class Links:
                     await trio.sleep(LOOK_S)
                     if node in self.up():
                         lost.deadline = trio.current_time() + _SETTINGS.handshake_s
-            del self._peers[node]
-            self.line_addresses.pop(node, None)
+            del self._peers[node], self._addresses[node]
             nursery.cancel_scope.cancel()
 
     async def _ask_address(self, node: str) -> str | None:
@@ -139,11 +145,16 @@ class Links:
 
 
 class _Calls:
-    """A listener without its lines, which are told by their first byte, and served here."""
+    """A listener without its channels, which are recognized by their first byte."""
 
-    def __init__(self, listener: Listener, lines: LineServer, nursery: trio.Nursery) -> None:
+    def __init__(
+        self,
+        listener: Listener,
+        serve_channel: Callable[[SocketStream], Awaitable[None]],
+        nursery: trio.Nursery,
+    ) -> None:
         self._listener = listener
-        self._lines = lines
+        self._serve_channel = serve_channel
         self._room = trio.Semaphore(CONNECTIONS_MAX)
         self._sorted, self._calls = trio.open_memory_channel[Stream](0)
         nursery.start_soon(self._accept_all, nursery)
@@ -166,9 +177,12 @@ class _Calls:
 
     async def _sort(self, stream: Stream) -> None:
         first = b""
-        with suppress(OSError), trio.move_on_after(GREETING_S):
+        with suppress(OSError), trio.move_on_after(HANDSHAKE_S):
             first = await stream.peek() if isinstance(stream, SocketStream) else b""
-        await (self._lines.serve if first == GREETING[:1] else self._sorted.send)(stream)
+        if isinstance(stream, SocketStream) and first == GREETING[:1]:
+            await self._serve_channel(stream)
+        else:
+            await self._sorted.send(stream)
         self._room.release()
 
 

@@ -10,6 +10,7 @@ from typing_extensions import Buffer
 
 from atoll.world import World
 from atoll.world.moment import moment
+from native.connection import NativeStream
 from ring import Device, Ring
 from storage.model.reserved import VOLUME_SEGMENTS, VOLUMES
 from storage.node.node import Node
@@ -120,9 +121,9 @@ class NodeCluster:
         devices = self._devices()
         return sorted(sites, key=lambda one: -(self._random.random() ** (1 / devices[one].weight)))
 
-    def line_address(self, node: str) -> str | None:
-        """Return where another node takes lines, if it does."""
-        return self._links.line_addresses.get(node)
+    async def connect(self, node: str) -> NativeStream | None:
+        """Start a channel (`storage.volume.channels`), if a node accepts them; raises OSError."""
+        return await self._links.connect(node)
 
     async def call(
         self, node: str, method: str, arguments: tuple[Any, ...], data: Buffer = b""

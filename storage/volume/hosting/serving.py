@@ -60,7 +60,7 @@ async def serve(context: RoleContext, task_status: trio.TaskStatus[Answering]) -
         if host:
             memory = node.folder.volumes / "port"
             listener, port = await listen(world, host, settings.volume_peer_port, memory)
-            nursery.start_soon(links.run, listener, cluster.methods, volumes.copies.lines)
+            nursery.start_soon(links.run, listener, cluster.methods, volumes.copies.channels)
         address = settings.volume_host or host or "127.0.0.1", settings.volume_port
 
         async def answer(question: str) -> Answer:

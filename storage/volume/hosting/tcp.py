@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import ipaddress
-import ssl
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Final
 
 from atoll.world import Listener, World, read_file, wall_s
+from native.connection import NativeTls
 
 PORTS: Final = range(20_000, 32_000)
 """Below those that Linux gives to outgoing connections."""
@@ -47,7 +47,7 @@ async def listen(
         return listener, port
 
 
-def server_tls(world: World, folder: Path, host: str) -> ssl.SSLContext:
+def server_tls(world: World, folder: Path, host: str) -> NativeTls:
     """Return the certificate for a host; make it at first. Clients get `folder/client`. Blocks."""
     path = folder / f"server-{host}.pem"
     if path.name not in world.disk.entries(folder):
@@ -58,11 +58,7 @@ def server_tls(world: World, folder: Path, host: str) -> ssl.SSLContext:
             authority += read_file(world.disk, trusted, 2**20)
         world.disk.replace(trusted, authority)
         world.disk.replace(path, server)
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.minimum_version = ssl.TLSVersion.TLSv1_2
-    context.num_tickets = 0
-    context.load_cert_chain(path)
-    return context
+    return NativeTls(path, path)
 
 
 def _issue(host: str, now: datetime) -> tuple[bytes, bytes]:

@@ -17,11 +17,13 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from enum import Enum
+from weakref import WeakValueDictionary
 
 import trio
 from typing_extensions import Buffer
 
 from native.volume import PageMap
+from native.volume_counters import Counters
 from storage.rpc.connection import Reply
 from storage.volume.catalog.register import PASSING, Attachment, Phase, Register
 from storage.volume.errors import EndedError, InUseError
@@ -58,9 +60,14 @@ def export_name(key: str, mark: str, rest: str) -> str:
 
 
 class Exports:
-    """The exports of this node, and their clients."""
+    """The exports of this node, and their clients.
+
+    Attributes:
+        counters: by key, of the volumes that have clients here. Snapshots are not counted.
+    """
 
     def __init__(self, volumes: Volumes) -> None:
+        self.counters = WeakValueDictionary[str, Counters]()
         self._volumes = volumes
         self._node = volumes.cluster.node
         self._clients: list[_Client] = []
@@ -124,7 +131,8 @@ class Exports:
             and (trust != Trust.LOCAL or is_granted(name))
         ):
             uses = attachment.token
-            export = Attached(register, attachment, volumes.route(register.ref), volumes.owner)
+            route, counters = volumes.route(register.ref), self.counters.setdefault(key, Counters())
+            export = Attached(register, attachment, route, volumes.owner, counters)
         else:
             raise EndedError("there is no such volume, or it is not attached so on this node")
         for old in self._clients:

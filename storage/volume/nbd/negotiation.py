@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Final, NoReturn
 
 from atoll.world import Stream
-from atoll.world.tls import TlsContext, secure
+from native.connection import NativeStream, NativeTls
 from storage.volume.errors import ERRORS
 from storage.volume.export import Export
 from storage.volume.nbd.wire import (
@@ -75,7 +75,7 @@ class Offer:
 
     open: Callable[[str], AbstractAsyncContextManager[Export]]
     names: Callable[[], Awaitable[list[str]]] | None
-    tls: TlsContext | None
+    tls: NativeTls | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,7 +107,7 @@ class Negotiation:
         """Say nothing yet.
 
         Args:
-            incoming: what the client sends; TLS replaces its stream.
+            incoming: what the client sends.
             offer: for this client.
             held: gets the chosen export, which is in use until this closes.
         """
@@ -157,7 +157,7 @@ class Negotiation:
             if agreement:
                 return agreement
 
-    async def _secure(self, option: int, data: bytes, tls: TlsContext) -> None:
+    async def _secure(self, option: int, data: bytes, tls: NativeTls) -> None:
         """Answer an option that comes before TLS ("FORCEDTLS" in the specification)."""
         if option == Option.EXPORT_NAME:
             raise ProtocolError("the client wants an export without TLS")
@@ -167,8 +167,10 @@ class Negotiation:
             return
         if self._incoming.data:
             raise ProtocolError("the client did not wait for TLS")
+        if not isinstance(self._stream, NativeStream):
+            raise ProtocolError("TLS needs a real socket")
         await self._stream.send(option_reply(option, Answer.ACK))
-        self._stream = self._incoming.stream = await secure(self._stream, tls, server_side=True)
+        await self._stream.secure(tls, server_side=True)
         self._owed_tls = None
 
     async def _names(self) -> list[str]:

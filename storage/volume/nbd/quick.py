@@ -11,7 +11,7 @@ from typing import Final
 
 import trio
 
-from atoll.world.real import SocketStream
+from native.connection import NativeStream
 from native.volume import Front, Outcome
 from storage.volume.export import Export
 from storage.volume.nbd.negotiation import Incoming
@@ -23,10 +23,10 @@ BUDGET_US: Final = 1000
 class QuickPath:
     """Serves one client, who is on a real socket."""
 
-    def __init__(self, stream: SocketStream, export: Export, *, has_chunks: bool) -> None:
+    def __init__(self, stream: NativeStream, export: Export, *, has_chunks: bool) -> None:
         self._stream = stream
         self._export = export
-        self._front = Front(stream.descriptor(), has_chunks=has_chunks)
+        self._front = Front(stream, has_chunks=has_chunks, counters=export.counters)
 
     async def run(
         self,
@@ -46,12 +46,14 @@ class QuickPath:
         """
         self._front.put_received(incoming.data)
         outcome = Outcome.IDLE
-        while outcome in (Outcome.IDLE, Outcome.BLOCKED):
+        while outcome in (Outcome.IDLE, Outcome.BLOCKED, Outcome.THROTTLED):
             if outcome == Outcome.IDLE:
                 await self._stream.readable()
+            elif outcome == Outcome.THROTTLED:
+                await trio.sleep(self._front.delay_s)
             await acquire(sending)  # nobody else is in the middle of an answer
             try:
-                outcome = self._export.serve(self._front, BUDGET_US)
+                outcome = self._serve()
                 if answers := self._front.take_answers():
                     await self._stream.send(answers)
             finally:
@@ -61,3 +63,9 @@ class QuickPath:
         if outcome == Outcome.GONE:
             raise EOFError
         incoming.data = bytearray(self._front.take_received())
+
+    def _serve(self) -> Outcome:
+        if (finish := self._export.begin(self._front)) is None:
+            return Outcome.OTHER
+        self._front.run(BUDGET_US)
+        return finish()

@@ -14,7 +14,7 @@ import trio
 from atoll.log import get_logger
 from atoll.world import Listener, Stream
 from atoll.world.real import SocketStream, peer_uid
-from atoll.world.tls import TlsContext
+from native.connection import NativeStream, NativeTls
 from storage.volume.nbd.exports import Exports, Trust
 from storage.volume.nbd.grants import Grants
 from storage.volume.nbd.negotiation import Incoming, Negotiation, Offer, ProtocolError
@@ -31,7 +31,7 @@ log = get_logger()
 async def serve(
     listener: Listener,
     exports: Exports,
-    tls: TlsContext | None = None,
+    tls: NativeTls | None = None,
     grants: Grants | None = None,
 ) -> None:
     """Serve all who connect, for ever. On cancel: all connections are closed.
@@ -62,7 +62,7 @@ async def serve(
 async def _serve_client(
     stream: Stream,
     exports: Exports,
-    tls: TlsContext | None,
+    tls: NativeTls | None,
     grants: Grants | None,
     disconnect: Callable[[], None],
 ) -> None:
@@ -72,7 +72,7 @@ async def _serve_client(
     uid = peer_uid(stream)
     is_owner = uid in (None, 0, os.geteuid())
     trust = Trust.REMOTE if tls else Trust.OWNER if is_owner else Trust.LOCAL
-    incoming = Incoming(stream)
+    incoming = Incoming(NativeStream(stream) if isinstance(stream, SocketStream) else stream)
     try:
         _tune(stream)
         async with AsyncExitStack() as held:
@@ -99,7 +99,7 @@ async def _serve_client(
         log.error("NBD connection failed", errors)  # others are served on
     finally:
         with trio.CancelScope(shield=True):
-            await stream.aclose()
+            await incoming.stream.aclose()
 
 
 def _tune(stream: Stream) -> None:

@@ -16,8 +16,9 @@ from typing_extensions import Buffer
 
 from atoll.log import get_logger
 from atoll.world import Stream
-from atoll.world.real import SocketStream
+from native.connection import NativeStream
 from native.volume import SERVE_BYTES
+from native.volume_counters import Operation
 from storage.volume.errors import ERRORS, NoRoomError
 from storage.volume.export import Export
 from storage.volume.nbd.negotiation import BLOCK_SIZES, Agreement, Incoming, ProtocolError
@@ -48,6 +49,12 @@ EXTENTS_MAX: Final = 1024
 ZEROES_BYTES: Final = 2**20
 """Written at once where zeroes have to take room."""
 _READS: Final = (Command.READ, Command.CACHE, Command.BLOCK_STATUS)
+_OPERATIONS: Final[dict[int, Operation]] = {
+    Command.READ: Operation.READ,
+    Command.FLUSH: Operation.FLUSH,
+    Command.TRIM: Operation.TRIM,
+    Command.WRITE_ZEROES: Operation.TRIM,
+}
 _KNOWN_FLAGS: Final = {
     Command.READ: Flag.DF | Flag.FUA,
     Command.WRITE: Flag.FUA,
@@ -85,7 +92,7 @@ class Connection:
         self._export: Export = agreement.export
         self._agreement = agreement
         self._quick: QuickPath | None = None
-        if isinstance(stream, SocketStream):
+        if isinstance(stream, NativeStream):
             has_chunks = agreement.has_chunks
             self._quick = QuickPath(stream, agreement.export, has_chunks=has_chunks)
         self._sending = trio.Lock()
@@ -154,6 +161,7 @@ class Connection:
         is_small = request.length <= JOINED_BYTES_MAX and len(answers) < TASKS_MAX
         if request.command != Command.READ or not is_small:
             return False
+        start_s = trio.current_time()
         try:
             self._check(request)
             data = self._export.read_now(request.offset, request.length)
@@ -161,6 +169,7 @@ class Connection:
             return False
         if data is not None:
             answers += self._data_reply(request, data)
+            self._count(Operation.READ, 1, request.length, start_s)
         return data is not None
 
     async def _write(
@@ -170,7 +179,7 @@ class Connection:
         nursery: trio.Nursery,
     ) -> None:
         """Write what a burst has brought, and acknowledge it, or flush it first if it says so."""
-        allowed = []
+        allowed, start_s = [], trio.current_time()
         for request, data in writes:
             try:
                 self._check(request)
@@ -184,6 +193,7 @@ class Connection:
         except ERRORS as error:
             answers += [self._error_reply(request, error) for request, _ in allowed]
             return
+        self._count(Operation.WRITE, len(allowed), sum(len(data) for _, data in allowed), start_s)
         answers += [simple_reply(one.cookie) for one, _ in allowed if not one.flags & Flag.FUA]
         if forced := [one.cookie for one, _ in allowed if one.flags & Flag.FUA]:
             await self._flush_soon(nursery, forced)
@@ -194,8 +204,10 @@ class Connection:
 
     async def _flush(self, cookies: Sequence[int]) -> None:
         """Answer some requests after one flush."""
+        start_s = trio.current_time()
         try:
             await self._export.flush()
+            self._count(Operation.FLUSH, len(cookies), 0, start_s)
             answers = [simple_reply(one) for one in cookies]
         except ERRORS as error:
             requests = (Request(0, Command.FLUSH, one, 0, 0) for one in cookies)
@@ -206,12 +218,15 @@ class Connection:
     async def _answer_later(self, request: Request) -> None:
         """Do what may take a while, and answer."""
         held_bytes = request.length if request.command == Command.READ else 0
+        start_s = trio.current_time()
         try:
             while self._held_bytes and self._held_bytes + held_bytes > HELD_BYTES_MAX:
                 await self._sent.wait()
             self._held_bytes += held_bytes
             try:
                 answer = await self._do(request)
+                if (operation := _OPERATIONS.get(request.command)) is not None:
+                    self._count(operation, 1, request.length, start_s)
             except (_RefusedError, *ERRORS) as error:
                 answer = [self._error_reply(request, error)]
             await self._send(answer)
@@ -220,6 +235,9 @@ class Connection:
             self._sent.set()
             self._sent = trio.Event()
             self._tasks.release()
+
+    def _count(self, operation: Operation, requests: int, size_bytes: int, start_s: float) -> None:
+        self._export.counters.add(operation, requests, size_bytes, trio.current_time() - start_s)
 
     async def _do(self, request: Request) -> list[Buffer]:
         """Do a request that is no write, and return its answer."""

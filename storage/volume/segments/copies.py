@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping
-from contextlib import AsyncExitStack, suppress
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -12,15 +12,16 @@ import trio
 from typing_extensions import Buffer
 
 from atoll.world import World
-from atoll.world.real import SocketStream
+from native.connection import NativeStream
 from native.volume import BLOCK_BYTES, ENTRY_BYTES
 from storage.rpc.connection import Reply
 from storage.volume.catalog.register import Copy
+from storage.volume.channels import Channels
 from storage.volume.cluster import NO_DEVICE, Cluster, Site
 from storage.volume.errors import ERRORS, UnreachableError, VolumeError
 from storage.volume.segments.files import MARGIN, SegmentFiles, Writable
 from storage.volume.segments.layout import FileName, Layout
-from storage.volume.segments.line import GREETING_S, Line, LineServer
+from storage.volume.segments.line import Line, serve_line
 from storage.volume.waiting import gather
 
 REMOVE_S_MAX: Final = 1.0
@@ -31,7 +32,7 @@ class Copies:
 
     Attributes:
         on_remove: is told when a file of this node is gone, or gets another use.
-        lines: serves the lines that lead to this node.
+        channels: to and from other nodes.
     """
 
     def __init__(self, world: World, cluster: Cluster, layout: Layout, reserve_bytes: int) -> None:
@@ -39,13 +40,13 @@ class Copies:
         self.cluster = cluster
         self.layout = layout
         self.on_remove: Callable[[FileName], None] = lambda _: None
-        self.lines = LineServer(world.random)
+        self.channels = Channels(cluster, world.random)
+        self.channels.services["line"] = self._line
         self._reserve_bytes = reserve_bytes
         self._devices: dict[int, SegmentFiles] = {}
         cluster.methods |= {
             "copy.create": self._create,
             "copy.append": self._append,
-            "copy.line": self._line,
             "copy.fence": self._fence,
             "copy.read": self._read,
             "copy.settle": self._settle,
@@ -99,18 +100,8 @@ class Copies:
 
     async def open_line(self, copy: Copy) -> Line | None:
         """Return a line to a copy, if its node offers one. The caller closes its stream."""
-        if (address := self.cluster.line_address(copy.site.node)) is None:
-            return None
-        async with AsyncExitStack() as stack:
-            with suppress(OSError, *ERRORS), trio.move_on_after(GREETING_S):  # calls work, too
-                ticket = (await self._call(copy, "copy.line")).value
-                stream = await self.world.network.connect(address)
-                stack.push_async_callback(stream.aclose)
-                if isinstance(stream, SocketStream):
-                    await (line := Line(stream)).greet(ticket)
-                    stack.pop_all()
-                    return line
-        return None
+        stream = await self.channels.open(copy.site.node, "line", copy.site.device, copy.name)
+        return Line(stream) if stream else None
 
     async def fence(self, copy: Copy) -> None:
         """Have a copy take nothing any more."""
@@ -192,9 +183,8 @@ class Copies:
         await (copy.sync(is_urgent=True) if syncs else trio.lowlevel.checkpoint())
         return Reply(None)
 
-    async def _line(self, _: Buffer, device: int, name: str) -> Reply:
-        await trio.lowlevel.checkpoint()
-        return Reply(self.lines.invite(self._files(device, name).writable(name)))
+    async def _line(self, stream: NativeStream, device: int, name: str) -> None:
+        await serve_line(stream, self._files(device, name).writable(name))
 
     async def _fence(self, _: Buffer, device: int, name: str) -> Reply:
         self._files(device, name).fence(name)

@@ -1,31 +1,25 @@
-"""A line: a connection that carries nothing but the appends to one mirror, each with a sync.
+"""A line: a channel that carries nothing but the appends to one mirror, each with a sync.
 
 A call between two event loops takes longer than a quick disk's sync. On a line, native code asks
-the mirror, syncs the home copy meanwhile, and answers the client (`native/src/volume_serve.c`).
+the mirror, syncs the home copy meanwhile, and answers the client (`native/src/volume_flush.c`).
 
-The owner gets a ticket by a call. It connects, and sends `GREETING` and the ticket; the mirror
-sends `GREETING` back. Appends follow as `struct volume_append` describes them, one at a time.
+Appends follow as `struct volume_append` describes them, one at a time.
 """
 
 from __future__ import annotations
 
 import struct
-from contextlib import aclosing, suppress
 from typing import Final
 
 import trio
 
-from atoll.world import Random, Stream
-from atoll.world.real import SocketStream
+from atoll.world import Stream
+from native.connection import NativeStream
 from native.crc import crc32c
 from native.volume import BLOCK_BYTES, ENTRY_BYTES, INLINE_SYNC_ENTRIES, LineState
 from storage.volume.errors import FailedError, UnreachableError
 from storage.volume.segments.files import Writable
 
-GREETING: Final = b"ATOLLLIN\x01\0\0\0"
-TICKET_BYTES: Final = 32
-TICKETS_MAX: Final = 1024
-GREETING_S: Final = 1.0
 ANSWER_S: Final = 20.0
 LIFE_S_MAX: Final = 3600.0
 """Longer than a segment is open."""
@@ -38,18 +32,14 @@ _CHECK_BYTES: Final = 4
 class Line:
     """The owner's end. Its methods raise UnreachableError."""
 
-    def __init__(self, stream: SocketStream) -> None:
+    def __init__(self, stream: NativeStream) -> None:
         self.stream = stream
-        self.state = LineState(stream.descriptor(), 0, 0, round(PATIENCE_S * 1e6))
+        self.state = LineState(stream, 0, 0, round(PATIENCE_S * 1e6))
 
     @property
     def is_owed(self) -> bool:
         """Whether native code has stopped waiting for an answer."""
         return self.state.synced < self.state.sent
-
-    async def greet(self, ticket: bytes) -> None:
-        """Tell the other end which copy is meant."""
-        await self._exchange(GREETING + ticket, GREETING, GREETING_S)
 
     async def settle(self) -> None:
         """Wait for the answer that is owed."""
@@ -67,35 +57,14 @@ class Line:
             raise UnreachableError(f"a mirror refuses: {answer[:200].decode(errors='replace')}")
 
 
-class LineServer:
-    """The mirrors' ends of one process."""
-
-    def __init__(self, random: Random) -> None:
-        self._random = random
-        self._invited: dict[bytes, Writable] = {}
-
-    def invite(self, copy: Writable) -> bytes:
-        """Return a ticket for one line to a copy."""
-        if len(self._invited) >= TICKETS_MAX:
-            del self._invited[next(iter(self._invited))]
-        ticket = self._random.randbytes(TICKET_BYTES)
-        self._invited[GREETING + ticket] = copy
-        return ticket
-
-    async def serve(self, stream: Stream) -> None:
-        """Take appends until the line ends. A refusal is sent as text, and ends it."""
-        async with aclosing(stream):
-            with suppress(OSError), trio.move_on_after(GREETING_S) as scope:
-                try:
-                    said = await _receive(stream, len(GREETING) + TICKET_BYTES)
-                    if (copy := self._invited.pop(said, None)) is None:
-                        raise FailedError("the ticket is not known here")
-                    scope.relative_deadline = LIFE_S_MAX
-                    await stream.send(GREETING)
-                    while True:
-                        await stream.send(await _append(stream, copy))
-                except FailedError as error:
-                    await stream.send(str(error).encode())
+async def serve_line(stream: Stream, copy: Writable) -> None:
+    """Take appends until the line ends. A refusal is sent as text, and ends it."""
+    with trio.move_on_after(LIFE_S_MAX):
+        try:
+            while True:
+                await stream.send(await _append(stream, copy))
+        except FailedError as error:
+            await stream.send(str(error).encode())
 
 
 async def _append(stream: Stream, copy: Writable) -> bytes:

@@ -11,6 +11,7 @@ import trio
 
 from atoll.world import real_world
 from atoll.world.real import SocketStream
+from native.connection import NativeStream
 from native.crc import crc32c
 from native.volume import BLOCK_BYTES, ENTRY_BYTES, Files, Front, LineState, PageMap, Place, Tail
 from storage.volume.errors import UnreachableError
@@ -52,10 +53,14 @@ class Tap:
 @asynccontextmanager
 async def three_copies(folder, fault, seen):
     async def accept(listener, process):
+        channels = process.volumes.copies.channels
+        serve_line = channels.services["line"]
+        channels.services["line"] = lambda stream, *copy: serve_line(
+            Tap(stream, fault, seen), *copy
+        )
         try:
             while True:
-                tap = Tap(await listener.accept(), fault, seen)
-                process.nursery.start_soon(process.volumes.copies.lines.serve, tap)
+                process.nursery.start_soon(channels.serve, await listener.accept(), None)
         finally:
             await listener.aclose()
 
@@ -98,21 +103,13 @@ async def test_a_flush_waits_for_a_second_copy(tmp_path, monkeypatch, fault):
 
 
 @pytest.mark.parametrize("reason", ["fenced", "a sync failed"])
-async def test_a_line_needs_a_ticket_and_a_copy_that_can_be_synced(tmp_path, reason):
+async def test_a_line_needs_a_copy_that_can_be_synced(tmp_path, reason):
     files = SegmentFiles(WORLD, tmp_path, LAYOUT, 0)
-    server = line.LineServer(WORLD.random)
-    ticket = server.invite(await files.create("copy", 0, 0))
+    copy = await files.create("copy", 0, 0)
+    near, far = (NativeStream(SocketStream(end)) for end in socket.socketpair())
     async with trio.open_nursery() as nursery:
-
-        def connect():
-            near, far = map(SocketStream, socket.socketpair())
-            nursery.start_soon(server.serve, far)
-            return line.Line(near)
-
-        first, second = connect(), connect()
-        await first.greet(ticket)
-        with pytest.raises(UnreachableError, match="ticket is not known"):
-            await second.greet(ticket)
+        nursery.start_soon(line.serve_line, far, copy)
+        first = line.Line(near)
         if reason == "fenced":
             files.fence("copy")
         else:  # it takes writes, but no sync
@@ -125,8 +122,8 @@ async def test_a_line_needs_a_ticket_and_a_copy_that_can_be_synced(tmp_path, rea
         await first.stream.send(first.state.check.to_bytes(4, "little") + body)
         with pytest.raises(UnreachableError, match=reason):
             await first.settle()
-        for one in (first, second):
-            await one.stream.aclose()
+        for one in (near, far):
+            await one.aclose()
 
 
 @pytest.mark.parametrize("answer", ["right", "wrong", "half", "none"])

@@ -1,0 +1,143 @@
+"""Streams that Python and native code use in turns, plain or with TLS.
+
+Native code cannot use a connection of Python's `ssl`, so these have their TLS from the system's
+OpenSSL; see native/src/connection.h.
+"""
+
+from __future__ import annotations
+
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any, Final
+
+import trio
+from typing_extensions import Buffer
+
+from atoll.certificates import pem_file
+from atoll.invariant import invariant
+from atoll.world.real import SocketStream
+from native._kernels import ffi, lib
+
+RECEIVE_BYTES: Final = 256 * 1024
+_BYTES: Final = ffi.typeof("uint8_t[]")
+_allocate: Final = ffi.new_allocator(should_clear_after_alloc=False)
+
+
+class NativeTls:
+    """A TLS context, from PEM files.
+
+    Args:
+        authority: must have signed the peer's certificate, as in `atoll.node_tls`. Without it, the
+            context is for a server that accepts any client.
+
+    Raises:
+        OSError: a file cannot be read.
+        ValueError: its content cannot be used.
+    """
+
+    def __init__(self, certificate: Path, key: Path, authority: Path | None = None) -> None:
+        error: Any = ffi.new("const char **")
+        with ExitStack() as stack:
+            chain, secret, trusted = (
+                bytes(stack.enter_context(pem_file(path))) if path else ffi.NULL
+                for path in (certificate, key, authority)
+            )
+            context = lib.tls_context_new(chain, secret, trusted, error)
+        if context == ffi.NULL:
+            raise ValueError(f"cannot load the certificate {certificate}: {_text(error[0])}")
+        self.pointer = ffi.gc(context, lib.tls_context_free)
+        self.verifies = authority is not None
+
+
+def plain_connection(descriptor: int) -> Any:
+    """Return a `struct connection *` for a socket, which the caller keeps open."""
+    pointer = lib.connection_new(descriptor)
+    if pointer == ffi.NULL:
+        raise MemoryError
+    return ffi.gc(pointer, lib.connection_free)
+
+
+class NativeStream:
+    """Implements `atoll.world.Stream`. One task may send while another one receives.
+
+    Attributes:
+        pointer: the `struct connection *`. Native code must not send during a `send`.
+    """
+
+    def __init__(self, socket: SocketStream) -> None:
+        self.pointer = plain_connection(socket.descriptor())
+        self._socket = socket
+
+    def descriptor(self) -> int:
+        """Return the socket's descriptor, or -1 once it is closed."""
+        return self._socket.descriptor()
+
+    async def secure(self, tls: NativeTls, *, server_side: bool = False) -> None:
+        """Do the TLS handshake. On cancel: the stream cannot be used any more.
+
+        Raises:
+            ConnectionError: the other side is gone, or one side does not trust the other.
+        """
+        invariant(server_side or tls.verifies, "a client verifies its server")
+        while step := lib.connection_handshake(self.pointer, tls.pointer, server_side):
+            if step < 0:
+                raise self.error()
+            await (self.readable() if step == lib.HANDSHAKE_READS else self.writable())
+
+    async def readable(self) -> None:
+        """Wait until there may be bytes, or the stream's end."""
+        if lib.connection_has_input(self.pointer):
+            await trio.lowlevel.checkpoint()
+        else:
+            await self._socket.readable()
+
+    async def writable(self) -> None:
+        """Wait until the socket accepts more bytes."""
+        await trio.lowlevel.wait_writable(self.descriptor())
+
+    async def send(self, data: Buffer, /) -> None:
+        """Send all of the data. It only waits when the socket's buffer is full."""
+        view: Any = ffi.from_buffer(_BYTES, data)
+        at = 0
+        while (sent := lib.connection_send(self.pointer, view + at, len(view) - at)) >= 0:
+            if (at := at + sent) == len(view):
+                return
+            await self.writable()
+        raise self.error()
+
+    async def receive(self, size_bytes_max: int = RECEIVE_BYTES) -> bytes:
+        """Return some bytes, none at the stream's end."""
+        while True:
+            await self.readable()
+            buffer = _allocate(_BYTES, size_bytes_max)
+            size_bytes = lib.connection_receive(self.pointer, buffer, size_bytes_max)
+            if size_bytes < 0 and lib.connection_error(self.pointer) != ffi.NULL:
+                raise self.error()
+            if size_bytes:
+                return bytes(ffi.buffer(buffer, max(0, size_bytes)))
+
+    async def receive_exactly(self, size_bytes: int) -> bytes:
+        """Return a short message, and leave what follows unread. On cancel: a part may be lost."""
+        data = b""
+        while len(data) < size_bytes:
+            if not (more := await self.receive(size_bytes - len(data))):
+                raise self.error()
+            data += more
+        return data
+
+    def error(self) -> ConnectionError:
+        """Return the exception for a native call that found the connection closed or failed."""
+        reason = lib.connection_error(self.pointer)
+        return ConnectionResetError(
+            "the peer closed the connection" if reason == ffi.NULL else _text(reason)
+        )
+
+    async def aclose(self) -> None:
+        """Close at once."""
+        lib.connection_detach(self.pointer)
+        await self._socket.aclose()
+
+
+def _text(pointer: Any) -> str:
+    text = ffi.string(pointer)
+    return text.decode(errors="replace") if isinstance(text, bytes) else text

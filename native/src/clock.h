@@ -1,0 +1,15 @@
+/* The monotonic clock. */
+#ifndef ATOLL_CLOCK_H
+#define ATOLL_CLOCK_H
+
+#include <stdint.h>
+#include <time.h>
+
+static inline int64_t now_us(void)
+{
+    struct timespec now;
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return now.tv_sec * 1000000 + now.tv_nsec / 1000;
+}
+
+#endif

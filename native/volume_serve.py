@@ -1,0 +1,216 @@
+"""The fast path of NBD.
+
+Like native/ffi.py, this file calls C, so it checks everything that memory safety needs.
+"""
+
+from __future__ import annotations
+
+import mmap
+import struct
+from dataclasses import dataclass
+from enum import IntEnum
+from typing import Any, Final, NamedTuple
+
+from typing_extensions import Buffer
+
+from atoll.invariant import invariant
+from native._kernels import ffi, lib
+from native.connection import NativeStream, plain_connection
+from native.dispatch import LEVEL
+from native.volume_counters import Counters
+from native.volume_limits import Buckets
+from native.volume_log import BLOCK_BYTES, LAG_MAX, Place
+from native.volume_map import PageMap
+from native.volume_read import Files
+
+SERVE_BYTES: Final = lib.VOLUME_SERVE_BYTES
+INLINE_SYNC_ENTRIES: Final = lib.VOLUME_SYNC_ENTRIES
+"""The event loop never waits for the sync of more."""
+
+_BYTES: Final = ffi.typeof("uint8_t[]")
+_WORDS: Final = ffi.typeof("uint64_t[]")
+
+
+class Outcome(IntEnum):
+    """Why `Front.serve` returned."""
+
+    IDLE = lib.VOLUME_IDLE
+    """The client has nothing more to ask for now."""
+
+    OTHER = lib.VOLUME_OTHER
+    """What was received begins with a request that is not served here."""
+
+    BLOCKED = lib.VOLUME_BLOCKED
+    """The client takes no more answers for now."""
+
+    GONE = lib.VOLUME_GONE
+    """The client is gone."""
+
+    FAILED = lib.VOLUME_FAILED
+    """A write or sync failed; the log must take nothing any more. Else as `OTHER`."""
+
+    THROTTLED = lib.VOLUME_THROTTLED
+    """The limits admit the next request after `Front.delay_s`."""
+
+
+@dataclass(slots=True)
+class LineState:
+    """See `struct volume_line` in native/src/volume_serve.h. `Front.serve` changes it."""
+
+    socket: int | NativeStream
+    sent: int
+    synced: int
+    patience_us: int
+    check: int = 0
+    is_broken: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Tail:
+    """Where a log can be written to; see `struct volume_front` in native/src/volume_serve.h."""
+
+    descriptor: int
+    data_offset: int
+    key: int
+    at: Place
+    index: int
+    blocks: int
+    lag: int
+    may_sync: bool
+    line: LineState | None = None
+    start: int = 0
+    watermark: Buffer | None = None
+
+
+class Syncs(NamedTuple):
+    """How many entries of the tail native code has synced, in how many syncs, and the slowest."""
+
+    entries: int
+    times: int
+    slowest_s: float
+
+
+class Front:
+    """Serves what is simple to one client of NBD, as fast as it comes."""
+
+    def __init__(
+        self, socket: int | NativeStream, *, has_chunks: bool, counters: Counters | None = None
+    ) -> None:
+        """Take the client's socket.
+
+        Args:
+            socket: its stream, or the descriptor of a plain socket.
+            has_chunks: whether the client wants structured replies.
+        """
+        size_bytes = lib.VOLUME_SERVE_BYTES + BLOCK_BYTES
+        # Mapped, so that only the pages in use take memory.
+        regions = (mmap.mmap(-1, size_bytes, mmap.MAP_PRIVATE) for _ in range(2))
+        self._buffers = [ffi.from_buffer(_BYTES, region) for region in regions]
+        self.socket, self.counters = socket, counters or Counters()
+        self._client = _connection(socket)
+        front: Any = ffi.new("struct volume_front *")
+        front.client, front.has_chunks = self._client, has_chunks
+        front.counters = self.counters.pointer
+        front.received, front.out = self._buffers
+        self._front = front
+        self._tail: Tail | None = None
+        self._borrowed: tuple[object, ...] = ()  # what C has pointers to
+
+    @property
+    def delay_s(self) -> float:
+        """How long to wait after `Outcome.THROTTLED`."""
+        return float(self._front.delay_s)
+
+    def limit(self, buckets: Buckets | None, now_s: float) -> None:
+        """Set the limits for the next `serve`, and the time on their clock."""
+        self._limits = self._front.limits = buckets.synchronize(now_s) if buckets else ffi.NULL
+
+    def serve(
+        self,
+        page_map: PageMap,
+        size_bytes: int,
+        files: Files,
+        tail: Tail | None,
+        budget_us: int,
+    ) -> tuple[Outcome, int]:
+        """Serve for a moment, while nobody else uses the map or the log.
+
+        Args:
+            page_map: the map of the volume; writes change it.
+            tail: where writes go; none may be served without it.
+            budget_us: for how long.
+
+        Returns:
+            Why it ended, and how many blocks were written to the log.
+        """
+        self.begin(page_map, size_bytes, files, tail)
+        self.run(budget_us)
+        return self.finish()
+
+    def begin(self, page_map: PageMap, size_bytes: int, files: Files, tail: Tail | None) -> None:
+        """The first step of `serve`. Nobody else may use the map or the log until `finish`."""
+        front = self._front
+        front.map, front.size_bytes, front.files = page_map.pointer, size_bytes, files.table
+        front.log, front.may_sync = -1, bool(tail and tail.may_sync)
+        if tail:
+            front.log, front.key, front.data_offset = tail.descriptor, tail.key, tail.data_offset
+            front.segment, front.block = tail.at
+            front.index, front.blocks = tail.index, tail.blocks
+            front.lag = min(tail.lag, LAG_MAX)
+            front.start, front.watermark = tail.start, ffi.NULL
+            if tail.watermark is not None:
+                front.watermark = watermark = ffi.from_buffer(_WORDS, tail.watermark, True)
+                invariant(len(watermark) == 2, "a watermark has two positions")
+        line = tail.line if tail else None
+        mirror = _connection(line.socket) if line else ffi.NULL
+        front.line = (mirror, 0, line.sent, line.synced, 0, line.patience_us) if line else (mirror,)
+        self._tail, self._borrowed = tail, (page_map, files, mirror)
+
+    def run(self, budget_us: int) -> None:
+        """The second step of `serve`, which any thread may do."""
+        invariant(bool(self._borrowed), "begin was called")
+        self._front.outcome = lib.volume_serve(LEVEL, self._front, budget_us)
+
+    def finish(self) -> tuple[Outcome, int]:
+        """The last step of `serve`, which has its result."""
+        front, tail = self._front, self._tail
+        self._tail, self._borrowed = None, ()
+        if tail and (line := tail.line):
+            now = front.line
+            line.sent, line.synced, line.check = now.sent, now.synced, now.check
+            line.is_broken = bool(now.is_broken)
+        return Outcome(front.outcome), front.index - tail.index if tail else 0
+
+    def put_received(self, data: bytearray) -> None:
+        """Begin with bytes that somebody else received."""
+        invariant(len(data) <= SERVE_BYTES, "the buffer is so large")
+        memoryview(ffi.buffer(self._buffers[0], len(data)))[:] = data
+        self._front.received_length, self._front.received_us = len(data), 0
+
+    def take_flushes(self) -> tuple[int, ...]:
+        """Return the cookies of the requests that wait for a flush, and forget them."""
+        count, self._front.flush_count = self._front.flush_count, 0
+        return struct.unpack(f">{count}Q", ffi.buffer(self._front.flushes, 8 * count))
+
+    def take_syncs(self) -> Syncs:
+        """Return the syncs that were made, and forget them."""
+        front = self._front
+        syncs = Syncs(front.synced, front.sync_count, front.sync_us_max / 1e6)
+        front.sync_count = front.sync_us_max = 0
+        return syncs
+
+    def take_received(self) -> bytes:
+        """Return what was received and not served, and forget it."""
+        received = bytes(ffi.buffer(self._buffers[0], self._front.received_length))
+        self._front.received_length = 0
+        return received
+
+    def take_answers(self) -> bytes:
+        """Return answers that the client did not take yet, and forget them."""
+        answers = bytes(ffi.buffer(self._buffers[1], self._front.out_length))
+        self._front.out_length = 0
+        return answers
+
+
+def _connection(socket: int | NativeStream) -> Any:
+    return plain_connection(socket) if isinstance(socket, int) else socket.pointer
