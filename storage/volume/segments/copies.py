@@ -15,6 +15,7 @@ from atoll.world import World
 from native.connection import NativeStream
 from native.volume import BLOCK_BYTES, ENTRY_BYTES
 from storage.rpc.connection import Reply
+from storage.volume.budget import MemoryBudget
 from storage.volume.catalog.register import Copy
 from storage.volume.channels import Channels
 from storage.volume.cluster import NO_DEVICE, Cluster, Site
@@ -39,6 +40,7 @@ class Copies:
         self.world = world
         self.cluster = cluster
         self.layout = layout
+        self.budget = MemoryBudget(world.clock)
         self.on_remove: Callable[[FileName], None] = lambda _: None
         self.channels = Channels(cluster, world.random)
         self.channels.services["line"] = self._line
