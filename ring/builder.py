@@ -68,7 +68,7 @@ class Builder:
     loaded from.
 
     Args:
-        power: there are 2^power partitions; it never changes.
+        power: there are 2^power partitions, until a `split`.
         replicas: copies of a partition; 2.5 is three copies of one half and two of the other.
         min_part_hours: how long a partition stays unchanged after a change.
         overload: how far a device may go over its share by weight to keep replicas apart.
@@ -146,6 +146,22 @@ class Builder:
         builder._table = table_from_rows(ring.rows, builder.partitions)
         builder.validate()
         return builder
+
+    def split(self, power: int) -> None:
+        """Split the partitions into 2^power. Each name stays on its devices.
+
+        Raises:
+            RingInputError: the power is out of range, or not greater than the current one.
+        """
+        check_power(power)
+        check_replicas(self.replicas, power)
+        if power <= self.power:
+            raise RingInputError(f"the ring already has {self.partitions} partitions")
+        parts = 1 << (power - self.power)
+        self._table = np.repeat(self._table, parts, axis=1)
+        self._moved_hours = np.repeat(self._moved_hours, parts)
+        self.power, self.partitions = power, 1 << power
+        self.version += 1
 
     def dump(self) -> bytes:
         """Return the bytes of the ring file."""

@@ -115,7 +115,7 @@ class Ring:
             found.append(by_id[self._last_row[partition]])
         return tuple(found)
 
-    def handoffs(self, partition: int) -> Iterator[Device]:
+    def handoffs(self, partition: int, power_max: int = HASH_BITS) -> Iterator[Device]:
         """Yield the devices that can replace a primary, in the order in which they are tried.
 
         These are all other devices that have partitions and are not leaving. First come devices in
@@ -125,6 +125,9 @@ class Ring:
         changes when the ring does. The walk is the same as Swift's (``Ring.get_more_nodes``), so
         that both agree if they share a ring. Devices that the walk never meets come last.
 
+        Args:
+            power_max: the ring's power before a split, so that the split does not change the order.
+
         Raises:
             RingInputError: there is no such partition.
         """
@@ -133,7 +136,7 @@ class Ring:
             covered = {domains.get(device_id) for device_id in used} - {None}
             if len(covered) == count:
                 continue
-            for device_id in self._walk(partition):
+            for device_id in self._walk(partition, max(0, self.power - power_max)):
                 domain = domains.get(device_id)
                 if domain is not None and domain not in covered:
                     covered.add(domain)
@@ -160,13 +163,14 @@ class Ring:
             self._domains = tuple((level, len(set(level.values()))) for level in levels)
         return self._domains
 
-    def _walk(self, partition: int) -> Iterator[int]:
+    def _walk(self, partition: int, shift: int) -> Iterator[int]:
         """Yield the device ids in the table, once around from a pseudo-random start."""
-        digest = hashlib.md5(b"%d" % partition, usedforsecurity=False).digest()
-        start = self.partition(digest)
-        step = self.partitions // HANDOFF_STEPS_MAX or 1
-        wrapped = step - (self.partitions - start) % step
-        for stop in chain(range(start, self.partitions, step), range(wrapped, start, step)):
+        digest = hashlib.md5(b"%d" % (partition >> shift), usedforsecurity=False).digest()
+        start, count = self.partition(digest) >> shift, self.partitions >> shift
+        step = count // HANDOFF_STEPS_MAX or 1
+        wrapped = step - (count - start) % step
+        for position in chain(range(start, count, step), range(wrapped, start, step)):
+            stop = position << shift
             for row in self._whole_rows:
                 yield row[stop]
             if stop < len(self._last_row):

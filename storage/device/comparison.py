@@ -23,7 +23,6 @@ from storage.model.object import (
     TABLE,
     ObjectRecord,
     Where,
-    digest_key,
     object_prefix,
     record_digest,
 )
@@ -32,10 +31,12 @@ from storage.model.seal import SEAL_SIZE_BYTES, is_sealed, unpack_body
 from storage.model.shards import has_current_rows
 from storage.model.sums import (
     DIGEST_SIZE_BYTES,
-    RANGE_BITS,
     RANGES_SIZE_BYTES,
+    SUBRANGES,
+    position_of,
     range_bytes,
     ring_key,
+    subrange_of,
     walk_sums,
 )
 from storage.model.timestamp import ZERO
@@ -89,15 +90,22 @@ def range_of(name_hash: bytes) -> int:
     return int.from_bytes(range_bytes(name_hash))
 
 
+def in_range(name_hash: bytes, number: int) -> bool:
+    """Return whether a range or subrange contains a hash."""
+    return number == (range_of(name_hash) if number < SUBRANGES else subrange_of(name_hash))
+
+
 def leading_bytes(number: int) -> bytes:
     """Return the first four bytes of the first hash in a range."""
-    return (number << (16 - RANGE_BITS)).to_bytes(2) + b"\0\0"
+    return position_of(number, 1 << 16).to_bytes(2) + b"\0\0"
 
 
 def ranges_mask(ranges: Iterator[int]) -> bytes:
     """Return a set of ranges as a bit mask, beginning with the first range."""
-    mask = bytearray(RANGES_SIZE_BYTES)
-    for number in ranges:
+    numbers = list(ranges)
+    has_subranges = bool(numbers) and numbers[0] >= SUBRANGES
+    mask = bytearray(2 * SUBRANGES // 8 if has_subranges else RANGES_SIZE_BYTES)
+    for number in numbers:
         mask[number >> 3] |= 0x80 >> (number & 7)
     return bytes(mask)
 
@@ -166,7 +174,7 @@ def names_of_ranges(snapshot: Snapshot, policy: int, mask: bytes, after: bytes) 
         DamagedError: an entry failed its check.
     """
     names: list[NameDigest] = []
-    begun = range_of(after) if after else 0
+    begun = subrange_of(after) if len(mask) > RANGES_SIZE_BYTES else range_of(after)
     for number in ranges_in(mask, begun):
         found = _names_of_range(snapshot, policy, number, after if number == begun else b"")
         names += islice(found, NAMES_MAX - len(names))
@@ -180,11 +188,10 @@ def _names_of_range(
 ) -> Iterator[NameDigest]:
     leading = ring_key(policy)
     start = leading + (after + b"\xff" * 8 if after else leading_bytes(number)[:2])
-    place = leading + number.to_bytes(2)
     held, digest, changed = b"", 0, b""
     for key, body in walk(snapshot, TABLE, start, leading):
         prefix = key[:PREFIX_SIZE_BYTES]
-        if digest_key(prefix) != place:
+        if not in_range(prefix[POLICY_SIZE_BYTES:], number):
             break
         if prefix != held:
             if held:

@@ -20,7 +20,7 @@ from typing import Any, NamedTuple
 import msgpack
 import xxhash
 
-from storage.device.comparison import NAMES_MAX, leading_bytes, range_of
+from storage.device.comparison import NAMES_MAX, in_range, leading_bytes, range_of
 from storage.model.index import Snapshot, lookup, walk
 from storage.model.object import (
     DAMAGES,
@@ -29,7 +29,15 @@ from storage.model.object import (
 )
 from storage.model.object import TABLE as OBJECTS
 from storage.model.seal import is_sealed, unpack, unpack_body
-from storage.model.sums import NO_SUM, RANGES, ring_key, walk_sums
+from storage.model.sums import (
+    NO_SUM,
+    RANGES,
+    SUBRANGES,
+    position_of,
+    ring_key,
+    subrange_of,
+    walk_sums,
+)
 from storage.model.versions import decode_entry
 
 TABLE = "ledger"
@@ -121,30 +129,35 @@ class Damage(NamedTuple):
         return self.key[len(DAMAGES) + POLICY_SIZE_BYTES :][: PREFIX_SIZE_BYTES - POLICY_SIZE_BYTES]
 
 
-def range_states(snapshot: Snapshot, ring: bytes, known: bytes = b"") -> States:
+def range_states(
+    snapshot: Snapshot, ring: bytes, known: bytes = b"", *, is_split: bool = False
+) -> States:
     """Return the states of all ranges of a ring in which the device ever had anything.
 
     Args:
         snapshot: to read.
         ring: key of the ring.
         known: seal of an earlier answer, whose states need not be returned again.
+        is_split: return the states of subranges.
 
     Raises:
         DamagedError: an entry failed its check.
     """
     found: dict[int, dict[str, Any]] = {}
-    for kind, number, stored in walk_sums(snapshot, ring):
+    first, number_of = (SUBRANGES, subrange_of) if is_split else (0, range_of)
+    for kind, number, stored in walk_sums(snapshot, ring, first):
         if stored != NO_SUM:
             found.setdefault(number, {})[_FIELDS[kind]] = stored
     for key, _ in walk(snapshot, TABLE, DAMAGES + ring, DAMAGES + ring):
-        fields = found.setdefault(range_of(key[len(DAMAGES) + len(ring) :]), {})
+        fields = found.setdefault(number_of(key[len(DAMAGES) + len(ring) :]), {})
         fields["damaged"] = fields.get("damaged", 0) + 1
     proofs = read_proofs(snapshot, ring)
     for number, fields in found.items():  # empty ranges are left out, even if found damaged
-        if proofs[number] == UNSOUND:
+        proven_s = proofs[position_of(number, RANGES)]
+        if proven_s == UNSOUND:
             fields["damaged"] = fields.get("damaged", 0) + 1
         else:
-            fields["proven_s"] = proofs[number]
+            fields["proven_s"] = proven_s
     states = [RangeState(number, **found[number]) for number in sorted(found)]
     seal = xxhash.xxh3_128_digest(msgpack.packb(states))
     return States(seal, [] if seal == known else states)
@@ -181,9 +194,8 @@ def marks_of_range(snapshot: Snapshot, policy: int, number: int, start: bytes) -
     for key, value in snapshot.scan(OBJECTS, start or leading + leading_bytes(number)):
         if not is_sealed(key, value):
             continue  # a damaged entry does not count as a copy
-        if (
-            key[:POLICY_SIZE_BYTES] != ring_key(policy)
-            or range_of(key[POLICY_SIZE_BYTES:]) != number
+        if key[:POLICY_SIZE_BYTES] != ring_key(policy) or not in_range(
+            key[POLICY_SIZE_BYTES:], number
         ):
             break
         if len(marks) == NAMES_MAX:

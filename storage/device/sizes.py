@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from storage.device.comparison import leading_bytes, range_of
+from storage.device.comparison import in_range, leading_bytes
 from storage.model.index import Snapshot, walk
-from storage.model.object import POLICY_SIZE_BYTES, PREFIX_SIZE_BYTES, TABLE
+from storage.model.object import POLICY_SIZE_BYTES, TABLE
 from storage.model.seal import unpack_body
 from storage.model.versions import decode_entry
 
@@ -25,7 +25,7 @@ def payload_bytes(snapshot: Snapshot, policy: int, number: int) -> int:
     leading = policy.to_bytes(POLICY_SIZE_BYTES)
     total = 0
     for key, body in walk(snapshot, TABLE, leading + leading_bytes(number)[:2], leading):
-        if range_of(key[POLICY_SIZE_BYTES:PREFIX_SIZE_BYTES]) != number:
+        if not in_range(key[POLICY_SIZE_BYTES:], number):
             break
         record = decode_entry(key, unpack_body(body))
         if record is not None:

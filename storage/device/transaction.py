@@ -17,8 +17,15 @@ from storage.model.index import Batch, Snapshot, lookup
 from storage.model.mutation import Outcome
 from storage.model.row import Counters, decode_counters, encode_counters
 from storage.model.seal import DamagedError, is_sealed, pack, seal, unpack, unpack_body
+from storage.model.sums import (
+    FACT_SUBRANGES,
+    Sum,
+    encode_sum,
+    read_subrange_cursor,
+    read_sum,
+    subrange_key,
+)
 from storage.model.sums import TABLE as SUMS
-from storage.model.sums import Sum, encode_sum, read_sum
 from storage.model.timestamp import ZERO, Timestamp, milliseconds
 
 PARTS_GRACE_S = 900
@@ -76,6 +83,7 @@ class Transaction:
         self.has_shards = False
         self._counters: dict[bytes, Counters] = {}
         self._sums: dict[bytes, Sum] = {}
+        self._subrange_cursors: dict[bytes, bytes] = {}
         self._outbox: dict[bytes, tuple[bytes, *tuple[str, ...]]] = {}
         self._highest = ZERO
         self._has_promises: bool | None = None
@@ -114,6 +122,24 @@ class Transaction:
         if held is None:
             held = read_sum(self.batch, key)
         self._sums[key] = Sum(held.digest ^ digest, held.entries + entries)
+
+    def sum_up_name(self, prefix: bytes, key: bytes, digest: int, entries: int) -> None:
+        """Do `sum_up` for entries of an object, also in their subrange if that has sums."""
+        self.sum_up(key, digest, entries)
+        if prefix[2:] < self.subrange_cursor(prefix[:2]):
+            self.sum_up(subrange_key(key, prefix), digest, entries)
+
+    def subrange_cursor(self, ring: bytes) -> bytes:
+        """Return the hash below which a ring's subranges are summed."""
+        cursor = self._subrange_cursors.get(ring)
+        if cursor is None:
+            cursor = self._subrange_cursors[ring] = read_subrange_cursor(self.batch, ring)
+        return cursor
+
+    def set_subrange_cursor(self, ring: bytes, cursor: bytes) -> None:
+        """Store what `subrange_cursor` returns."""
+        self._subrange_cursors[ring] = cursor
+        self.batch.put("facts", FACT_SUBRANGES + ring, pack(FACT_SUBRANGES + ring, cursor))
 
     def owe(self, key: bytes, stamp: bytes, *names: str) -> None:
         """Put an entry into the outbox; it replaces an earlier one with the same key."""

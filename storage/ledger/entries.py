@@ -6,7 +6,7 @@ from storage.device.comparison import COLLECTIONS_MAX, CollectionDigest, leading
 from storage.device.ledger import Mark
 from storage.model.collections import Collections
 from storage.model.fragments import Fragment
-from storage.model.sums import RANGES, ring_key
+from storage.model.sums import RANGES, SUBRANGES, ring_key
 from storage.replica import reads
 from storage.replica.interface import Replica
 
@@ -43,7 +43,8 @@ async def fragments_of(replica: Replica, policy: int, number: int) -> list[Fragm
     """Return the fragments that a device has in a range, including damaged ones."""
     fragments: list[Fragment] = []
     start = ring_key(policy) + leading_bytes(number)[:2]
-    stop = ring_key(policy) + leading_bytes(number + 1)[:2] if number + 1 < RANGES else b""
+    is_last = number + 1 in (RANGES, 2 * SUBRANGES)
+    stop = b"" if is_last else ring_key(policy) + leading_bytes(number + 1)[:2]
     while True:
         page = await replica.read(reads.FRAGMENT_PAGE, policy, start, stop, FRAGMENTS_A_PAGE)
         fragments += page

@@ -45,11 +45,11 @@ from storage.model.path import PathHasher
 from storage.model.row import Row, scan_rows
 from storage.model.seal import DamagedError, is_sealed, pack, unpack
 from storage.model.shards import has_current_rows
-from storage.model.sums import ring_key
+from storage.model.sums import position_of, ring_key, subrange_of
 from storage.model.tiers import tier_object_of
 from storage.model.version_rows import versions_id
 from storage.model.versions import decode_entry
-from storage.placement.voters import Placement
+from storage.placement.voters import Placement, of_range
 from storage.replica import reads
 from storage.replica.interface import ReplicaFailedError
 
@@ -102,11 +102,13 @@ class _Tally(NamedTuple):
         missing: how many copies or fragments it lacks.
         distance: for an object, how many failures away from loss it is.
         dangling: its path, if its tier object does not exist.
+        subrange: for an object, that of its name.
     """
 
     missing: int
     distance: int | None = None
     dangling: str = ""
+    subrange: int = 0
 
 
 class Fsck:
@@ -176,8 +178,8 @@ class Fsck:
                     break
             for device, damage in self._damages:
                 self._findings.damages[device].append(damage)
-            for missing, distance, dangling in tallies:
-                ring.take(number >> (_RANGE_BITS - size.power), missing)
+            for missing, distance, dangling, subrange in tallies:
+                ring.take(position_of(subrange or number, ring.partitions), missing)
                 if distance is not None:
                     self._findings.stock.distances[distance] += 1
                 if dangling:
@@ -256,7 +258,10 @@ class Fsck:
         for device, held in records.items():
             for prefix, record in held:
                 versions[prefix, record.version_id].append((device, record))
-        return [self._judge(policy, prefix, held, whole) for (prefix, _), held in versions.items()]
+        return [
+            self._judge(policy, prefix, held, whole)._replace(subrange=subrange_of(prefix[2:]))
+            for (prefix, _), held in versions.items()
+        ]
 
     def _judge(
         self,
@@ -275,7 +280,7 @@ class Fsck:
             and self._is_payload_whole(device, prefix, record)
             for device, record in held
         )
-        wanted = self._placement.copies_of_objects(policy)[_range(prefix[POLICY_SIZE_BYTES:])]
+        wanted = of_range(self._placement.copies_of_objects(policy), subrange_of(prefix[2:]))
         missing = max(0, wanted - copies)
         if not newest.is_data:
             return _Tally(missing)

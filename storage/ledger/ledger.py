@@ -28,8 +28,8 @@ from storage.ledger.copy_count import (
 )
 from storage.ledger.entries import collections_of, fragments_of, marks_of
 from storage.model.collections import Collections
-from storage.model.sums import RANGE_BITS, ring_key
-from storage.placement.voters import Placement, RingSize
+from storage.model.sums import position_of, ring_key
+from storage.placement.voters import Placement, RingSize, of_range
 from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError
 
@@ -99,10 +99,10 @@ class Ledger:
         stock = Stock()
         looks: dict[_RangeKey, _Look] = {}
         for ring in self._rings():
-            states = await self._states(ring.key, stock.silent)
+            states = await self._states(ring, stock.silent)
             total = RingStock(ring.name, 1 << ring.size.power, ring.size.width)
             for number in sorted({one for held in states.values() for one in held}):
-                shape = ring.shapes[number]
+                shape = of_range(ring.shapes, number)
                 here = {device: held[number] for device, held in states.items() if number in held}
                 key = (ring.key, number, away)
                 found = add_up(here, shape, away)
@@ -114,7 +114,7 @@ class Ledger:
                     found = known.found
                 if found.missing(shape):
                     doubts[key] = here
-                partition = number >> (RANGE_BITS - ring.size.power)
+                partition = position_of(number, total.partitions)
                 if found.copies is not None:
                     total.take(partition, found.missing(shape))
                     total.prove(partition, min(one.proven_s for one in here.values()))
@@ -137,16 +137,15 @@ class Ledger:
             key = ring_key(number)
             yield _Ring(f"objects-{number}", key, sizes[key], shapes, None)
 
-    async def _states(self, ring: bytes, silent: set[int]) -> dict[int, dict[int, RangeState]]:
+    async def _states(self, ring: _Ring, silent: set[int]) -> dict[int, dict[int, RangeState]]:
         """Return what each device reports about each range of a ring."""
+        read = reads.SUBRANGE_STATES if ring.size.is_split else reads.RANGE_STATES
 
         async def ask(device: int, replica: Replica) -> dict[int, RangeState]:
-            known = self._known.get((device, ring))
-            told = await replica.read(
-                reads.RANGE_STATES, ring, b"" if known is None else known.seal
-            )
+            known = self._known.get((device, ring.key))
+            told = await replica.read(read, ring.key, b"" if known is None else known.seal)
             if known is None or told.seal != known.seal:
-                known = self._known[device, ring] = told
+                known = self._known[device, ring.key] = told
             return {state.number: state for state in known.states}
 
         return await self._ask(self._replicas, ask, silent)
@@ -193,7 +192,7 @@ class Ledger:
                 lambda _, one: fragments_of(one, policy, number),
                 failed,
             )
-            found = count_marks(marks, fragments, ring.shapes[number], away)
+            found = count_marks(marks, fragments, of_range(ring.shapes, number), away)
         return _Look({} if failed else states, found)
 
 

@@ -389,6 +389,12 @@ class PurgeRows(NamedTuple):
     name_hash: bytes
 
 
+class SumSubranges(NamedTuple):
+    """Adds the next names of a policy to the sums of their subranges."""
+
+    policy: int
+
+
 Mutation = (
     PutObject
     | AmendObject
@@ -420,6 +426,7 @@ Mutation = (
     | OweRow
     | CopyRows
     | PurgeRows
+    | SumSubranges
 )
 
 # A mutation's position in this tuple is its kind on the wire, so only append.
@@ -454,6 +461,7 @@ _KINDS: tuple[Any, ...] = (
     OweRow,
     CopyRows,
     PurgeRows,
+    SumSubranges,
 )
 _KIND_OF = {kind: number for number, kind in enumerate(_KINDS)}
 _NESTED: dict[type, dict[int, Any]] = {

@@ -11,6 +11,10 @@ ranges of hashes,
     "accounts" ‖ range      accounts and their rows; counts the living accounts
 
 and `policy ‖ "root"` for all objects of a policy.
+
+A partition must have its own sums. So for a policy whose ring was split, devices also keep them for
+the eight *subranges* of each range. Subranges are numbered from `SUBRANGES` on, and such a number
+can be used in place of a range's: in keys, masks and requests. A mask never has both kinds.
 """
 
 from __future__ import annotations
@@ -19,7 +23,7 @@ from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 from storage.model.index import Snapshot, lookup, walk
-from storage.model.seal import pack, unpack_body
+from storage.model.seal import DamagedError, is_sealed, pack, unpack, unpack_body
 
 TABLE: Final = "digests"
 RANGE_BITS: Final = 12
@@ -27,6 +31,12 @@ RANGE_BITS: Final = 12
 RANGES: int = 1 << RANGE_BITS
 """Not `Final`, because the compiler would then write out tuples with that many entries."""
 RANGES_SIZE_BYTES: Final = RANGES // 8
+SUBRANGE_BITS: Final = 15
+SUBRANGES: int = 1 << SUBRANGE_BITS
+"""How many there are, and the number of the first one."""
+FACT_SUBRANGES: Final = b"subranges"
+ALL_SUMMED: Final = b"\xff" * 64
+"""The cursor above all hashes."""
 DIGEST_SIZE_BYTES: Final = 16
 ENTRIES_SIZE_BYTES: Final = 8
 NO_SUM: Final = bytes(DIGEST_SIZE_BYTES + ENTRIES_SIZE_BYTES)
@@ -48,6 +58,37 @@ class Sum(NamedTuple):
 def range_bytes(name_hash: bytes) -> bytes:
     """Return the range of a name's hash, as it is written in keys."""
     return (int.from_bytes(name_hash[:2]) >> (16 - RANGE_BITS)).to_bytes(_RANGE_SIZE_BYTES)
+
+
+def subrange_of(name_hash: bytes) -> int:
+    """Return the subrange of a name's hash."""
+    return SUBRANGES + (int.from_bytes(name_hash[:2]) >> (16 - SUBRANGE_BITS))
+
+
+def subrange_key(key: bytes, prefix: bytes) -> bytes:
+    """Return the key of a name's subrange sum, given that of its range sum and its prefix."""
+    return key[:2] + subrange_of(prefix[2:]).to_bytes(_RANGE_SIZE_BYTES) + key[4:]
+
+
+def position_of(number: int, count: int) -> int:
+    """Return in which of `count` equal parts of all hashes a range or subrange begins."""
+    if number < SUBRANGES:
+        return number * count // RANGES
+    return (number - SUBRANGES) * count // SUBRANGES
+
+
+def range_numbers(partitions: int) -> range:
+    """Return the ranges of a ring with this many partitions; its subranges if it was split."""
+    return range(SUBRANGES, 2 * SUBRANGES) if partitions > RANGES else range(RANGES)
+
+
+def read_subrange_cursor(snapshot: Snapshot, ring: bytes) -> bytes:
+    """Return the hash below which subranges are summed. If it is damaged, they are summed anew."""
+    key = FACT_SUBRANGES + ring
+    value = snapshot.get("facts", key)
+    if value is None or not is_sealed(key, value):
+        return b""
+    return bytes(unpack("facts", key, value))
 
 
 def encode_sum(key: bytes, total: Sum) -> bytes:
@@ -90,12 +131,17 @@ def walk_sums(
     Args:
         snapshot: to read.
         ring: the prefix of the keys of its sums.
-        first: the first range.
+        first: the first range; if it is a subrange, only subranges are walked.
 
     Raises:
-        DamagedError: a sum failed its check.
+        DamagedError: a sum failed its check, or not all subranges are summed.
     """
+    if first >= SUBRANGES and read_subrange_cursor(snapshot, ring) != ALL_SUMMED:
+        raise DamagedError(TABLE, ring, "the subranges are not summed yet")
     end = len(ring) + _RANGE_SIZE_BYTES
     for key, body in walk(snapshot, TABLE, ring + first.to_bytes(_RANGE_SIZE_BYTES), ring):
+        number = int.from_bytes(key[len(ring) : end])
+        if first < SUBRANGES <= number:
+            return
         if len(key) <= end + 1:  # the longer key is that of the whole ring
-            yield key[end:], int.from_bytes(key[len(ring) : end]), unpack_body(body)
+            yield key[end:], number, unpack_body(body)

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 from ring.builder import Builder
 from storage.model.policies import Policies, Policy
+from storage.model.sums import SUBRANGE_BITS
 from storage.node.planning import restrict
 from storage.placement.rings import ACCOUNTS, Rings, open_rings
 
@@ -25,6 +26,18 @@ def with_policies(rings: Rings, policies: Policies, lineage: str, now_hours: flo
         if policy.ring_name not in files:
             files[policy.ring_name] = _first_ring(rings, policy, lineage, now_hours)
     return open_rings(replace(rings.file, rings=files, policies=policies.dump()), "new policies")
+
+
+def with_split_ring(rings: Rings, policy: Policy) -> Rings:
+    """Return the rings with a partition for each subrange of a policy; no name moves.
+
+    Raises:
+        RingInputError: that ring was split before.
+    """
+    builder = Builder.load(rings.by_name[policy.ring_name].data)
+    builder.split(SUBRANGE_BITS)
+    files = {**rings.file.rings, policy.ring_name: builder.dump()}
+    return open_rings(replace(rings.file, rings=files), "the split ring")
 
 
 def _first_ring(rings: Rings, policy: Policy, lineage: str, now_hours: float) -> bytes:

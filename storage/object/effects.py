@@ -190,10 +190,10 @@ def _sum_up(txn: Transaction, prefix: bytes, record: ObjectRecord, count: int) -
     """Add a record to the sums of its range, and what it lacks to the ledger; or remove both."""
     digest = record_digest(prefix, record)
     objects = count if record.state == State.DATA else 0
-    txn.sum_up(digest_key(prefix), digest, objects)
+    txn.sum_up_name(prefix, digest_key(prefix), digest, objects)
     txn.sum_up(root_key(prefix), digest, objects)
     if record.location.where == Where.FRAGMENTS:
-        txn.sum_up(coded_key(prefix), write_digest(prefix, record.payload_id), count)
+        txn.sum_up_name(prefix, coded_key(prefix), write_digest(prefix, record.payload_id), count)
     elif record.location.where == Where.DAMAGED:
         key = damage_key(prefix, record.write_id)
         if count > 0:

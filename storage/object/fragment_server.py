@@ -110,5 +110,6 @@ def clear_debt(txn: Transaction, ask: ClearFragmentDebt) -> Decision:
 def _sum_up(txn: Transaction, fragment: Fragment, count: int) -> None:
     """Add a fragment to the sum of its range, or remove it; a damaged one is in no sum."""
     if not fragment.is_damaged:
-        digest = write_digest(fragment.prefix, fragment.write_id)
-        txn.sum_up(held_key(fragment.prefix), fragment_digest(digest, fragment.number), count)
+        prefix = fragment.prefix
+        digest = fragment_digest(write_digest(prefix, fragment.write_id), fragment.number)
+        txn.sum_up_name(prefix, held_key(prefix), digest, count)

@@ -16,13 +16,13 @@ from itertools import groupby, islice
 from typing import NamedTuple
 
 from atoll.branch import Branch
-from storage.device.comparison import leading_bytes
+from storage.device.comparison import in_range, leading_bytes
 from storage.device.transaction import Decision, Transaction
 from storage.model.index import Snapshot, prove_absent
 from storage.model.mutation import ACCEPTED, PutStretch
-from storage.model.object import PREFIX_SIZE_BYTES, TABLE, ObjectRecord, Where, digest_key
+from storage.model.object import PREFIX_SIZE_BYTES, TABLE, ObjectRecord, Where
 from storage.model.seal import DamagedError, is_sealed, pack, unpack
-from storage.model.sums import DIGEST_SIZE_BYTES, read_sum, ring_key
+from storage.model.sums import read_sum, ring_key
 from storage.model.timestamp import ZERO
 from storage.model.versions import decode_entry
 from storage.object.effects import take_in
@@ -94,15 +94,15 @@ def read_stretch(
     """
     found: list[_Entry] = []
     names = seen = size_bytes = 0
+    ring = ring_key(policy)
     for number, digest in ranges:
-        place = ring_key(policy) + number.to_bytes(2)
-        if start and digest_key(start) > place:
+        first = max(start, ring + leading_bytes(number))
+        if not in_range(first[len(ring) :], number):
             continue
-        if read_sum(snapshot, place).digest.to_bytes(DIGEST_SIZE_BYTES) != digest:
+        if read_sum(snapshot, ring + number.to_bytes(2)).digest != int.from_bytes(digest):
             continue
-        first = max(start, ring_key(policy) + leading_bytes(number))
         for prefix, stored in groupby(snapshot.scan(TABLE, first), _prefix_of):
-            if digest_key(prefix) != place:
+            if not (prefix.startswith(ring) and in_range(prefix[len(ring) :], number)):
                 break
             if size_bytes >= STRETCH_SIZE_BYTES or seen >= ENTRIES_MAX:
                 return Stretch(names, pack(_SEALED_BY, found), prefix)

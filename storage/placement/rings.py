@@ -11,7 +11,7 @@ from atoll.world import Disk, FileTooLargeError, read_file
 from ring import Device, Ring, RingFileError
 from storage.model.policies import FILE_NAME as POLICIES_NAME
 from storage.model.policies import Policies, first_policies, read_policies
-from storage.model.sums import RANGE_BITS
+from storage.model.sums import RANGE_BITS, SUBRANGE_BITS
 from storage.placement.device_classes import admits, class_of
 from storage.placement.node_file import rpc_address
 from storage.placement.out_marks import is_out
@@ -132,7 +132,7 @@ def load_ring(data: bytes, where: str) -> Ring:
         ring = Ring.load(data)
     except RingFileError as error:
         raise RingFileError(f"{where}: {error}") from error
-    if ring.power > RANGE_BITS:
+    if ring.power > RANGE_BITS and ring.power != SUBRANGE_BITS:
         raise RefusedError(
             f"{where}: 2^{ring.power} partitions; replicas compare at most 2^{RANGE_BITS}"
         )
@@ -197,6 +197,8 @@ def open_rings(file: RingsFile, where: str) -> Rings:
         raise RefusedError(f"{where}: there is no ring {min(missing)}")
     known: dict[int, Device] = {}
     for name, ring in (*rings.items(), *other.items()):
+        if ring.power > RANGE_BITS and name in (ACCOUNTS, CONTAINERS):
+            raise RefusedError(f"{where}: ring {name} has more than 2^{RANGE_BITS} partitions")
         for device in ring.devices:
             if device is None:
                 continue

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import math
-from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from functools import lru_cache
+from functools import cache, lru_cache
 from itertools import chain, repeat
 from typing import Any, NamedTuple, TypeAlias, TypeVar
 from weakref import WeakKeyDictionary
@@ -13,11 +12,11 @@ from weakref import WeakKeyDictionary
 from ring import Device, Ring
 from storage.model.collections import Collections
 from storage.model.policies import Policies, Policy, first_policies
-from storage.model.sums import RANGES, ring_key
+from storage.model.sums import RANGE_BITS, RANGES, position_of, ring_key
 
 T = TypeVar("T")
 OfRanges: TypeAlias = tuple[tuple[int, ...], ...]
-"""Devices of each range of hashes; see `storage.device.comparison`."""
+"""Devices of each range of hashes, or of each subrange if the ring was split; see `of_range`."""
 
 
 class RingSize(NamedTuple):
@@ -30,6 +29,11 @@ class RingSize(NamedTuple):
 
     power: int
     width: int
+
+    @property
+    def is_split(self) -> bool:
+        """Whether its partitions are subranges; see `storage.model.sums`."""
+        return self.power > RANGE_BITS
 
 
 class Way(NamedTuple):
@@ -222,6 +226,11 @@ class Placement:
         return self._spread[policy].handoffs(name_hash)
 
 
+def of_range(table: Sequence[T], number: int) -> T:
+    """Return the entry of a range or subrange in one of the tables that `Placement` returns."""
+    return table[position_of(number, len(table))]
+
+
 def choose_apart(devices: Sequence[Device], count: int | None) -> list[Device]:
     """Choose devices that are unlikely to fail together; None for `count` chooses all.
 
@@ -229,20 +238,27 @@ def choose_apart(devices: Sequence[Device], count: int | None) -> list[Device]:
     """
     if count is None or count >= len(devices):
         return list(devices)
-    left, chosen = list(devices), list[Device]()
-    held: Counter[tuple[object, ...]] = Counter()
+    # Relabelled by first occurrence, few of a large ring's partitions differ in their topology.
+    regions = [device.region for device in devices]
+    zones = [(device.region, device.zone) for device in devices]
+    nodes = [(device.region, device.zone, device.node, device.port) for device in devices]
+    labels = map(regions.index, regions), map(zones.index, zones), map(nodes.index, nodes)
+    return [devices[at] for at in _positions_apart(tuple(zip(*labels, strict=True)), count)]
+
+
+@lru_cache(maxsize=1024)
+def _positions_apart(domains: tuple[tuple[int, int, int], ...], count: int) -> list[int]:
+    """Do `choose_apart`, given each device's region, zone and node as small integers."""
+    left, chosen = list(enumerate(domains)), list[int]()
+    regions, zones, nodes = ([0] * len(domains) for _ in range(3))
     while len(chosen) < count:
-        best = min(left, key=lambda device: [held[place] for place in _places(device)])
-        held.update(_places(best))
-        chosen.append(best)
-        left.remove(best)
+        loads = [(regions[region], zones[zone], nodes[node]) for _, (region, zone, node) in left]
+        position, (region, zone, node) = left.pop(loads.index(min(loads)))
+        regions[region] += 1
+        zones[zone] += 1
+        nodes[node] += 1
+        chosen.append(position)
     return chosen
-
-
-def _places(device: Device) -> tuple[tuple[object, ...], ...]:
-    """Return the places whose failure takes this device with it, the largest place first."""
-    region, zone = (device.region,), (device.region, device.zone)
-    return region, zone, (*zone, device.node, device.port)
 
 
 def _by_range(of_partitions: Sequence[T]) -> tuple[T, ...]:
@@ -255,11 +271,15 @@ def _by_range(of_partitions: Sequence[T]) -> tuple[T, ...]:
 
 @lru_cache(maxsize=128)
 def _repeated(of_partitions: tuple[Any, ...]) -> tuple[Any, ...]:
-    ranges = RANGES // len(of_partitions)
+    ranges = max(1, RANGES // len(of_partitions))
     return tuple(chain.from_iterable(repeat(one, ranges) for one in of_partitions))
 
 
-_NOBODY: OfRanges = ((),) * RANGES
+@cache
+def _nobody(partitions: int) -> OfRanges:
+    return ((),) * max(RANGES, partitions)
+
+
 _tables: WeakKeyDictionary[Ring, dict[int | None, list[tuple[int, ...]]]] = WeakKeyDictionary()
 
 
@@ -294,12 +314,12 @@ class _Voters:
         self._count = count
         self._known: dict[bytes, tuple[int, ...]] = {}
         self._ranges: OfRanges | None = None
-        self._newcomers: OfRanges = _NOBODY
+        self._newcomers = _nobody(ring.partitions)
         self._copies: tuple[int, ...] = ()
         self._coming: _Voters | None = None
         self._way = NO_WAY
         self.joining: set[int] = set()
-        self.arrivals: OfRanges = _NOBODY
+        self.arrivals = _nobody(ring.partitions)
         self.way = NO_WAY
 
     def head_for(self, coming: _Voters, way: Way) -> None:
@@ -361,4 +381,4 @@ class _Voters:
 
     def handoffs(self, name_hash: bytes) -> tuple[int, ...]:
         partition = self._ring.partition(name_hash)
-        return tuple(device.id for device in self._ring.handoffs(partition))
+        return tuple(device.id for device in self._ring.handoffs(partition, RANGE_BITS))

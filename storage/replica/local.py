@@ -43,6 +43,7 @@ from storage.model.mutation import (
     Prove,
     PutFragment,
     PutObject,
+    SumSubranges,
 )
 from storage.model.object import (
     ObjectRecord,
@@ -63,7 +64,7 @@ NOT_FILLED: Final = "not filled yet"
 HANGS: Final = "its disk hangs"
 NO_VOTES: Final = (
     MarkDamaged, DiscardPayload, ClearOutbox, ClearDue, ClearEvents, Prove,
-    PutFragment, DropFragments, MarkFragmentDamaged, ClearFragmentDebt,
+    PutFragment, DropFragments, MarkFragmentDamaged, ClearFragmentDebt, SumSubranges,
 )  # fmt: skip
 T = TypeVar("T")
 

@@ -6,6 +6,7 @@ A read is a function of a snapshot, and one entry here. That serves devices near
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from itertools import islice
 from typing import Any, Final, Generic, NamedTuple, TypeVar, TypeVarTuple
 
@@ -57,6 +58,7 @@ from storage.model.object import (
 from storage.model.paging import PageRequest, Run, count_ranges, read_page
 from storage.model.row import Counters, Row, decode_counters, read_row, scan_rows, scan_rows_back
 from storage.model.seal import DamagedError, unpack_body, unseal
+from storage.model.sums import read_subrange_cursor
 from storage.model.version_rows import VersionEntry, VersionQuery, list_versions, versions_id
 from storage.model.versions import (
     Sight,
@@ -377,6 +379,18 @@ Args:
     ring: key of the ring.
     known: seal of an earlier answer, whose states need not be sent again; empty for none.
 """
+
+SUBRANGE_STATES: Read[States, bytes, bytes] = Read(
+    "subrange_states",
+    partial(range_states, is_split=True),
+    RANGE_STATES.arguments,
+    RANGE_STATES.answer,
+    is_vote=False,
+)
+"""`RANGE_STATES` for a ring that was split."""
+
+SUBRANGE_CURSOR = Read("subrange_cursor", read_subrange_cursor, (plain,), plain, is_vote=False)
+"""The hash below which the device has summed a ring's subranges."""
 
 MARKS = Read(
     "marks",

@@ -26,7 +26,7 @@ from storage.duties.failures import isolate
 from storage.model.mutation import Mutation, WithdrawObject
 from storage.model.object import Where, object_prefix, outranks
 from storage.model.sums import ring_key
-from storage.placement.voters import Placement
+from storage.placement.voters import Placement, of_range
 from storage.proxy.agreement.quorum import majority
 from storage.proxy.payloads.copying import set_aside
 from storage.replica import reads
@@ -93,7 +93,9 @@ class HandoffReturn:
             for number in sorted(held):
                 item = f"the handoffs in range {number} of policy {policy}"
                 with isolate(item, ReplicaFailedError) as attempt:
-                    await self._return_range(policy, number, voters[number], obsolete, report)
+                    await self._return_range(
+                        policy, number, of_range(voters, number), obsolete, report
+                    )
                 report.foreign += attempt.has_failed
         return report
 
@@ -109,7 +111,7 @@ class HandoffReturn:
             newcomers = self._placement.newcomers_of_objects(policy)
             awaited = awaited_ranges(self._local.number, voters, newcomers)
             for number in await self._unconfirmed(policy, awaited):
-                others = [self._replicas[one] for one in voters[number]]
+                others = [self._replicas[one] for one in of_range(voters, number)]
                 async with aclosing(self._pages(policy, number)) as pages:
                     async for ours in pages:
                         found = await obsolete.find(policy, ours, others, majority(len(others)))
@@ -120,8 +122,8 @@ class HandoffReturn:
         """Return the ranges in which the device has records, and no voter has just the same."""
         ring, voters = ring_key(policy), self._placement.voters_of_objects(policy)
         held = await self._local.read(reads.RANGE_DIGESTS, ring, mask)
-        for voter in sorted({one for number in held for one in voters[number]}):
-            shared = [number for number in held if voter in voters[number]]
+        for voter in sorted({one for number in held for one in of_range(voters, number)}):
+            shared = [number for number in held if voter in of_range(voters, number)]
             try:
                 theirs = await self._replicas[voter].read(
                     reads.RANGE_DIGESTS, ring, ranges_mask(iter(shared))

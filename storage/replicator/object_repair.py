@@ -29,7 +29,7 @@ from storage.duties.worker_pool import work_off
 from storage.model.mutation import Authority
 from storage.model.object import object_prefix, outranks, record_digest
 from storage.model.sums import DIGEST_SIZE_BYTES, ring_key
-from storage.placement.voters import Placement
+from storage.placement.voters import Placement, of_range
 from storage.proxy.agreement.quorum import majority
 from storage.proxy.store import Store
 from storage.replica import reads
@@ -119,7 +119,7 @@ class ObjectRepair:
         of_ranges = self._placement.voters_of_objects(policy)
         arrivals = self._placement.arrivals_of_objects(policy)
         for number in ranges:
-            key = of_ranges[number], self._local.number in arrivals[number]
+            key = of_range(of_ranges, number), self._local.number in of_range(arrivals, number)
             alike.setdefault(key, []).append(number)
         for (voters, is_arriving), numbers in alike.items():
             others = [

@@ -40,6 +40,7 @@ from storage.replica.local import LocalReplica
 from storage.replicator.object_repair import ObjectRepair
 from storage.replicator.row_repair import RowRepair
 from storage.replicator.shares import fellow_voters, shared_ranges, voters_to_join
+from storage.replicator.subranges import sum_subranges
 
 _YOUNG = Branch("replicator: a difference was too young to be judged")
 
@@ -129,6 +130,9 @@ class Replicator:
         Rows and objects are copied concurrently: while one waits for a disk, the other uses the
         CPU.
         """
+        for ring, size in self._placement.sizes().items():
+            if size.is_split:  # the device may be new, or have been down during the split
+                await sum_subranges(self._local, int.from_bytes(ring))
         report = ReplicationReport()
         differing: Differing = {}
         for peer, shares in self._shares().items():

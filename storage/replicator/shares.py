@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Set
 from functools import wraps
-from itertools import groupby
 from typing import TypeVar
 
-from storage.model.sums import RANGES, RANGES_SIZE_BYTES
+from storage.device.comparison import ranges_mask
+from storage.model.sums import range_numbers
 from storage.placement.voters import OfRanges
 
 REMEMBERED_MAX = 256
@@ -39,37 +39,33 @@ def _remembered(derive: Derive[T]) -> Derive[T]:
     return find
 
 
-def _runs(
+def _ranges(
     voters: OfRanges, newcomers: OfRanges
 ) -> Iterator[tuple[int, tuple[int, ...], tuple[int, ...]]]:
-    """Yield each run of ranges with the same devices: its mask as an integer, voters, newcomers."""
-    left = RANGES
-    for devices, run in groupby(zip(voters, newcomers, strict=True)):
-        count = len(list(run))
-        left -= count
-        yield ((1 << count) - 1) << left, *devices
+    """Yield the number, the voters and the newcomers of each range."""
+    return zip(range_numbers(len(voters)), voters, newcomers, strict=True)
 
 
 @_remembered
 def shared_ranges(own: int, voters: OfRanges, newcomers: OfRanges) -> Mapping[int, bytes]:
     """Return the ranges that a device shares, or will share, with each peer, as masks."""
-    shared: dict[int, int] = {}
-    for mask, numbers, joining in _runs(voters, newcomers):
-        if own in numbers or own in joining:
-            for peer in numbers:
+    shared: dict[int, list[int]] = {}
+    for number, devices, joining in _ranges(voters, newcomers):
+        if own in devices or own in joining:
+            for peer in devices:
                 if peer != own:
-                    shared[peer] = shared.get(peer, 0) | mask
-    return {peer: mask.to_bytes(RANGES_SIZE_BYTES) for peer, mask in shared.items()}
+                    shared.setdefault(peer, []).append(number)
+    return {peer: ranges_mask(iter(numbers)) for peer, numbers in shared.items()}
 
 
 @_remembered
 def foreign_ranges(own: int, voters: OfRanges, newcomers: OfRanges) -> bytes:
     """Return the ranges that a device neither holds nor will hold, as a mask."""
-    return sum(
-        mask
-        for mask, numbers, joining in _runs(voters, newcomers)
-        if own not in numbers and own not in joining
-    ).to_bytes(RANGES_SIZE_BYTES)
+    return ranges_mask(
+        number
+        for number, devices, joining in _ranges(voters, newcomers)
+        if own not in devices and own not in joining
+    )
 
 
 @_remembered
@@ -92,5 +88,4 @@ def voters_to_join(own: int, voters: OfRanges, arrivals: OfRanges) -> Set[tuple[
 @_remembered
 def awaited_ranges(own: int, voters: OfRanges, newcomers: OfRanges) -> bytes:
     """Return the ranges for which a device is being filled and has no vote yet, as a mask."""
-    masks = (mask for mask, _, joining in _runs(voters, newcomers) if own in joining)
-    return sum(masks).to_bytes(RANGES_SIZE_BYTES)
+    return ranges_mask(number for number, _, new in _ranges(voters, newcomers) if own in new)

@@ -8,33 +8,35 @@ skipped; the audit counts them.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import cache, partial
 
 from storage.device.ledger import TABLE as LEDGER
 from storage.model.account import account_digest, account_range, read_account
 from storage.model.container import container_digest, container_range, read_container
-from storage.model.fragments import TABLE as FRAGMENTS
-from storage.model.fragments import fragment_of
 from storage.model.index import Index, Snapshot
 from storage.model.object import (
     PREFIX_SIZE_BYTES,
-    State,
     Where,
-    coded_key,
     damage_key,
     digest_key,
-    fragment_digest,
-    held_key,
-    record_digest,
     root_key,
-    write_digest,
 )
 from storage.model.object import TABLE as OBJECTS
 from storage.model.row import decode_counters, rows_digest
 from storage.model.seal import is_sealed, pack, unpack
 from storage.model.shards import has_current_rows
-from storage.model.sums import DIGEST_SIZE_BYTES, ENTRIES_SIZE_BYTES, TABLE, Sum, encode_sum
+from storage.model.sums import (
+    DIGEST_SIZE_BYTES,
+    ENTRIES_SIZE_BYTES,
+    TABLE,
+    Sum,
+    encode_sum,
+    read_subrange_cursor,
+    subrange_key,
+)
 from storage.model.version_rows import versions_id
 from storage.model.versions import decode_entry
+from storage.object.subranges import TABLES, summands
 
 
 def count_sums(snapshot: Snapshot) -> dict[bytes, Sum]:
@@ -86,20 +88,15 @@ def _whole(snapshot: Snapshot, table: str) -> Iterator[tuple[bytes, bytes]]:
 
 def _parts(snapshot: Snapshot) -> Iterator[tuple[bytes, int, int]]:
     """Yield for each entry the key of the sum it belongs to, its digest, and its count."""
-    for key, value in _whole(snapshot, OBJECTS):
-        prefix, record = key[:PREFIX_SIZE_BYTES], decode_entry(key, unpack(OBJECTS, key, value))
-        if record is None:
-            continue
-        digest, objects = record_digest(prefix, record), int(record.state == State.DATA)
-        yield digest_key(prefix), digest, objects
-        yield root_key(prefix), digest, objects
-        if record.location.where == Where.FRAGMENTS:
-            yield coded_key(prefix), write_digest(prefix, record.payload_id), 1
-    for key, value in _whole(snapshot, FRAGMENTS):
-        fragment = fragment_of(key, value)
-        if not fragment.is_damaged:
-            digest = write_digest(fragment.prefix, fragment.write_id)
-            yield held_key(fragment.prefix), fragment_digest(digest, fragment.number), 1
+    cursor = cache(partial(read_subrange_cursor, snapshot))
+    for table in TABLES:
+        for key, value in _whole(snapshot, table):
+            for sum_key, digest, count in summands(table, key, value):
+                yield sum_key, digest, count
+                if sum_key == digest_key(key):
+                    yield root_key(key), digest, count
+                if key[2:] < cursor(key[:2]):
+                    yield subrange_key(sum_key, key), digest, count
     for key, _ in _whole(snapshot, "containers"):
         container = read_container(snapshot, key)
         if container is not None:

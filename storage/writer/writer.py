@@ -18,6 +18,7 @@ import storage.container.stretch
 import storage.object.fragment_server
 import storage.object.server
 import storage.object.stretch
+import storage.object.subranges
 from atoll.world import Clock, DiskError, DiskFullError, wall_ms
 from storage.device.events import append_event, remove_events, withdraw_event
 from storage.device.payload import PayloadFolder
@@ -59,6 +60,7 @@ from storage.model.mutation import (
     PutRows,
     PutStretch,
     Status,
+    SumSubranges,
     WithdrawEvent,
     WithdrawObject,
     WithdrawRow,
@@ -153,6 +155,7 @@ _SERVERS: dict[type, Callable[[Transaction, Any], Decision]] = {
     PutRows: storage.container.stretch.put,
     CopyRows: storage.container.shards.copy,
     PurgeRows: storage.container.shards.purge,
+    SumSubranges: storage.object.subranges.advance,
 }
 
 

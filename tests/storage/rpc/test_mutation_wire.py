@@ -100,6 +100,7 @@ MUTATIONS: dict[type, st.SearchStrategy[Any]] = {
         mutation.CopyRows, BYTES, BYTES, BYTES, BYTES, st.lists(st.tuples(BYTES, ROWS)).map(tuple)
     ),
     mutation.PurgeRows: st.builds(mutation.PurgeRows, BYTES),
+    mutation.SumSubranges: st.builds(mutation.SumSubranges, st.integers(0, 255)),
 }
 
 
@@ -190,6 +191,7 @@ def samples() -> dict[str, Any]:
             ACCOUNT_HASH, CONTAINER_HASH, CONTAINER_ID, at(1), ((b"name", row.row),)
         ),
         "PurgeRows": mutation.PurgeRows(CONTAINER_HASH),
+        "SumSubranges": mutation.SumSubranges(1),
         "PutRows": mutation.PutRows(
             ACCOUNT_HASH, CONTAINER_HASH, CONTAINER_ID, bytes(16), b"entries"
         ),

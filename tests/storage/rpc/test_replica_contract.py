@@ -29,6 +29,7 @@ from storage.model.versions import Standing
 from storage.object.stretch import Agreed
 from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError
+from storage.replicator.subranges import sum_subranges
 from storage.writer.client import DeviceUnavailableError
 from tests.storage.rpc.replica_pair import DEADLINE_S, Seen, replica_pair, sockets
 from tests.storage.storage_samples import (
@@ -164,6 +165,7 @@ async def test_every_read_is_the_same_from_another_node(kind: str, tmp_path: Pat
         await seen.put(*made.delete("o3"))
         prefix, hashes = prefix_of("o1"), [made.name_hash(f"o{one}") for one in (1, 2, 3)]
         first = PageRequest(b"", 5)
+        await sum_subranges(remote, 0)
         arguments: dict[str, tuple[object, ...]] = {
             "newest": (prefix,),
             "standing_with_payload": (prefix,),
@@ -188,6 +190,8 @@ async def test_every_read_is_the_same_from_another_node(kind: str, tmp_path: Pat
             "shared_digests": ([(ring_key(0), ALL_RANGES), (b"containers", ALL_RANGES)],),
             "range_digests": (b"containers", ALL_RANGES),
             "range_states": (ring_key(0), b""),
+            "subrange_states": (ring_key(0), b""),
+            "subrange_cursor": (ring_key(0),),
             "marks": (0, int.from_bytes(hashes[0][:2]) >> 4, b""),
             "damages": (b"", 10),
             "names_of_ranges": (0, ALL_RANGES, b""),
