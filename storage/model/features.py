@@ -37,6 +37,9 @@ FEATURE_RECORDS = ReleaseFeature("feature-records", "0.4.0", Scope.CLUSTER, "fea
 IMPORT_TOKENS = ReleaseFeature(
     "import-tokens", "0.4.0", Scope.CLUSTER, "imports with session tokens"
 )
+BACKUP_PATCHES = ReleaseFeature(
+    "backup-patches", "0.4.0", Scope.CLUSTER, "block-level incremental volume backups"
+)
 
 FEATURES = declared_in(globals())  # declare features above this line
 CLUSTER_FEATURES = tuple(one for one in FEATURES if one.scope is Scope.CLUSTER)

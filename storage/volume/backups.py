@@ -3,9 +3,11 @@
 A backup is a list of chunks. Chunks are named by what they hold, so a backup takes only the room of
 what no other one has, and each of them can go at any time.
 
-    volumes/NAME        the list: version, size of the volume, when, and the chunks' names
-    chunks/HASH         4 MiB of a volume
-    stamps/VOLUME/NAME  version, and the hash of the chunk that had each stamp; it saves reading
+    volumes/NAME        the list: version, size of the volume, when, and the root of its index
+                        (`storage.volume.increments`); in version 1, the hashes of its chunks
+    chunks/HASH         4 MiB of a volume, a patch, or a page of an index
+    stamps/VOLUME/NAME  marks NAME as a backup of VOLUME; in version 1, it has the hash of the chunk
+                        that had each stamp
     proofs/NAME         version, and a hash of the cloud's id, the list, and the ETags of its
                         chunks. While these match, its date is that of the last rehearsal.
     damaged/HASH        the chunk could not be restored; the next backup that has it stores it again
@@ -31,10 +33,14 @@ from pydantic import TypeAdapter
 
 from atoll.errors import OperatorError
 from atoll.failures import Failure, NotFoundError, UnavailableError
-from atoll.object_store import Account, StoredObject
+from atoll.object_store import Account, StoredObject, read_whole
 from atoll.world import World, wall_s
+from native.volume import BLOCK_BYTES, BLOCKS_MAX
 from storage.model.errors import PayloadLostError
+from storage.volume.errors import DamagedError
 from storage.volume.export import Extent
+from storage.volume.increments.chunks import ChunkWriter, read_chunk
+from storage.volume.increments.index import INDEX_VERSION, BackupIndex, Entry, Layer
 from storage.volume.model import NAME
 
 CONTAINER: Final = "volume-backups"
@@ -81,11 +87,21 @@ class Backup:
     Attributes:
         made_s: when, in seconds since 1970.
         chunks: hashes of its parts; empty for zeroes.
+        index: None in version 1, where each chunk is one object.
     """
 
     size_bytes: int
     made_s: int
     chunks: Sequence[bytes]
+    index: BackupIndex | None = None
+
+    def indexed(self) -> BackupIndex:
+        """Return its index, in either version."""
+        return self.index or BackupIndex.of(
+            Entry(number, digest, "", (Layer(digest.hex()),))
+            for number, digest in enumerate(self.chunks)
+            if digest
+        )
 
     @property
     def data_bytes(self) -> int:
@@ -101,10 +117,6 @@ class Gap(NamedTuple):
     reason: str
 
 
-class _BadChunkError(Exception):
-    """A chunk is missing or damaged."""
-
-
 _Renew = Callable[[], Awaitable[None]]
 
 
@@ -112,7 +124,13 @@ class Backups:
     """The backups in an account."""
 
     def __init__(
-        self, account: Account, world: World, *, cloud: str = "", is_alone: bool = False
+        self,
+        account: Account,
+        world: World,
+        *,
+        cloud: str = "",
+        is_alone: bool = False,
+        uses_patches: bool = False,
     ) -> None:
         """Take the account.
 
@@ -120,7 +138,9 @@ class Backups:
             world: the clock and randomness.
             cloud: its id; rehearsals in another cloud prove nothing about this copy.
             is_alone: the caller never makes and removes at once, and needs no signs.
+            uses_patches: whether the feature `BACKUP_PATCHES` is active.
         """
+        self._uses_patches = uses_patches
         self._cloud = cloud
         self._is_alone = is_alone
         self._account = account
@@ -156,6 +176,9 @@ class Backups:
     def _proof(self, backup: Backup, etags: Mapping[str, str]) -> bytes:
         """Return the content of a backup's proof, given the ETags of the stored chunks."""
         chunks = [(one, etags.get(one.hex())) for one in backup.chunks]
+        if backup.index:
+            chunks = [(digest, None) for digest in backup.chunks]
+            chunks += [(name.encode(), etags.get(name)) for name in sorted(backup.index.objects())]
         facts = msgpack.packb((self._cloud, backup.size_bytes, backup.made_s, chunks))
         proof: bytes = msgpack.packb((VERSION, blake3(facts).digest()))
         return proof
@@ -198,34 +221,50 @@ class Backups:
         async with self._sign(_MAKING, _REMOVING) as renew:
             damaged = await self._damaged()
             known = set() if is_full else {*await self._etags(renew)} - damaged
-            stamps, hashes = stamps or {}, {} if is_full else await self._hashes(volume, known)
-            chunks: list[bytes] = []
-            new_bytes, source = 0, ChunkReader(export, size_bytes)
+            store, stamps = _Chunks(self, known, damaged, renew), stamps or {}
+            parent = None if is_full else await self._parent(store, volume, stamps)
+            writer = ChunkWriter(store, parent, uses_patches=self._uses_patches)
+            source = ChunkReader(export, size_bytes)
             for number, offset in enumerate(range(0, size_bytes, CHUNK_BYTES)):
                 await renew()
-                if stamps.get(number) in hashes:
-                    chunks.append(hashes[stamps[number]])
-                    continue
-                data = await source.read(offset)
-                digest = blake3(data).digest() if data else b""
-                chunks.append(digest)
-                if digest and digest.hex() not in known:
-                    await self._put(_CHUNKS + digest.hex(), data)
-                    if digest.hex() in damaged:
-                        await self._account.delete(CONTAINER, _DAMAGED + digest.hex())
-                    known.add(digest.hex())
-                    new_bytes += len(data)
-            if hashes := {stamps[at]: one for at, one in enumerate(chunks) if at in stamps}:
-                await self._put(f"{_STAMPS}{volume}/{name}", msgpack.packb((VERSION, hashes)))
-            await self._commit(name, size_bytes, chunks, renew)
-        return new_bytes
+                if not writer.reuse(number, stamp := stamps.get(number, "")):
+                    await writer.add(number, stamp, await source.read(offset))
+            index, marker = await writer.finish(), f"{_STAMPS}{volume}/{name}"
+            if self._uses_patches:
+                await self._put(marker, msgpack.packb((INDEX_VERSION, {})))
+            else:
+                hashes = {e.stamp: e.digest for e in index.entries.values() if e.stamp}
+                await self._put(marker, msgpack.packb((VERSION, hashes)))
+            await self._commit(name, size_bytes, index, renew)
+        return store.new_bytes
 
-    async def _commit(self, name: str, size_bytes: int, chunks: list[bytes], renew: _Renew) -> None:
+    async def _parent(
+        self, store: _Chunks, volume: str, stamps: Mapping[int, str]
+    ) -> BackupIndex | None:
+        """Return the index of a volume's latest readable backup."""
+        markers = await self._all(f"{_STAMPS}{volume}/")
+        for marker in sorted(markers, key=lambda marker: marker.modified_s, reverse=True):
+            try:
+                backup = await self._load(store, marker.name.rpartition("/")[2])
+            except OperatorError:  # it was interrupted, or is damaged
+                continue
+            if backup.index:
+                return backup.index
+            entries, hashes = {**backup.indexed().entries}, await self._hashes(volume, store.known)
+            for number, stamp in stamps.items():
+                if hashes.get(stamp) == (entry := entries.get(number, Entry(number))).digest:
+                    entries[number] = entry._replace(stamp=stamp)
+            return BackupIndex.of(entries.values())
+        return None
+
+    async def _commit(self, name: str, size_bytes: int, index: BackupIndex, renew: _Renew) -> None:
         """Store the list of a backup, unless its chunks may have been removed before that."""
         await self._account.delete(CONTAINER, _PROOFS + name)  # of an earlier one
         await renew()
         made_s = int(wall_s(self._world.clock))
-        await self._put(_LISTS + name, msgpack.packb((VERSION, size_bytes, made_s, chunks)))
+        version = INDEX_VERSION if self._uses_patches else VERSION
+        content = index.encode() if self._uses_patches else _digests(index, size_bytes)
+        await self._put(_LISTS + name, msgpack.packb((version, size_bytes, made_s, content)))
         try:
             await renew()
         except OperatorError:
@@ -234,7 +273,7 @@ class Backups:
 
     async def _hashes(self, volume: str, known: set[str]) -> dict[str, bytes]:
         """Return stamp → hash of a volume's latest backup, for the chunks that are stored."""
-        with suppress(NotFoundError, ValueError, TypeError):  # then all is read
+        with suppress(NotFoundError, DamagedError, ValueError, TypeError):  # then all is read
             latest = max(await self._all(f"{_STAMPS}{volume}/"), key=lambda one: one.modified_s)
             version, told = msgpack.unpackb(await self._get(latest.name))
             if version == VERSION:
@@ -248,11 +287,22 @@ class Backups:
         Raises:
             OperatorError: there is none of that name.
         """
+        return await self._load(_Chunks(self, set(), set()), name)
+
+    async def _load(self, store: _Chunks, name: str) -> Backup:
         try:
             version, *fields = msgpack.unpackb(await self._get(_LISTS + name))
-            if version != VERSION:
-                raise OperatorError(f"the backup {name!r} has version {version}, not {VERSION}")
-            return Backup(*TypeAdapter(tuple[int, int, list[bytes]]).validate_python(fields))
+            if version == VERSION:
+                return Backup(*TypeAdapter(tuple[int, int, list[bytes]]).validate_python(fields))
+            if version != INDEX_VERSION:
+                raise OperatorError(f"the backup {name!r} has version {version}, not 1 or 2")
+            size_bytes, made_s, root = TypeAdapter(tuple[int, int, bytes]).validate_python(fields)
+            if not 0 <= size_bytes <= BLOCKS_MAX * BLOCK_BYTES:
+                raise OperatorError(f"the backup {name!r} has the invalid size {size_bytes}")
+            index = await BackupIndex.load(store, root)
+            return Backup(size_bytes, made_s, _digests(index, size_bytes), index)
+        except DamagedError as error:
+            raise OperatorError(f"the backup {name!r} cannot be read: {error}") from error
         except NotFoundError as error:
             raise OperatorError(f"there is no backup {name!r}") from error
         except (ValueError, TypeError) as error:
@@ -276,20 +326,15 @@ class Backups:
             ExportError: the volume cannot be written.
             Failure: the store cannot be read.
         """
-        gaps, damaged = list[Gap](), await self._damaged()
-        for number, digest in enumerate(backup.chunks):
-            if not digest:
-                continue
-            offset = number * CHUNK_BYTES
+        gaps, store = list[Gap](), _Chunks(self, set(), await self._damaged())
+        for entry in backup.indexed().chunks():
+            offset = entry.number * CHUNK_BYTES
+            size_bytes = min(CHUNK_BYTES, backup.size_bytes - offset)
             try:
-                data = await self._chunk(digest)
-            except _BadChunkError as error:
-                gaps.append(Gap(offset, min(CHUNK_BYTES, backup.size_bytes - offset), str(error)))
-                with suppress(Failure):  # a full store must not prevent a partial restore
-                    await self._put(_DAMAGED + digest.hex(), b"-")
+                data = await read_chunk(store, entry, size_bytes)
+            except DamagedError as error:
+                gaps.append(Gap(offset, size_bytes, str(error)))
                 continue
-            if digest.hex() in damaged:  # somebody has repaired it
-                await self._account.delete(CONTAINER, _DAMAGED + digest.hex())
             if is_partial or not gaps:
                 await export.write(offset, data)
         if gaps and not is_partial:
@@ -297,20 +342,6 @@ class Backups:
             raise OperatorError(gaps[0].reason + more)
         await export.flush()
         return gaps
-
-    async def _chunk(self, digest: bytes) -> bytes:
-        """Return a verified chunk. An outage of the store is a Failure, and no bad chunk."""
-        try:
-            data = await self._get(_CHUNKS + digest.hex())
-        except NotFoundError as error:
-            raise _BadChunkError(f"the chunk {digest.hex()} is missing") from error
-        except UnavailableError as error:
-            if not isinstance(error.__cause__, PayloadLostError):
-                raise
-            raise _BadChunkError(f"the chunk {digest.hex()} has no undamaged copy") from error
-        if blake3(data).digest() != digest:
-            raise _BadChunkError(f"the chunk {digest.hex()} is damaged")
-        return data
 
     async def rehearse(self, name: str, scratch: Scratch) -> None:
         """Restore a backup, read all of it back, and date the proof; raises as `restore`."""
@@ -341,7 +372,7 @@ class Backups:
             needed: set[str] = set()
             for kept in sorted(names):
                 await renew()
-                needed |= {digest.hex() for digest in (await self.get(kept)).chunks}
+                needed |= (await self.get(kept)).indexed().objects()
             for prefix, wanted in ((_STAMPS, names), (_CHUNKS, needed), (_DAMAGED, needed)):
                 for one in await self._all(prefix, renew):
                     if one.name.rpartition("/")[2] not in wanted:
@@ -397,8 +428,72 @@ class Backups:
         await self._account.write(CONTAINER, name, chunks())
 
     async def _get(self, name: str) -> bytes:
-        async with self._account.read(CONTAINER, name) as opened:
-            return b"".join([bytes(chunk) async for chunk in opened.chunks])
+        """Return an object. An outage of the store is a Failure, and not a DamagedError."""
+        try:
+            return (await read_whole(self._account, CONTAINER, name))[1]
+        except UnavailableError as error:
+            if isinstance(error.__cause__, PayloadLostError):
+                raise DamagedError(f"the object {name} has no undamaged copy") from error
+            raise
+
+
+def _digests(index: BackupIndex, size_bytes: int) -> list[bytes]:
+    entries, count = index.entries, -(-size_bytes // CHUNK_BYTES)
+    return [entries[number].digest if number in entries else b"" for number in range(count)]
+
+
+@dataclass(slots=True)
+class _Chunks:
+    """Implements `ChunkStore`, and keeps the marks of damaged objects current."""
+
+    backups: Backups
+    known: set[str]
+    damaged: set[str]
+    renew: _Renew = trio.lowlevel.checkpoint
+    new_bytes: int = 0
+    is_remote: bool = False
+
+    async def hash(self, data: bytes) -> bytes:
+        await trio.lowlevel.checkpoint()
+        return blake3(data).digest()
+
+    def name(self, digest: bytes) -> str:
+        return digest.hex()
+
+    def has(self, name: str) -> bool:
+        return name in self.known
+
+    async def put(self, name: str, data: bytes) -> None:
+        await self.renew()
+        if name not in self.known:
+            await self.backups._put(_CHUNKS + name, data)
+            await self._unmark(name)
+            self.known.add(name)
+            self.new_bytes += len(data)
+
+    async def get(self, name: str) -> bytes:
+        await self.renew()
+        try:
+            data = await self.backups._get(_CHUNKS + name)
+        except NotFoundError:
+            problem = "is missing"
+        except DamagedError:
+            problem = "has no undamaged copy"
+        else:
+            if blake3(data).hexdigest().startswith(name):
+                await self._unmark(name)  # somebody has repaired it
+                return data
+            problem = "is damaged"
+        self.known.discard(name)
+        self.damaged.add(name)
+        with suppress(Failure):  # a full store must not prevent a partial restore
+            await self.backups._put(_DAMAGED + name, b"-")
+        raise DamagedError(f"the chunk {name} {problem}")
+
+    async def _unmark(self, name: str) -> None:
+        if name in self.damaged:
+            await self.backups._account.delete(CONTAINER, _DAMAGED + name)
+            self.damaged.remove(name)
 
 
 class ChunkReader:

@@ -18,6 +18,7 @@ from atoll.errors import OperatorError
 from atoll.world import World
 from storage.auth.users_file import read_users_file
 from storage.data_folder import StorageFolder
+from storage.model.features import BACKUP_PATCHES
 from storage.proxy.engine import Engine
 from storage.services.account import StoredAccount
 from storage.volume.backups import CHUNK_BYTES, Backups, Gap
@@ -103,7 +104,12 @@ class Archive:
 
         cluster = read_cluster(world.disk, data)
         account = StoredAccount(user.account, engine)
-        self.backups = Backups(account, world, cloud=cluster.cluster_id if cluster else "")
+        self.backups = Backups(
+            account,
+            world,
+            cloud=cluster.cluster_id if cluster else "",
+            uses_patches=store.features.is_active(BACKUP_PATCHES),
+        )
         self._world = world
         self._scratch = Scratch(world, data)
 

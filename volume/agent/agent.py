@@ -18,6 +18,7 @@ from atoll.agent.loop import SyncLoop
 from atoll.bus import Body, Bus, Message
 from atoll.errors import OperatorError
 from atoll.failures import Failure, InvalidError, UnavailableError
+from atoll.feature_record import LocalRecord
 from atoll.log import get_logger, log_level
 from atoll.object_store import ObjectStore
 from atoll.world import Disk as Files
@@ -66,6 +67,7 @@ class Agent:
         world: World | None = None,
         zone: str = ZONE,
         is_default: bool = True,
+        features: LocalRecord | None = None,
     ) -> None:
         """Load the last accepted epoch.
 
@@ -75,6 +77,7 @@ class Agent:
             memory: the file that stores the epoch. Temporary files go to a folder beside it.
             store: the object store, for images and backups.
             is_default: whether the back end takes volumes whose type names none.
+            features: decide the format of new backups.
         """
         self._cloud, self._name = cloud, f"{host}@{driver.name}"
         self._zone, self._is_default = zone, is_default
@@ -83,7 +86,7 @@ class Agent:
         self._image_transfers = ImageTransfers(
             driver, bus, store, memory.with_suffix(".scratch"), world
         )
-        self._backup_transfers = BackupTransfers(driver, store, world)
+        self._backup_transfers = BackupTransfers(driver, store, world, features)
         self._quick = trio.Semaphore(TASKS_MAX)
         self._images, self._backups = trio.Semaphore(COPIES_MAX), trio.Semaphore(COPIES_MAX)
         self._running: dict[str, tuple[Task, trio.CancelScope]] = {}

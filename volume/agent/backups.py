@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from atoll.feature_record import LocalRecord
 from atoll.object_store import ObjectStore
 from atoll.world import World
+from storage.model.features import BACKUP_PATCHES
 from storage.volume.backups import CHUNK_BYTES, Backups
 from volume.driver.interface import Driver, DriverError
 from volume.protocol import Archive, BackUp, Restore
@@ -15,7 +17,14 @@ class BackupTransfers:
     Methods raise DriverError, OperatorError or Failure with the reason.
     """
 
-    def __init__(self, driver: Driver, store: ObjectStore | None, world: World) -> None:
+    def __init__(
+        self,
+        driver: Driver,
+        store: ObjectStore | None,
+        world: World,
+        features: LocalRecord | None = None,
+    ) -> None:
+        self._features = features
         self._driver, self._store, self._world = driver, store, world
 
     async def back_up(self, task: BackUp) -> int:
@@ -54,4 +63,6 @@ class BackupTransfers:
         if self._store is None:
             raise DriverError("This host does not reach the object store.")
         account = self._store.service(f"volume-{archive.project_id}")
-        return Backups(account, self._world, is_alone=True)  # conflicting tasks never overlap
+        uses_patches = self._features is not None and self._features.is_active(BACKUP_PATCHES)
+        # It is alone, because conflicting tasks never overlap.
+        return Backups(account, self._world, is_alone=True, uses_patches=uses_patches)

@@ -9,6 +9,7 @@ import trio
 from atoll.cluster import read_cluster
 from atoll.control.agents import host_name, open_agent_bus
 from atoll.errors import RefusedError
+from atoll.feature_record import LocalRecord
 from atoll.roles import RoleContext
 from storage.services.opening import open_store
 from volume.agent.agent import Agent
@@ -59,6 +60,7 @@ async def main(context: RoleContext) -> None:
                 world=world,
                 zone=settings.zone,
                 is_default=driver.name == settings.drivers[0],
+                features=LocalRecord(world, data),
             )
             for driver in drivers
             if driver.name in settings.drivers

@@ -1,7 +1,7 @@
 """The objects at a target, each compressed, encrypted, and bound to its name.
 
 8 bytes   ATOLLOFF
-1 byte    the version of the whole format
+1 byte    the version: 2 for an index with patches or pages, otherwise 1
 8 bytes   the id of the key
 the rest  a zstd frame, sealed with AES-256-GCM under a key derived for this name
 """
@@ -17,6 +17,7 @@ from atoll.sealer import Sealer, UnsealError
 from atoll.world import World
 from atoll.zstd import zstd
 from storage.volume.errors import DamagedError
+from storage.volume.increments.index import INDEX_VERSION
 from storage.volume.offsite import remote
 from storage.volume.offsite.model import OffsiteTarget
 from storage.volume.offsite.remote import TargetFolder
@@ -46,9 +47,9 @@ class Envelope:
         """Return a keyed hash, from which the target cannot recognize well-known content."""
         return blake3(data, key=self._hash_key).digest()
 
-    def pack(self, name: str, data: bytes) -> bytes:
+    def pack(self, name: str, data: bytes, version: int = VERSION) -> bytes:
         """Return the object that stores data under a name."""
-        header = MAGIC + bytes([VERSION]) + self._id
+        header = MAGIC + bytes([version]) + self._id
         return header + self._sealer(name).seal(zstd.compress(data), header)
 
     def unpack(self, name: str, packed: bytes) -> bytes:
@@ -56,8 +57,8 @@ class Envelope:
         header = packed[:_HEADER_BYTES]
         if len(header) < _HEADER_BYTES or not header.startswith(MAGIC):
             raise UnreadableError(f"{name} is damaged: it lacks the header of a backup")
-        if (version := header[len(MAGIC)]) != VERSION:
-            raise UnreadableError(f"{name} has format version {version}; Atoll reads {VERSION}")
+        if (version := header[len(MAGIC)]) not in (VERSION, INDEX_VERSION):
+            raise UnreadableError(f"{name} has format version {version}; Atoll reads 1 and 2")
         if (key_id := header[len(MAGIC) + 1 :]) != self._id:
             raise UnreadableError(
                 f"wrong key: {name} needs the key with the id {key_id.hex()}, "
@@ -97,9 +98,9 @@ class EncryptedBucket:
         """Return the keyed hash of some data."""
         return await self._threads.run(self._envelope.hash, data)
 
-    async def put(self, name: str, data: bytes) -> None:
+    async def put(self, name: str, data: bytes, version: int = VERSION) -> None:
         """Store an object."""
-        packed = await self._threads.run(self._envelope.pack, name, data)
+        packed = await self._threads.run(self._envelope.pack, name, data, version)
         await self.folder.put(name, packed)
 
     async def get(self, name: str) -> bytes:

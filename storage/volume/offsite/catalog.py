@@ -9,6 +9,7 @@ from typing import Final
 
 from atoll.sealer import Sealer, UnsealError
 from atoll.world import World, wall_s
+from storage.model.features import BACKUP_PATCHES
 from storage.model.reserved import VOLUMES
 from storage.node.node import Node
 from storage.volume.catalog.documents import Documents
@@ -30,7 +31,14 @@ _CONTEXT: Final = "atoll secrets of off-site targets 1"
 class OffsiteCatalog:
     """Methods raise the errors of `storage.volume.errors`. On cancel: a change may be made."""
 
-    def __init__(self, world: World, objects: Objects, cluster_secret: bytes) -> None:
+    def __init__(
+        self,
+        world: World,
+        objects: Objects,
+        cluster_secret: bytes,
+        uses_patches: Callable[[], bool] = lambda: False,
+    ) -> None:
+        self._uses_patches = uses_patches
         self.world = world
         self.targets = Documents(OffsiteTarget, "offsite/targets/", objects, world.random)
         self.schedules = Documents(BackupSchedule, "offsite/schedules/", objects, world.random)
@@ -39,7 +47,12 @@ class OffsiteCatalog:
     @classmethod
     def of_node(cls, world: World, node: Node) -> OffsiteCatalog:
         """Return the catalog of a node's cluster."""
-        return cls(world, StoreObjects(node, VOLUMES), bytes.fromhex(node.cluster.token_secret))
+        return cls(
+            world,
+            StoreObjects(node, VOLUMES),
+            bytes.fromhex(node.cluster.token_secret),
+            lambda: node.store.features.is_active(BACKUP_PATCHES),
+        )
 
     def now_s(self) -> int:
         """Return the time in seconds since 1970."""
@@ -94,7 +107,7 @@ class OffsiteCatalog:
             raise DamagedError(f"the secrets of {name!r} are unreadable; add it again") from error
         key, secret = secrets[:KEY_BYTES], secrets[KEY_BYTES:].decode()
         async with aclosing(EncryptedBucket(self.world, target, secret, key)) as bucket:
-            yield OffsiteRepository(bucket, spend)
+            yield OffsiteRepository(bucket, spend, uses_patches=self._uses_patches())
 
     async def set_schedule(
         self, subject: BackupSubject, target: str, interval_s: int, retention: BackupRetention

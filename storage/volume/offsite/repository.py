@@ -1,8 +1,9 @@
 """The backups at one target: creating, listing, restoring and pruning them.
 
     repository                 empty; shows whether a key is the right one
-    chunks/SERIES/PARENT/HASH  4 MiB of a volume, first stored by a backup that followed PARENT
-    indexes/SERIES/TIME        the chunks of a backup
+    chunks/SERIES/PARENT/HASH  4 MiB of a volume, a patch, their block hashes, or an index page,
+                               first stored by a backup that followed PARENT
+    indexes/SERIES/TIME        the chunks of a backup; see `storage.volume.increments`
     backups/SERIES/TIME        its summary
 
 A backup is stored in this order, and exists only after the last step:
@@ -29,12 +30,15 @@ import msgpack
 import trio
 from pydantic import TypeAdapter
 
+from native.volume import BLOCK_BYTES
 from storage.volume.backups import ChunkReader, Gap, Sink, Source
 from storage.volume.errors import DamagedError, ExistsError, MissingError, VolumeError
+from storage.volume.increments.chunks import ChunkWriter, read_chunk
+from storage.volume.increments.index import INDEX_VERSION, BackupIndex, Entry, Layer
 from storage.volume.offsite.bucket import EncryptedBucket, UnreadableError
 from storage.volume.offsite.model import BackupRetention, BackupSubject
 from storage.volume.offsite.remote import LockedObjectError
-from storage.volume.waiting import gather
+from storage.volume.waiting import AT_ONCE, gather
 
 CHUNK_BYTES: Final = 4 * 2**20
 """Part of the format, and equal to the size that `ChunkReader` reads."""
@@ -57,7 +61,7 @@ class BackupSummary:
     Attributes:
         parent: the name of the newest backup of the series when this one started.
         data_bytes: the size of its chunks, before compression.
-        new_bytes: how much of that its parent did not have.
+        new_bytes: the size of the chunks and patches that its parent did not have.
     """
 
     series: str
@@ -75,7 +79,7 @@ class BackupSummary:
 
 
 class ChunkEntry(NamedTuple):
-    """A chunk that is not all zeroes.
+    """A chunk that is not all zeroes, in an index of version 1.
 
     Attributes:
         name: of its object, below the folder of the series.
@@ -111,10 +115,56 @@ class FrozenVolume(NamedTuple):
 _SUMMARY: Final = TypeAdapter(BackupSummary)
 
 
-class OffsiteRepository:
-    """The backups at a target. Methods raise as those of `EncryptedBucket`."""
+class _SeriesChunks:
+    """Implements `ChunkStore`. Uploads are batched, and complete only after `flush`."""
 
-    def __init__(self, bucket: EncryptedBucket, spend: Spend | None = None) -> None:
+    is_remote = True
+
+    def __init__(
+        self, bucket: EncryptedBucket, series: str, parent: str = "", stored: Sequence[str] = ()
+    ) -> None:
+        self._bucket = bucket
+        self._folder = f"chunks/{series}/"
+        self._parent = parent
+        self._stored = set(stored)
+        self._pending: dict[str, bytes] = {}
+
+    async def hash(self, data: bytes) -> bytes:
+        return await self._bucket.hash(data)
+
+    def name(self, digest: bytes) -> str:
+        return f"{self._parent}/{digest.hex()}"
+
+    def has(self, name: str) -> bool:
+        return name in self._stored
+
+    async def get(self, name: str) -> bytes:
+        return await self._bucket.get(self._folder + name)
+
+    async def put(self, name: str, data: bytes) -> None:
+        if name not in self._stored:
+            self._stored.add(name)
+            self._pending[name] = data
+        size_bytes = sum(map(len, self._pending.values()))
+        if size_bytes >= TRANSFERS_MAX * CHUNK_BYTES or len(self._pending) == AT_ONCE:
+            await self.flush()
+
+    async def flush(self) -> None:
+        pending, self._pending = self._pending, {}
+        await gather(lambda name: self._bucket.put(self._folder + name, pending[name]), pending)
+
+
+class OffsiteRepository:
+    """The backups at a target. Methods raise as those of `EncryptedBucket`.
+
+    Args:
+        uses_patches: whether the feature `BACKUP_PATCHES` is active.
+    """
+
+    def __init__(
+        self, bucket: EncryptedBucket, spend: Spend | None = None, *, uses_patches: bool = False
+    ) -> None:
+        self._uses_patches = uses_patches
         self._bucket = bucket
         self._spend = spend or (lambda _: trio.lowlevel.checkpoint())
 
@@ -194,61 +244,47 @@ class OffsiteRepository:
         if parent >= name:
             raise ExistsError(f"the target already has the later backup {series}/{parent}")
         # A lifecycle rule may remove a chunk that is behind a delete marker, so it is not reused.
-        stored = set(await self._bucket.names(f"chunks/{series}/", only_current=True))
-        inherited: list[ChunkEntry] = []
+        stored = await self._bucket.names(f"chunks/{series}/", only_current=True)
+        store, inherited = _SeriesChunks(self._bucket, series, parent, stored), None
         if parent != NO_PARENT and not is_full:
             with suppress(UnreadableError):  # then everything is stored again
                 inherited = await self._index(f"{series}/{parent}")
-        inherited = [entry for entry in inherited if entry.name in stored]
-        index = await self._store_chunks(series, parent, volume, inherited, stored)
+        index = await self._store_chunks(store, volume, inherited)
+        chunks = index.chunks()
+        new = {layer for entry in chunks for layer in entry.layers if layer.name.startswith(parent)}
         summary = BackupSummary(
             series=series,
             name=name,
             parent=parent,
             subject=volume.subject,
             size_bytes=volume.size_bytes,
-            data_bytes=CHUNK_BYTES * len(index),
-            new_bytes=CHUNK_BYTES * len({e.name for e in index if e.name.startswith(parent)}),
+            data_bytes=CHUNK_BYTES * len(chunks),
+            new_bytes=sum(layer.blocks * BLOCK_BYTES or CHUNK_BYTES for layer in new),
         )
-        await self._bucket.put(f"indexes/{summary.id}", msgpack.packb(index))
+        if self._uses_patches:
+            root = msgpack.packb(index.encode())
+            await self._bucket.put(f"indexes/{summary.id}", root, INDEX_VERSION)
+        else:
+            entries = [ChunkEntry(e.number, e.layers[0].name, e.stamp) for e in chunks]
+            await self._bucket.put(f"indexes/{summary.id}", msgpack.packb(entries))
         await self._bucket.put(f"backups/{summary.id}", _SUMMARY.dump_json(summary))
         return summary
 
     async def _store_chunks(
-        self,
-        series: str,
-        parent: str,
-        volume: FrozenVolume,
-        inherited: Sequence[ChunkEntry],
-        stored: set[str],
-    ) -> list[ChunkEntry]:
-        by_stamp = {entry.stamp: entry.name for entry in inherited if entry.stamp}
-        by_hash = {entry.hash: entry.name for entry in inherited}
+        self, store: _SeriesChunks, volume: FrozenVolume, parent: BackupIndex | None
+    ) -> BackupIndex:
+        writer = ChunkWriter(store, parent, uses_patches=self._uses_patches)
         reader = ChunkReader(volume.source, volume.size_bytes)
-        index: list[ChunkEntry] = []
-        pending: dict[str, bytes] = {}
-
-        async def upload() -> None:
-            await gather(lambda n: self._bucket.put(f"chunks/{series}/{n}", pending[n]), pending)
-            stored.update(pending)
-            pending.clear()
-
         for number, offset in enumerate(range(0, volume.size_bytes, CHUNK_BYTES)):
             await trio.lowlevel.checkpoint()
             stamp = volume.stamps.get(number, "")
-            if not (name := by_stamp.get(stamp)):
-                if not (data := await reader.read(offset)):
-                    continue
+            if not writer.reuse(number, stamp) and (data := await reader.read(offset)):
                 await self._spend(len(data))
-                digest = (await self._bucket.hash(data)).hex()
-                if (name := by_hash.get(digest, f"{parent}/{digest}")) not in stored:
-                    pending[name] = data
-            index.append(ChunkEntry(number, name, stamp))
-            if len(index) > CHUNKS_MAX:
+                await writer.add(number, stamp, data)
+            if len(writer.entries) > CHUNKS_MAX:
                 raise VolumeError(f"a backup holds at most {CHUNKS_MAX * CHUNK_BYTES >> 40} TiB")
-            if len(pending) == TRANSFERS_MAX:
-                await upload()
-        await upload()
+        index = await writer.finish()
+        await store.flush()
         return index
 
     async def restore(
@@ -259,19 +295,20 @@ class OffsiteRepository:
         Returns:
             With `is_partial`, the ranges whose chunks are unreadable; otherwise they are an error.
         """
-        gaps: list[Gap] = []
+        gaps, store = list[Gap](), _SeriesChunks(self._bucket, backup.series)
 
-        async def download(entry: ChunkEntry) -> bytes:
+        async def download(entry: Entry) -> bytes:
+            offset = entry.number * CHUNK_BYTES
+            size_bytes = min(CHUNK_BYTES, backup.size_bytes - offset)
             try:
-                return await self._bucket.get(f"chunks/{backup.series}/{entry.name}")
-            except UnreadableError as error:
-                offset = entry.number * CHUNK_BYTES
+                return await read_chunk(store, entry, size_bytes)
+            except DamagedError as error:
                 if not is_partial:
                     raise UnreadableError(f"{error} (offset {offset} of {backup.id})") from error
-                gaps.append(Gap(offset, min(CHUNK_BYTES, backup.size_bytes - offset), str(error)))
+                gaps.append(Gap(offset, size_bytes, str(error)))
                 return b""
 
-        for entries in _batches(await self._index(backup.id)):
+        for entries in _batches((await self._index(backup.id)).chunks()):
             for entry, data in zip(entries, await gather(download, entries), strict=True):
                 if data:
                     await sink.write(entry.number * CHUNK_BYTES, data)
@@ -281,12 +318,12 @@ class OffsiteRepository:
 
     async def compare(self, backup: BackupSummary, source: Source) -> None:
         """Raise DamagedError unless a volume has exactly the content of a backup."""
-        hashes = {entry.number: entry.hash for entry in await self._index(backup.id)}
+        hashes = {entry.number: entry.digest for entry in (await self._index(backup.id)).chunks()}
         reader = ChunkReader(source, backup.size_bytes)
         for number, offset in enumerate(range(0, backup.size_bytes, CHUNK_BYTES)):
             await trio.lowlevel.checkpoint()
             data = await reader.read(offset)
-            if ((await self._bucket.hash(data)).hex() if data else None) != hashes.get(number):
+            if (await self._bucket.hash(data) if data else None) != hashes.get(number):
                 raise DamagedError(f"{backup.id} was restored with other bytes at offset {offset}")
 
     async def lock(self, backup: BackupSummary) -> None:
@@ -294,7 +331,7 @@ class OffsiteRepository:
         folder, summary = self._bucket.folder, f"backups/{backup.id}"
         if (lock := await folder.desired_lock(summary)) is None:
             return
-        chunks = {entry.name for entry in await self._index(backup.id)}
+        chunks = (await self._index(backup.id)).objects()
         if await folder.has_lock(f"backups/{backup.series}/{backup.parent}", lock):
             chunks = {name for name in chunks if name.startswith(backup.parent)}
         names = [f"chunks/{backup.series}/{name}" for name in sorted(chunks)]
@@ -324,7 +361,7 @@ class OffsiteRepository:
         chunks: set[str] = set()
         for name in sorted(kept):
             try:
-                chunks.update(entry.name for entry in await self._index(f"{series}/{name}"))
+                chunks |= (await self._index(f"{series}/{name}")).objects()
             except UnreadableError as error:
                 raise UnreadableError(
                     f"no chunks were pruned, because {error}; repair it, or forget that backup"
@@ -376,9 +413,14 @@ class OffsiteRepository:
     async def _summary(self, id_: str) -> BackupSummary:
         return _SUMMARY.validate_json(await self._bucket.get(f"backups/{id_}"))
 
-    async def _index(self, id_: str) -> list[ChunkEntry]:
-        entries = msgpack.unpackb(await self._bucket.get(f"indexes/{id_}"), use_list=False)
-        return list(map(ChunkEntry._make, entries))
+    async def _index(self, id_: str) -> BackupIndex:
+        content = msgpack.unpackb(await self._bucket.get(f"indexes/{id_}"), use_list=False)
+        if isinstance(content, bytes):
+            return await BackupIndex.load(_SeriesChunks(self._bucket, id_.split("/")[0]), content)
+        return BackupIndex.of(
+            Entry(entry.number, bytes.fromhex(entry.hash), entry.stamp, (Layer(entry.name),))
+            for entry in map(ChunkEntry._make, content)
+        )
 
 
 def _batches(items: Sequence[T]) -> Iterator[Sequence[T]]:
