@@ -158,6 +158,16 @@ class _Library:
     def volume_gather(
         self, files: FFI.CData, places: FFI.CData, count: int, data: FFI.CData, missed: FFI.CData
     ) -> int: ...
+    def volume_round(
+        self,
+        level: int,
+        fronts: list[FFI.CData],
+        served_bytes: FFI.CData,
+        count: int,
+        threads: int,
+        budget_us: int,
+        interrupt: int,
+    ) -> None: ...
     def volume_serve(self, level: int, front: FFI.CData, budget_us: int) -> int: ...
 
 ffi: FFI

@@ -41,7 +41,7 @@ class Outcome(IntEnum):
     """What was received begins with a request that is not served here."""
 
     BLOCKED = lib.VOLUME_BLOCKED
-    """The client takes no more answers for now."""
+    """The client takes no more answers for now, or its turn ended with requests left."""
 
     GONE = lib.VOLUME_GONE
     """The client is gone."""
@@ -121,6 +121,11 @@ class Front:
         """How long to wait after `Outcome.THROTTLED`."""
         return float(self._front.delay_s)
 
+    @property
+    def has_flushes(self) -> bool:
+        """Whether `take_flushes` would return any."""
+        return bool(self._front.flush_count)
+
     def limit(self, buckets: Buckets | None, now_s: float) -> None:
         """Set the limits for the next `serve`, and the time on their clock."""
         self._limits = self._front.limits = buckets.synchronize(now_s) if buckets else ffi.NULL
@@ -168,8 +173,12 @@ class Front:
 
     def run(self, budget_us: int) -> None:
         """The second step of `serve`, which any thread may do."""
+        self._front.outcome = lib.volume_serve(LEVEL, self.prepared(), budget_us)
+
+    def prepared(self) -> Any:
+        """Return the C structure, which may be used between `begin` and `finish`."""
         invariant(bool(self._borrowed), "begin was called")
-        self._front.outcome = lib.volume_serve(LEVEL, self._front, budget_us)
+        return self._front
 
     def finish(self) -> tuple[Outcome, int]:
         """The last step of `serve`, which has its result."""

@@ -14,5 +14,6 @@
 #include "volume_limits.h"
 #include "volume_counters.h"
 #include "volume_serve.h"
+#include "volume_round.h"
 
 #endif

@@ -10,6 +10,7 @@
 
 #include "clock.h"
 #include "volume_flush.h"
+#include "volume_round.h"
 #include "volume_write.h"
 
 enum {
@@ -23,6 +24,7 @@ enum {
     FLUSH = 3,
     FUA = 1,
     THROTTLE_US = 2000, /* a longer delay is left to the caller, where other requests can overtake */
+    BURST_BYTES = 1 << 18, /* of answers; with more, others would wait and buffers grow */
     WAIT_US = 100,
     SPIN_US = 60,
     SYNC_BUDGETS = 4 /* a client whose flushes are answered here has the disk to itself */
@@ -176,7 +178,7 @@ static int burst(int level, struct volume_front *front)
         }
         if (is_write && front->received_length - at - REQUEST_BYTES < length)
             break;
-        if (!is_write && front->out_length + HEAD_BYTES + length > VOLUME_SERVE_BYTES + HEAD_BYTES)
+        if (!is_write && front->out_length && front->out_length + length > BURST_BYTES)
             break; /* once the answers before it are sent */
         outcome = take(level, front, &batch, &request, front->received + at + REQUEST_BYTES);
         if (outcome != VOLUME_IDLE)
@@ -221,12 +223,12 @@ static int receive(struct volume_front *front, int64_t stop_us)
             front->received_us = now_us();
             return 1;
         }
-        if (now_us() >= stop_us)
+        if (!volume_has_time(stop_us))
             return 0;
         int is_ready = 0;
-        while (front->is_brisk && !is_ready && now_us() < sleep_us)
+        while (front->is_brisk && !is_ready && volume_has_time(sleep_us))
             is_ready = connection_wait(front->client, 0, 0);
-        if (!is_ready)
+        if (!is_ready && volume_has_time(stop_us))
             is_ready = connection_wait(front->client, 0, now_us() + WAIT_US);
         front->is_brisk = now_us() < sleep_us;
         if (!is_ready)
@@ -258,9 +260,12 @@ int volume_serve(int level, struct volume_front *front, int budget_us)
         int sent = outcome == VOLUME_FAILED ? VOLUME_IDLE : send_answers(front);
         if (outcome != VOLUME_IDLE || sent != VOLUME_IDLE)
             return sent == VOLUME_GONE ? sent : outcome != VOLUME_IDLE ? outcome : sent;
-        if (front->received_length && front->received_length < before)
+        int has_time = volume_has_time(stop_us); /* others want to be served, too */
+        if (front->received_length && front->received_length < before) {
+            if (!has_time)
+                return VOLUME_BLOCKED;
             continue; /* there may be more that fits now */
-        int has_time = now_us() < stop_us; /* others want to be served, too */
+        }
         int got = has_time ? receive(front, front->flush_count ? 0 : stop_us) : 0;
         if (got < 0)
             return VOLUME_GONE;

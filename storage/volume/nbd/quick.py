@@ -1,13 +1,8 @@
-"""The fast way to serve a client: native code answers what is simple, as fast as it comes.
-
-It does so in the event loop's own thread and only for a moment, so it shares the map and the log
-with everything else without a lock.
-"""
+"""The fast way to serve a client: native code answers what is simple, as fast as it comes."""
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Final
 
 import trio
 
@@ -15,18 +10,25 @@ from native.connection import NativeStream
 from native.volume import Front, Outcome
 from storage.volume.export import Export
 from storage.volume.nbd.negotiation import Incoming
+from storage.volume.nbd.rounds import Member, Rounds
 from storage.volume.waiting import acquire
-
-BUDGET_US: Final = 1000
 
 
 class QuickPath:
     """Serves one client, who is on a real socket."""
 
-    def __init__(self, stream: NativeStream, export: Export, *, has_chunks: bool) -> None:
+    def __init__(
+        self,
+        stream: NativeStream,
+        export: Export,
+        *,
+        has_chunks: bool,
+        rounds: Rounds | None = None,
+    ) -> None:
         self._stream = stream
-        self._export = export
+        self._rounds = rounds or Rounds()
         self._front = Front(stream, has_chunks=has_chunks, counters=export.counters)
+        self._member = Member(self._front, export)
 
     async def run(
         self,
@@ -51,9 +53,11 @@ class QuickPath:
                 await self._stream.readable()
             elif outcome == Outcome.THROTTLED:
                 await trio.sleep(self._front.delay_s)
+            else:
+                await trio.lowlevel.checkpoint()
             await acquire(sending)  # nobody else is in the middle of an answer
             try:
-                outcome = self._serve()
+                outcome = await self._rounds.serve(self._member)
                 if answers := self._front.take_answers():
                     await self._stream.send(answers)
             finally:
@@ -63,9 +67,3 @@ class QuickPath:
         if outcome == Outcome.GONE:
             raise EOFError
         incoming.data = bytearray(self._front.take_received())
-
-    def _serve(self) -> Outcome:
-        if (finish := self._export.begin(self._front)) is None:
-            return Outcome.OTHER
-        self._front.run(BUDGET_US)
-        return finish()

@@ -18,6 +18,7 @@ from native.connection import NativeStream, NativeTls
 from storage.volume.nbd.exports import Exports, Trust
 from storage.volume.nbd.grants import Grants
 from storage.volume.nbd.negotiation import Incoming, Negotiation, Offer, ProtocolError
+from storage.volume.nbd.rounds import Rounds
 from storage.volume.nbd.transmission import Connection
 
 NEGOTIATION_S_MAX: Final = 30.0
@@ -42,15 +43,16 @@ async def serve(
         tls: if given, they are on other machines, and have to use it.
         grants: what other users of this machine may open; without it, nothing.
     """
-    free = trio.Semaphore(CONNECTIONS_MAX)
+    free, rounds = trio.Semaphore(CONNECTIONS_MAX), Rounds()
 
     async def serve_and_release(stream: Stream) -> None:
-        with trio.CancelScope() as scope:
-            await _serve_client(stream, exports, tls, grants, scope.cancel)
+        with trio.CancelScope() as scope, rounds.joined():
+            await _serve_client(stream, exports, tls, grants, scope.cancel, rounds)
         free.release()
 
     try:
         async with trio.open_nursery() as nursery:
+            nursery.start_soon(rounds.run)
             while True:
                 await free.acquire()
                 nursery.start_soon(serve_and_release, await listener.accept())
@@ -65,6 +67,7 @@ async def _serve_client(
     tls: NativeTls | None,
     grants: Grants | None,
     disconnect: Callable[[], None],
+    rounds: Rounds,
 ) -> None:
     def is_granted(export: str) -> bool:
         return grants is not None and uid is not None and grants.allows(uid, export)
@@ -90,7 +93,7 @@ async def _serve_client(
             with trio.fail_after(NEGOTIATION_S_MAX):
                 agreement = await Negotiation(incoming, offer, held).run()
             if agreement:
-                await Connection(incoming.stream, incoming, agreement).run()
+                await Connection(incoming.stream, incoming, agreement, rounds).run()
     except* (EOFError, ConnectionError):
         pass  # it is gone
     except* (ProtocolError, trio.TooSlowError) as errors:

@@ -23,6 +23,7 @@ from storage.volume.errors import ERRORS, NoRoomError
 from storage.volume.export import Export
 from storage.volume.nbd.negotiation import BLOCK_SIZES, Agreement, Incoming, ProtocolError
 from storage.volume.nbd.quick import QuickPath
+from storage.volume.nbd.rounds import Rounds
 from storage.volume.nbd.wire import (
     ALLOCATION_ID,
     HOLE,
@@ -79,7 +80,9 @@ class _RefusedError(Exception):
 class Connection:
     """Serves an export to one client."""
 
-    def __init__(self, stream: Stream, incoming: Incoming, agreement: Agreement) -> None:
+    def __init__(
+        self, stream: Stream, incoming: Incoming, agreement: Agreement, rounds: Rounds | None = None
+    ) -> None:
         """Serve nothing yet.
 
         Args:
@@ -94,7 +97,7 @@ class Connection:
         self._quick: QuickPath | None = None
         if isinstance(stream, NativeStream):
             has_chunks = agreement.has_chunks
-            self._quick = QuickPath(stream, agreement.export, has_chunks=has_chunks)
+            self._quick = QuickPath(stream, agreement.export, has_chunks=has_chunks, rounds=rounds)
         self._sending = trio.Lock()
         self._tasks = trio.Semaphore(TASKS_MAX)
         self._held_bytes = 0

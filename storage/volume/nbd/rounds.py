@@ -1,0 +1,114 @@
+"""Schedules the native serving of connections: busy ones in parallel, and quiet ones at once.
+
+A *round* serves several volumes on as many cores. The event loop waits for it, so native code still
+shares maps and logs with Python without a lock. A round ends as soon as the loop has other work.
+"""
+
+from __future__ import annotations
+
+import math
+import os
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+import trio
+from trio._core._run import GLOBAL_RUN_CONTEXT
+
+from native.volume_round import run_round
+from native.volume_serve import Front, Outcome
+from storage.volume.export import Export
+from storage.volume.waiting import Signal
+
+BUDGET_US: Final = 1000
+SHORT_BUDGET_US: Final = 50
+SHORT_S: Final = 0.002
+"""Rounds are short for this long after Python took over a quiet connection's request, because that
+needs several iterations of the event loop."""
+BUSY_BYTES_MIN: Final = 32 * 1024
+"""In one turn. For less, a thread costs more than it saves."""
+THREADS_MAX: Final = 16
+
+
+@dataclass(slots=True, eq=False)
+class Member:
+    """A connection that takes turns. `outcome` is None while it waits for one."""
+
+    front: Front
+    export: Export
+    is_busy: bool = False
+    outcome: Outcome | None = None
+    served: Signal = field(default_factory=Signal)
+
+
+class Rounds:
+    """The scheduler of a listener's connections. `run` must be running while there are several."""
+
+    def __init__(self) -> None:
+        self.threads = min(THREADS_MAX, len(os.sched_getaffinity(0)))
+        self._count = 0
+        self._queue: dict[Member, None] = {}
+        self._queued = Signal()
+        self._short_until_s = -math.inf
+
+    @contextmanager
+    def joined(self) -> Iterator[None]:
+        """Count a connection while it is open."""
+        self._count += 1
+        try:
+            yield
+        finally:
+            self._count -= 1
+
+    async def serve(self, member: Member) -> Outcome:
+        """Give a connection one turn. On cancel: it may have had it."""
+        member.outcome = None
+        if member.is_busy and self._count > 1:
+            self._queue[member] = None
+            self._queued.notify()
+            try:
+                await member.served.until(lambda: member.outcome is not None)
+            finally:
+                self._queue.pop(member, None)
+        else:
+            self._serve([member], BUDGET_US)
+            if not member.is_busy and (member.outcome != Outcome.IDLE or member.front.has_flushes):
+                self._short_until_s = trio.current_time() + SHORT_S
+        return Outcome.OTHER if member.outcome is None else member.outcome
+
+    async def run(self) -> None:
+        """Serve the busy connections in order of arrival, until cancelled."""
+        while True:
+            await self._queued.until(lambda: self._queue)
+            is_short = trio.current_time() < self._short_until_s
+            self._serve(self._next_round(), SHORT_BUDGET_US if is_short else BUDGET_US)
+            await trio.lowlevel.checkpoint()
+
+    def _next_round(self) -> list[Member]:
+        by_volume: dict[object, Member] = {}
+        for member in self._queue:
+            by_volume.setdefault(member.export.counters, member)
+            if len(by_volume) == self.threads:
+                break
+        for member in by_volume.values():
+            del self._queue[member]
+        return list(by_volume.values())
+
+    def _serve(self, members: Sequence[Member], budget_us: int) -> None:
+        begun: dict[Member, Callable[[], Outcome]] = {}
+        for member in members:
+            member.outcome = Outcome.OTHER
+            member.served.notify()
+            if finish := member.export.begin(member.front):
+                begun[member] = finish
+        interrupt = _loop_descriptor() if self._count > 1 else -1
+        served = run_round([member.front for member in begun], self.threads, budget_us, interrupt)
+        for (member, finish), size_bytes in zip(begun.items(), served, strict=True):
+            member.outcome, member.is_busy = finish(), size_bytes >= BUSY_BYTES_MIN
+
+
+def _loop_descriptor() -> int:
+    """Return a descriptor that is readable while the event loop has I/O to handle."""
+    manager: Any = GLOBAL_RUN_CONTEXT.runner.io_manager
+    return int(manager._epoll.fileno())

@@ -1,0 +1,42 @@
+"""Volumes are served in parallel, but each by one thread at a time."""
+
+import random
+
+import pytest
+import trio
+
+from atoll.world import real_world
+from storage.volume.nbd import rounds
+from storage.volume.nbd.client import open_export
+from tests.storage.volume.test_quick_path import on_real_files
+from tests.storage.volume.volume_rig import B
+
+SIZE = 2 * 4096
+
+
+@pytest.mark.slow
+async def test_connections_of_several_volumes_share_rounds(tmp_path, monkeypatch):
+    def run_round(fronts, *more, real=rounds.run_round):
+        widths.add(len(fronts))
+        return real(fronts, *more)
+
+    async def work(uri, offset):
+        rng, steps = random.Random(f"{uri} {offset}"), 0
+        async with open_export(real_world().network, uri) as client:
+            while (steps := steps + 1) < 20 or 2 not in widths:
+                await client.write(offset, data := rng.randbytes(SIZE))
+                assert await client.read(offset, SIZE) == data
+
+    widths = set()
+    monkeypatch.setattr(rounds, "run_round", run_round)
+    monkeypatch.setattr(rounds, "BUSY_BYTES_MIN", 0)
+    monkeypatch.setattr(rounds.os, "sched_getaffinity", lambda _: range(4))
+    async with on_real_files(tmp_path) as (node, first):
+        await node.volumes.create(B, 2 * SIZE)
+        second = f"nbd+unix:///{await node.attach(B)}?socket={tmp_path}/nbd"
+        with trio.fail_after(60):
+            async with trio.open_nursery() as nursery:
+                for uri in (first, second):
+                    nursery.start_soon(work, uri, 0)
+                    nursery.start_soon(work, uri, SIZE)
+    assert max(widths) == 2
