@@ -67,6 +67,10 @@ class FallThrough:
         self._copier = Copier(store, keyring)
         self._deletions = DeletionLog(store)
 
+    def set_keyring(self, keyring: Keyring) -> None:
+        """Encrypt later copies with these master keys."""
+        self._copier = Copier(self._store, keyring)
+
     async def aclose(self) -> None:
         """Close the connections to the sources."""
         await self._sources.aclose()

@@ -44,12 +44,20 @@ class StoredAccount:
     """An account; see `atoll.object_store.Account`."""
 
     def __init__(
-        self, name: str, engine: Callable[[], Awaitable[Engine]], epochs: Epochs | None = None
+        self,
+        name: str,
+        engine: Callable[[], Awaitable[Engine]],
+        epochs: Epochs | None = None,
+        usage_engine: Callable[[], Awaitable[Engine]] | None = None,
     ) -> None:
-        """Take the account's name, what returns the engine, and where a worker counts requests."""
+        """Take the account's name, what returns the engine, and where a worker counts requests.
+
+        `usage_engine` is a cheaper way to an engine that need not be able to read objects.
+        """
         self._epochs = epochs or Epochs()
         self._name = name
         self._engine = engine
+        self._usage_engine = usage_engine or engine
 
     @asynccontextmanager
     async def read(
@@ -136,7 +144,7 @@ class StoredAccount:
     async def usage(self) -> Held | None:
         """Return what the account holds."""
         with answering(), self._epochs.request():
-            engine = await self._engine()
+            engine = await self._usage_engine()
             summary = await engine.account(self._name)
             if summary is None:
                 return None

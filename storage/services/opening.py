@@ -127,7 +127,7 @@ class Accounts:
     def _account(self, name: str, engine: Callable[[], Awaitable[Engine]]) -> Account:
         from storage.services.account import StoredAccount  # the engine is large
 
-        return StoredAccount(name, engine, self._epochs)
+        return StoredAccount(name, engine, self._epochs, self._engine)
 
 
 class SharedEngine:

@@ -22,5 +22,7 @@ def prepare_reads(running: Running) -> None:
         log.warning("cannot read the KMS keys", reason=str(error))
         keyring = open_keyring(cluster.encryption_secrets, None, world)
     store.keys = keyring
-    if store.imports is None:
+    if isinstance(store.imports, FallThrough):
+        store.imports.set_keyring(keyring)
+    else:
         store.imports = FallThrough(store, keyring, bytes.fromhex(cluster.token_secret))
