@@ -12,6 +12,7 @@ import signal
 import subprocess
 import sys
 import time
+from collections.abc import Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -24,6 +25,13 @@ from benchmarks.report import Row, lines
 SUITES = (
     "clusters",
     "peers",
+    "disks.space",
+    "disks.syncs",
+    "disks.tombstones",
+    "disks.lone_puts",
+    "disks.throttled",
+    "disks.aging",
+    "disks.memory",
     "curves",
     "ring",
     "native",
@@ -67,7 +75,7 @@ def main() -> int:
         sys.exit(f"{options.page} is not a page of results from this system; name a new file")
     results: dict[str, list[Row]] = {}
     failed = False
-    for name in options.only or SUITES:
+    for name in _selected(options.only or SUITES):
         begin_s, build, others = time.monotonic(), _build(options.quick), Others()
         print(f"\n{name}", end="", flush=True)
         try:
@@ -88,6 +96,11 @@ def main() -> int:
         document = {"date": date, "machine": machine}
         options.json.write_text(json.dumps(document | {"rows": results}, indent=2) + "\n")
     return 1 if failed else 0
+
+
+def _selected(names: Sequence[str]) -> list[str]:
+    """Return the suites with these names, or in these packages."""
+    return [suite for name in names for suite in SUITES if name in (suite, suite.partition(".")[0])]
 
 
 def _build(quick: bool) -> str:
@@ -119,9 +132,9 @@ def _options() -> argparse.Namespace:
     parser.add_argument(
         "--only",
         action="append",
-        choices=SUITES,
+        choices=(*SUITES, "disks"),
         metavar="NAME",
-        help=f"one of {', '.join(SUITES)}; may be repeated",
+        help=f"one of {', '.join(SUITES)}, or disks for all of its parts; may be repeated",
     )
     parser.add_argument("--json", type=Path, metavar="FILE", help="write the rows there as well")
     parser.add_argument(

@@ -55,6 +55,22 @@ class Cloud:
         self.port = free_port(PORTS)
         self._process: subprocess.Popen[bytes] | None = None
 
+    def __enter__(self) -> Cloud:
+        try:
+            self.start()
+        except BaseException:
+            self.stop()
+            raise
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.stop()
+
+    @property
+    def account_name(self) -> str:
+        """The name of the first account."""
+        return self.account.strip("/").rpartition("/")[2]
+
     def start(self) -> float:
         """Start; return how many seconds it took until a request was answered.
 
@@ -104,10 +120,10 @@ class Cloud:
         keys = (self.credentials[f"AWS_{name}"] for name in ("ACCESS_KEY_ID", "SECRET_ACCESS_KEY"))
         return Signer(*keys, self.port)
 
-    def memory_mib(self) -> float:
+    def memory_mib(self, field: str = "Pss") -> float:
         """Return the memory of all its processes; a page that several share counts once."""
         rollups = (Path(f"/proc/{one.pid}/smaps_rollup").read_text() for one in self.processes())
-        return sum(int(text.split("Pss:")[1].split()[0]) for text in rollups) / KIB
+        return sum(int(text.split(f"{field}:")[1].split()[0]) for text in rollups) / KIB
 
     def cpu_s(self) -> float:
         """Return the processor time of all its processes."""

@@ -100,11 +100,13 @@ def running(setup: Setup, data: Path) -> Iterator[Cloud]:
     cloud = Cloud(data, ("--nodes", str(setup.nodes), "--policy", setup.policy))
     data.mkdir()
     (data / "atoll.toml").write_text(f"[nodes]\ntls = {json.dumps(setup.has_tls)}\n")
-    try:
-        cloud.start()
+    with cloud:
         yield cloud
-    finally:
-        cloud.stop()
+
+
+def add_minio_host() -> None:
+    """Give the sandbox the address of MinIO's nodes."""
+    subprocess.run(["ip", "address", "add", f"{MINIO_HOST}/32", "dev", "lo"], check=True)
 
 
 def _rows(setup: Setup, quick: bool) -> Iterator[Row]:
@@ -118,6 +120,6 @@ def _rows(setup: Setup, quick: bool) -> Iterator[Row]:
 
 
 if __name__ == "__main__":
-    subprocess.run(["ip", "address", "add", f"{MINIO_HOST}/32", "dev", "lo"], check=True)
+    add_minio_host()
     is_quick = "--quick" in sys.argv
     print(json.dumps([row for setup in (FRAGMENTS, COPIES) for row in _rows(setup, is_quick)]))

@@ -71,12 +71,14 @@ def machine_of(text: str) -> list[str]:
 def builds_of(text: str) -> dict[str, str]:
     """Return the build and the conditions with which each suite of a page was measured."""
     method = sections_of(text).get("Method", "")
-    return dict(re.findall(r"^\| \[(\w+)\]\S+ \| (.*) \|$", method, re.M))
+    return dict(re.findall(r"^\| \[([\w.]+)\]\S+ \| (.*) \|$", method, re.M))
 
 
 def page(machine: Sequence[str], sections: Mapping[str, str], builds: Mapping[str, str]) -> str:
     """Return the page, given the machine's description, and each suite's section and build."""
-    rows = "".join(f"| [{suite}](#{suite}) | {builds[suite]} |\n" for suite in sections)
+    rows = "".join(
+        f"| [{suite}](#{suite.replace('.', '')}) | {builds[suite]} |\n" for suite in sections
+    )
     method = f"{METHOD}\n| suite | measured with |\n| --- | --- |\n{rows}"
     parts = [INTRODUCTION, _headlines(sections), method, "```text", *machine, "```\n"]
     return "\n".join([*parts, *(f"## {suite}\n\n{text}" for suite, text in sections.items())])

@@ -12,9 +12,8 @@ import os
 import shutil
 import subprocess
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
@@ -58,22 +57,13 @@ def node_rows(folder: Path, quick: bool) -> list[Row]:
     coded = ("--policy", "copied=3", "--policy", "coded=ec:4+2")
     several = (*STORE, "--nodes", str(NODES))
     with (
-        _running(Cloud(folder / "one", STORE)) as one,
-        _running(Cloud(folder / "four", several)) as four,
+        Cloud(folder / "one", STORE) as one,
+        Cloud(folder / "four", several) as four,
     ):
         rows = _small(one, four, plan)
-    with _running(Cloud(folder / "coded", (*several, *coded))) as four:
+    with Cloud(folder / "coded", (*several, *coded)) as four:
         rows.append(_large(four, plan))
     return [*rows, *_refill(folder, 10_000 if quick else 100_000)]
-
-
-@contextmanager
-def _running(cloud: Cloud) -> Iterator[Cloud]:
-    try:
-        cloud.start()
-        yield cloud
-    finally:
-        cloud.stop()
 
 
 def _doors(cloud: Cloud) -> list[Server]:
@@ -140,10 +130,10 @@ def _refill(folder: Path, objects: int) -> list[Row]:
     """A new disk in the place of one that had all, against rsync of as many files as large."""
     settings = ("--set", "storage.keeper_operations_per_s_max=1000000")  # nothing holds rsync back
     cluster = Cloud(folder / "three", (*STORE, "--nodes", "3", "--devices", "1", *settings))
-    with _running(cluster):
+    with cluster:
         cluster.create("filled")
-    fill(cluster.data, cluster.account.strip("/").rpartition("/")[2], "filled", objects)
-    with _running(cluster):
+    fill(cluster.data, cluster.account_name, "filled", objects)
+    with cluster:
         _read_all(cluster.data)
         refill_s = _refill_s(cluster.data / "node-3", objects)
     reference_s = rsync_s(folder, [OBJECT_BYTES] * objects)

@@ -17,7 +17,7 @@ from benchmarks.load import NotInstalledError, Process, RefusedRequestError
 from benchmarks.peers.client import BUCKET, Answered, Client
 from benchmarks.peers.profile import busy_s, sampler
 from benchmarks.peers.stores import Peer, once_ready
-from benchmarks.peers.work import HUGE, SIZES, Work
+from benchmarks.peers.work import HUGE, SIZES, Size, Work
 from benchmarks.report import Comparison, Row, ratio_row, row
 from benchmarks.s3.wire import exchange
 from benchmarks.signing import Signer
@@ -32,12 +32,16 @@ class Contest:
         cloud: is running.
         folder: for the peers' data and the load generator.
         quick: one round is enough.
+        sizes: of the objects that each store gets first.
     """
 
-    def __init__(self, cloud: Cloud, folder: Path, quick: bool) -> None:
+    def __init__(
+        self, cloud: Cloud, folder: Path, quick: bool, sizes: Sequence[Size] = SIZES
+    ) -> None:
+        self._sizes = sizes
         self._folder = folder
         self._rounds = 1 if quick else ROUNDS
-        self._ours = filled(cloud.signer(), folder, cloud.processes())
+        self._ours = filled(cloud.signer(), folder, cloud.processes(), sizes)
         self._peers: dict[Peer, Client] = {}
 
     @contextmanager
@@ -46,7 +50,7 @@ class Contest:
         this = Process(os.getpid())
         others = this.children()
         with peer.run(Path(mkdtemp(dir=self._folder))) as signer:
-            filled(signer, self._folder)  # by then, it has started all its processes
+            filled(signer, self._folder, sizes=self._sizes)  # by then, all its processes run
             roots = [child for child in this.children() if child not in others]
             processes = [one for root in roots for one in root.family()]
             self._peers[peer] = Client(signer, self._folder, processes)
@@ -97,11 +101,13 @@ class Contest:
         return row(f"    profile: {shares}; CPU ms per request", answered.cpu_ms)
 
 
-def filled(signer: Signer, folder: Path, processes: Sequence[Process] = ()) -> Client:
+def filled(
+    signer: Signer, folder: Path, processes: Sequence[Process] = (), sizes: Sequence[Size] = SIZES
+) -> Client:
     """Give a store that has just been started the objects that are read."""
     client = Client(signer, folder, processes)
     once_ready(lambda: exchange(signer.port, signer.head("PUT", f"/{BUCKET}")))
-    for size in SIZES:
+    for size in sizes:
         heads = client.sign("PUT", size.stored_names(), size.size_bytes)
         once_ready(partial(client.send, heads, 4, size.size_bytes))
     return client

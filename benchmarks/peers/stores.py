@@ -123,11 +123,14 @@ def install() -> list[Peer]:
 
 @contextmanager
 def run_minio(
-    folder: Path, prefix: Path = PREFIX, more: Mapping[str, str] | None = None
+    folder: Path,
+    prefix: Path = PREFIX,
+    more: Mapping[str, str] | None = None,
+    drives: Sequence[str] = ("drive",),
 ) -> Iterator[Signer]:
     """Run the MinIO that is installed below a prefix, with further environment variables."""
     port = free_port()
-    command = (prefix / "bin" / "minio", "server", "--quiet", f"--address={HOST}:{port}", "drive")
+    command = (prefix / "bin" / "minio", "server", "--quiet", f"--address={HOST}:{port}", *drives)
     with _serving(command, folder, port, {**_MINIO_VARIABLES, **(more or {})}):
         yield Signer(USER, SECRET, port)
 
