@@ -13,6 +13,10 @@ UPLOAD_MODES = ReleaseFeature("upload_modes", "0.3.0", Scope.PEER, "fragment upl
 """The node has the method `put_fragment`, and its `create_payload` takes an `UploadMode`."""
 STANDINGS = ReleaseFeature("standings", "0.3.0", Scope.PEER, "batched record reads")
 """The node answers `storage.replica.reads.STANDINGS`."""
+SPARSE_PAGE = ReleaseFeature("sparse_page", "0.4.0", Scope.PEER, "listings that skip deleted rows")
+SPARSE_RANGES = ReleaseFeature(
+    "sparse_ranges", "0.4.0", Scope.PEER, "counts that skip deleted rows"
+)
 REMOTE_REPLACEMENT = ReleaseFeature("replace", "0.3.0", Scope.PEER, "remote disk replacements")
 JOIN_CLASSES = ReleaseFeature("join-classes", "0.3.0", Scope.PEER, "joins with device classes")
 HEALING = ReleaseFeature("healing", "0.3.0", Scope.PEER, "automatic repairs and weight changes")
@@ -40,6 +44,7 @@ IMPORT_TOKENS = ReleaseFeature(
 BACKUP_PATCHES = ReleaseFeature(
     "backup-patches", "0.4.0", Scope.CLUSTER, "block-level incremental volume backups"
 )
+SPLIT_RINGS = ReleaseFeature("split-rings", "0.4.0", Scope.CLUSTER, "split rings")
 
 FEATURES = declared_in(globals())  # declare features above this line
 CLUSTER_FEATURES = tuple(one for one in FEATURES if one.scope is Scope.CLUSTER)

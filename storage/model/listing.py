@@ -7,8 +7,7 @@ rolled-up prefix is skipped with one seek, however many names are below it.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from operator import attrgetter
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import NamedTuple, TypeVar
 
 from storage.model.row import Row
@@ -65,30 +64,10 @@ class Source(NamedTuple):
 
 def by_name(sources: Mapping[K, Source]) -> Iterator[tuple[bytes, dict[K, Row]]]:
     """Walk all names that any replica has, each with the rows of the replicas that have it."""
-    yield from _together({key: source.scan(b"") for key, source in sources.items()}, min)
+    yield from together({key: source.scan(b"") for key, source in sources.items()}, min)
 
 
-def merged(sources: Sequence[Source]) -> Source:
-    """Return several replicas as one source, with the newest row of each name."""
-    if len(sources) == 1:
-        return sources[0]
-    return Source(
-        lambda start: _newest({k: one.scan(start) for k, one in enumerate(sources)}, min),
-        lambda end: _newest({k: one.scan_back(end) for k, one in enumerate(sources)}, max),
-    )
-
-
-def _newest(
-    walks: Mapping[int, Iterator[Pair]], first: Callable[[Iterable[bytes]], bytes]
-) -> Iterator[Pair]:
-    for name, rows in _together(walks, first):
-        yield name, max(rows.values(), key=_timestamp)
-
-
-_timestamp = attrgetter("timestamp")
-
-
-def _together(
+def together(
     walks: Mapping[K, Iterator[Pair]], first: Callable[[Iterable[bytes]], bytes]
 ) -> Iterator[tuple[bytes, dict[K, Row]]]:
     """Walk several iterators together, and take a row from each only when it is needed.

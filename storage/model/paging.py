@@ -20,6 +20,8 @@ from storage.model.row import Counters, Row
 PAGE_ROWS_MAX = 1024
 RANGE_ROWS = 512
 RANGES_MAX = 16
+SAMPLE_WEIGHT = 128
+"""For the size of a range, a deleted row of a sparse source counts as this many rows."""
 
 
 class PageRequest(NamedTuple):
@@ -159,9 +161,7 @@ class PagedRows:
         at = end
         while True:
             run = self._run_back_at(at)
-            for name, row in run.rows:
-                if not at or name < at:
-                    yield name, row
+            yield from run.rows[_place_below(run.rows, at) if at else 0 :]
             if not run.stop:
                 return
             at = run.stop
@@ -221,8 +221,17 @@ def _place_of(rows: Sequence[Pair], name: bytes) -> int:
     return low
 
 
+def _place_below(rows: Sequence[Pair], name: bytes) -> int:
+    """Return the index of the first row before a name, in rows that descend."""
+    return bisect_right(rows, False, key=partial(_is_below, name))
+
+
+def _is_below(name: bytes, pair: Pair) -> bool:
+    return pair[0] < name
+
+
 def count_ranges(
-    source: Source, start: bytes, stops: Sequence[bytes] | None
+    source: Source, start: bytes, stops: Sequence[bytes] | None, *, is_sparse: bool = False
 ) -> list[tuple[bytes, Counters]]:
     """Count rows range by range, so that replicas can find where they differ.
 
@@ -230,6 +239,7 @@ def count_ranges(
         start: the first name to count.
         stops: the end of each range, exclusive; an empty name is no bound. If None, a range ends
             after `RANGE_ROWS` rows, and there are at most `RANGES_MAX` ranges.
+        is_sparse: the source skips deleted rows, so the digests cover only living ones.
 
     Returns:
         The end of each range, and the counters of its rows.
@@ -238,7 +248,7 @@ def count_ranges(
     counters, rows = Counters(), 0
     for name, row in source.scan(start):
         if stops is None:
-            if rows == RANGE_ROWS:
+            if rows >= RANGE_ROWS:
                 found.append((name, counters))
                 counters, rows = Counters(), 0
                 if len(found) == RANGES_MAX:
@@ -249,7 +259,10 @@ def count_ranges(
                 counters = Counters()
             if len(found) == len(stops):
                 return found
-        counters, rows = counters.replace(name, None, row), rows + 1
+        if is_sparse and row.deleted:
+            rows += SAMPLE_WEIGHT
+        else:
+            counters, rows = counters.replace(name, None, row), rows + 1
     if stops is None:
         return [*found, (b"", counters)]
     for stop in stops[len(found) :]:

@@ -176,8 +176,8 @@ def list_versions(
     resume: bytes | None = start
     while resume is not None:
         groups = _groups(
-            _living(objects, resume, prefix),
-            _living(versions, after if resume == marker else resume, prefix),
+            _within(objects, resume, prefix),
+            _within(versions, after if resume == marker else resume, prefix),
         )
         resume = None
         for name, lines in groups:
@@ -221,13 +221,12 @@ def _find_marked(versions: Source, query: VersionQuery) -> bytes | None:
     return None if query.version_marker == NULL_VERSION else query.version_marker
 
 
-def _living(source: Source, start: bytes, prefix: bytes) -> Iterator[Pair]:
-    """Walk living rows up to the end of a prefix, even if only deleted rows follow it."""
+def _within(source: Source, start: bytes, prefix: bytes) -> Iterator[Pair]:
+    """Walk rows up to the end of a prefix."""
     for name, row in source.scan(start):
         if not name.startswith(prefix):
             return
-        if not row.deleted:
-            yield name, row
+        yield name, row
 
 
 def _groups(
@@ -239,8 +238,14 @@ def _groups(
         (name[:-_SUFFIX_SIZE_BYTES], name[-_SUFFIX_SIZE_BYTES:], row) for name, row in versions
     )
     merged = heapq.merge(own, others, key=itemgetter(0, 1))
-    for name, group in groupby(merged, key=itemgetter(0)):
+    # If it were filtered before, one source could run far ahead, and again after each prefix.
+    living = filter(_is_living, merged)
+    for name, group in groupby(living, key=itemgetter(0)):
         yield name, _lines(group)
+
+
+def _is_living(line: tuple[bytes, bytes, Row]) -> bool:
+    return not line[2].deleted
 
 
 def _lines(group: Iterator[tuple[bytes, bytes, Row]]) -> Iterator[tuple[bool, Row]]:

@@ -58,6 +58,7 @@ from storage.model.object import (
 from storage.model.paging import PageRequest, Run, count_ranges, read_page
 from storage.model.row import Counters, Row, decode_counters, read_row, scan_rows, scan_rows_back
 from storage.model.seal import DamagedError, unpack_body, unseal
+from storage.model.sparse_rows import SparseSnapshot
 from storage.model.sums import read_subrange_cursor
 from storage.model.version_rows import VersionEntry, VersionQuery, list_versions, versions_id
 from storage.model.versions import (
@@ -150,12 +151,13 @@ def _source(snapshot: Snapshot, owner_id: bytes) -> Source:
 
 
 def _entries(snapshot: Snapshot, owner_id: bytes, query: Query) -> list[Entry]:
-    return list_rows(_source(snapshot, owner_id), query)
+    return list_rows(_source(SparseSnapshot(snapshot), owner_id), query)
 
 
 def _version_entries(
     snapshot: Snapshot, owner_id: bytes, query: VersionQuery, marked: bytes | None
 ) -> list[VersionEntry]:
+    snapshot = SparseSnapshot(snapshot)
     versions = _source(snapshot, versions_id(owner_id))
     return list_versions(_source(snapshot, owner_id), versions, query, marked)
 
@@ -168,6 +170,16 @@ def _ranges(
     snapshot: Snapshot, owner_id: bytes, start: bytes, stops: Sequence[bytes] | None
 ) -> list[tuple[bytes, Counters]]:
     return count_ranges(_source(snapshot, owner_id), start, stops)
+
+
+def _sparse_page(snapshot: Snapshot, owner_id: bytes, request: PageRequest) -> list[Run]:
+    return _page(SparseSnapshot(snapshot), owner_id, request)
+
+
+def _sparse_ranges(
+    snapshot: Snapshot, owner_id: bytes, start: bytes, stops: Sequence[bytes] | None
+) -> list[tuple[bytes, Counters]]:
+    return count_ranges(_source(SparseSnapshot(snapshot), owner_id), start, stops, is_sparse=True)
 
 
 def _row(snapshot: Snapshot, owner_id: bytes, name: str) -> Row | None:
@@ -343,6 +355,21 @@ RANGES = Read(
     "ranges", _ranges, (plain, plain, plain), many(both(plain, named(Counters))), is_vote=False
 )
 """The counts of rows, range by range; see `storage.model.paging.count_ranges`."""
+
+SPARSE_PAGE = Read(
+    "sparse_page", _sparse_page, PAGE.arguments, PAGE.answer, is_vote=False, is_optional=True
+)
+"""`PAGE` without most deleted rows; see `storage.model.sparse_rows`."""
+
+SPARSE_RANGES = Read(
+    "sparse_ranges",
+    _sparse_ranges,
+    RANGES.arguments,
+    RANGES.answer,
+    is_vote=False,
+    is_optional=True,
+)
+"""`RANGES` of the living rows."""
 
 SOURCE_PAGE = Read(
     "source_page",

@@ -16,6 +16,8 @@ FALLBACKS = {
     "stored_sums": "storage/rpc/test_remote_device:blocks_are_hashed_once_unless_a_node_is_old",
     "upload_modes": "storage/rpc/test_fragment_upload:the_fragment_is_indexed_and_readable",
     "standings": "storage/proxy/test_batched_reads:an_older_node_gets_no_batch",
+    "sparse_page": "storage/proxy/test_deleted_rows:differing_replicas_list_their_newest_rows",
+    "sparse_ranges": "storage/proxy/test_deleted_rows:differing_replicas_list_their_newest_rows",
     "replace": "storage/fleet/test_older_peers:an_older_node_is_not_asked_to_replace_a_disk",
     "join-classes": "storage/fleet/test_older_peers:an_older_seed_gets_no_device_classes",
     "healing": "storage/fleet/test_healing:guards_of_nodes",

@@ -15,9 +15,12 @@ from storage.proxy.agreement.voters import Voters
 from storage.proxy.listings.listings import Owner, exact_counters
 from storage.proxy.registers.routing import Location
 from storage.replica import reads
+from storage.replica.interface import Replica, ReplicaFailedError
 
 ROWS_PER_SAMPLE: Final = 1000
 """Comparing this many rows takes longer than a pause and another sample of the counters."""
+SAMPLES_AMONG_DELETED: Final = 64
+"""For few living rows among many deleted ones, which the counters do not show."""
 SAMPLES_MAX: Final = 2000
 SAMPLE_PAUSE_S: Final = 0.001
 SHARDS_PER_READ: Final = 256
@@ -39,6 +42,7 @@ async def sampled_counters(
     """
     needed = majority(len(numbers)) if needed is None else needed
     reporters: dict[Counters, set[int]] = {}
+    samples = 0
     for sample in range(SAMPLES_MAX):
         answers = await voters.read(
             numbers, lambda replica: replica.read(reads.COUNTERS, owner.id), needed=needed
@@ -46,8 +50,10 @@ async def sampled_counters(
         counters = next(iter(answers.values()))
         if len(set(answers.values())) == 1:
             return counters
-        if sample >= counters.rows // ROWS_PER_SAMPLE:
-            break
+        if sample >= max(samples, counters.rows // ROWS_PER_SAMPLE):
+            samples = SAMPLES_AMONG_DELETED
+            if sample >= samples or not await _is_long(voters.replicas[next(iter(answers))], owner):
+                break
         for number, counters in answers.items():
             reporters.setdefault(counters, set()).add(number)
             if len(reporters[counters]) >= majority(len(numbers)):
@@ -55,6 +61,15 @@ async def sampled_counters(
                 return counters
         await trio.sleep(SAMPLE_PAUSE_S)
     return await exact_counters(voters, numbers, owner, needed)
+
+
+async def _is_long(replica: Replica, owner: Owner) -> bool:
+    """Return whether comparing a collection's rows is known to take more than one read."""
+    try:
+        ranges = await replica.read(reads.SPARSE_RANGES, owner.id, b"", None)
+    except ReplicaFailedError:
+        return False
+    return bool(ranges[-1][0])
 
 
 def batches(locations: Sequence[Location]) -> list[list[Location]]:

@@ -7,32 +7,28 @@ over. Counters are compared by range, and only ranges that differ are merged.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from operator import attrgetter
 from typing import NamedTuple, TypeVar
 
-import trio
-
 from atoll.branch import Branch
 from storage.model.errors import UnavailableError
-from storage.model.listing import Entry, Pair, Query, Source, by_name, list_rows, merged
+from storage.model.listing import Entry, Pair, Query, Source, by_name, list_rows
 from storage.model.mutation import Mutation, PutRow
 from storage.model.paging import (
     PAGE_ROWS_MAX,
-    PagedRows,
-    PageMissingError,
     PageRequest,
-    resumable,
 )
 from storage.model.row import Counters
 from storage.model.version_rows import VersionEntry, VersionQuery, list_versions, versions_id
 from storage.proxy.agreement.quorum import majority
 from storage.proxy.agreement.voters import Voters
+from storage.proxy.listings.merging import SPARE_ROWS, walk_merged
 from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError
 
 REPAIR_ROWS_MAX = 1000
-SPARE_ROWS = 24
 _MERGED = Branch("rows: replicas differed, a listing merged them")
 _ROWS_LACKING = Branch("rows: brought to replicas that lacked them")
 T = TypeVar("T")
@@ -119,7 +115,7 @@ async def _list(
     *,
     everyone: bool = False,
 ) -> T:
-    """Let one replica list if all are alike; otherwise merge the rows of all.
+    """Let one replica list if all are alike; otherwise merge their rows.
 
     Args:
         voters: the devices.
@@ -146,96 +142,9 @@ async def _list(
             except ReplicaFailedError:
                 continue
     _MERGED.reached()
-    return await _walk_merged(voters, list(found), needed, owner_ids, work, page)
-
-
-async def _walk_merged(
-    voters: Voters,
-    numbers: list[int],
-    needed: int,
-    owner_ids: Sequence[bytes],
-    work: Callable[[Sequence[Source]], T],
-    page: PageRequest,
-) -> T:
-    """Walk over the rows of all readable replicas, which must be at least as many as needed."""
-    pages = {number: [PagedRows() for _ in owner_ids] for number in numbers}
-
-    sources = _merged_sources(pages, len(owner_ids))
-    while len(pages) >= needed:
-        try:
-            return work(sources)
-        except _CollectionMissingError as missing:
-            failed = await _fetch(voters, pages, owner_ids, missing, page)
-            for number in failed:
-                del pages[number]
-            if failed:
-                sources = _merged_sources(pages, len(owner_ids))
-            # Another page is mostly needed because of deleted rows, of which there may be many.
-            page = page._replace(limit=min(2 * page.limit, PAGE_ROWS_MAX))
-    raise UnavailableError(f"{len(pages)} replicas can be read, {needed} are needed")
-
-
-def _merged_sources(pages: Mapping[int, Sequence[PagedRows]], count: int) -> list[Source]:
-    """Return a source for each collection, with the newest row of each name."""
-    return [
-        _naming(place, resumable(merged([rows[place].source for rows in pages.values()])))
-        for place in range(count)
-    ]
-
-
-class _CollectionMissingError(Exception):
-    """Rows of one of the collections were not fetched yet."""
-
-    def __init__(self, place: int, missing: PageMissingError) -> None:
-        self.place = place
-        self.missing = missing
-        super().__init__(str(missing))
-
-
-def _naming(place: int, source: Source) -> Source:
-    """Return a source that names its collection when rows are missing."""
-
-    def scan(start: bytes) -> Iterator[Pair]:
-        try:
-            yield from source.scan(start)
-        except PageMissingError as missing:
-            raise _CollectionMissingError(place, missing) from missing
-
-    def scan_back(end: bytes) -> Iterator[Pair]:
-        try:
-            yield from source.scan_back(end)
-        except PageMissingError as missing:
-            raise _CollectionMissingError(place, missing) from missing
-
-    return Source(scan, scan_back)
-
-
-async def _fetch(
-    voters: Voters,
-    pages: Mapping[int, Sequence[PagedRows]],
-    owner_ids: Sequence[bytes],
-    error: _CollectionMissingError,
-    page: PageRequest,
-) -> list[int]:
-    """Fetch the missing rows from all replicas at once; return the replicas that failed."""
-    failed: list[int] = []
-    place, missing = error.place, error.missing
-
-    async def fetch(number: int, rows: PagedRows, start: bytes) -> None:
-        request = page._replace(start=start, backwards=missing.backwards)
-        try:
-            runs = await voters.replicas[number].read(reads.PAGE, owner_ids[place], request)
-        except ReplicaFailedError:
-            failed.append(number)
-            return
-        rows.add(runs, backwards=missing.backwards)
-
-    async with trio.open_nursery() as nursery:
-        for number, held in pages.items():
-            start = held[place].lacks(missing)
-            if start is not None:
-                nursery.start_soon(fetch, number, held[place], start)
-    return failed
+    replicas = [voters.replicas[number] for number in found]
+    enough = len(replicas) if everyone else max(needed, majority(len(numbers)))
+    return await walk_merged(replicas, needed, enough, owner_ids, work, page)
 
 
 async def exact_counters(
@@ -246,6 +155,7 @@ async def exact_counters(
     If replicas differ, their ranges are compared. The rows of ranges that differ are merged and
     counted. A row that a majority has is copied to the others, up to `REPAIR_ROWS_MAX` rows at a
     time. A row that fewer have is not copied: it is not known yet whether it will be listed.
+    The digest may then omit deleted rows.
 
     Raises:
         UnavailableError: fewer than a majority can be read.
@@ -256,10 +166,12 @@ async def exact_counters(
     )
     if len(set(found.values())) == 1:
         return next(iter(found.values()))
-    readable = list(found)
+    readable, quorum = list(found), majority(len(numbers))
+    with suppress(ReplicaFailedError):  # an older node has no sparse reads
+        return await _Census(voters, readable, owner, quorum).take(is_sparse=True)
     while len(readable) >= needed:
         try:
-            return await _Census(voters, readable, owner, majority(len(numbers))).take()
+            return await _Census(voters, readable, owner, quorum).take(is_sparse=False)
         except ReplicaFailedError as error:
             readable.remove(error.device)
     raise UnavailableError(f"{len(readable)} of {len(numbers)} replicas can be read")
@@ -276,26 +188,25 @@ class _Census:
         self._lacking: dict[int, list[Mutation]] = {}
         self._room = REPAIR_ROWS_MAX
 
-    async def take(self) -> Counters:
+    async def take(self, *, is_sparse: bool) -> Counters:
         """Return the counters over the newest row of each name that any replica has.
 
         Raises:
             ReplicaFailedError: a replica cannot be read.
         """
         first, *others = (self._voters.replicas[number] for number in self._numbers)
+        read = reads.SPARSE_RANGES if is_sparse else reads.RANGES
         total = Counters()
         start: bytes | None = b""
         while start is not None:
-            ranges = await first.read(reads.RANGES, self._owner.id, start, None)
+            ranges = await first.read(read, self._owner.id, start, None)
             stops = [stop for stop, _ in ranges]
-            theirs = [
-                await other.read(reads.RANGES, self._owner.id, start, stops) for other in others
-            ]
+            theirs = [await other.read(read, self._owner.id, start, stops) for other in others]
             at = start
             for place, (stop, counters) in enumerate(ranges):
                 if any(one[place][1] != counters for one in theirs):
                     counters = await self._merge(at, stop)
-                total = _sum(total, counters)
+                total = total.add(counters)
                 at = stop
             start = at or None
         if self._lacking:
@@ -331,12 +242,3 @@ class _Census:
             pairs += [pair for pair in run.rows if not stop or pair[0] < stop]
             at = run.stop if run.stop and (not stop or run.stop < stop) else None
         return Source(lambda _: iter(pairs), lambda _: reversed(pairs))
-
-
-def _sum(one: Counters, other: Counters) -> Counters:
-    return Counters(
-        one.rows + other.rows,
-        one.objects + other.objects,
-        one.size_bytes + other.size_bytes,
-        one.digest ^ other.digest,
-    )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from storage.model.listing import Query
+from storage.model.listing import Query, Source, together
 
 
 def encoded(name: str) -> bytes:
@@ -45,3 +45,16 @@ def expected(names: Iterable[str], query: Query) -> list[tuple[str, bool]]:
             found[rolled] = True
     entries = sorted(found.items(), key=lambda entry: encoded(entry[0]), reverse=query.reverse)
     return entries[: query.limit]
+
+
+def merged(sources):
+    """Return complete sources as one, with the newest row of each name."""
+
+    def newest(walks, first):
+        for name, rows in together(dict(enumerate(walks)), first):
+            yield name, max(rows.values(), key=lambda row: row.timestamp)
+
+    return Source(
+        lambda start: newest([one.scan(start) for one in sources], min),
+        lambda end: newest([one.scan_back(end) for one in sources], max),
+    )

@@ -11,10 +11,10 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from storage.device.memory_index import MemoryIndex
-from storage.model.listing import Query, Source, list_rows, merged, successor
+from storage.model.listing import Query, Source, list_rows, successor
 from storage.model.row import Row, scan_rows, scan_rows_back, write_row
 from storage.model.timestamp import at_milliseconds
-from tests.storage.container.listing_oracle import encoded, expected
+from tests.storage.container.listing_oracle import encoded, expected, merged
 
 OWNER = bytes(range(12))
 PROPERTY = settings(max_examples=300, deadline=None, derandomize=True)

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from hypothesis import given
 from hypothesis import strategies as st
 
-from storage.model.listing import Entry, Query, Source, list_rows, merged
+from storage.model.listing import Entry, Query, Source, list_rows
 from storage.model.paging import (
     RANGE_ROWS,
     PagedRows,
@@ -18,6 +18,7 @@ from storage.model.paging import (
 )
 from storage.model.row import Counters, Row
 from storage.model.timestamp import Timestamp
+from tests.storage.container.listing_oracle import merged
 from tests.storage.container.test_listing import source_of
 
 NAMES = st.text("a/b\0", min_size=1, max_size=6)

@@ -184,6 +184,8 @@ async def test_every_read_is_the_same_from_another_node(kind: str, tmp_path: Pat
             "version_entries": (CONTAINER_ID, VersionQuery(), None),
             "page": (CONTAINER_ID, first._replace(backwards=True)),
             "ranges": (CONTAINER_ID, b"", None),
+            "sparse_page": (CONTAINER_ID, first),
+            "sparse_ranges": (CONTAINER_ID, b"", None),
             "source_page": (CONTAINER_HASH, CONTAINER_ID, b"o1"),
             "all_counters": ([CONTAINER_ID, CONTAINER_ID],),
             "survey": (CONTAINER_ID, Survey(), 5),

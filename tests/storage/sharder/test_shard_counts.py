@@ -108,7 +108,7 @@ async def test_writes_in_flight_do_not_cause_a_comparison_of_rows(
     async with trio.open_nursery() as nursery:
         nursery.start_soon(arrive)
         assert (await four.store.counters(root)).objects == len(NAMES) + 2
-    assert "ranges" not in read_names
+    assert not {"ranges", "sparse_ranges"} & {*read_names}
 
 
 async def test_replicas_that_never_agree_are_compared(four, autojump_clock, monkeypatch):

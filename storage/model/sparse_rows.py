@@ -1,0 +1,77 @@
+"""Scans of listing rows that skip deleted ones without decoding them.
+
+A *sparse* scan returns all living rows and a sample of the deleted ones. The sample lets a walk see
+that it has passed its bound, and lets a page limit its work.
+
+The seals of skipped rows are not checked. To hide a living row, damage would have to give it both
+the size and the fields of a deleted one. The order of all keys is checked, which finds wrong pages.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from storage.model.index import Snapshot
+from storage.model.row import Row
+from storage.model.seal import pack
+from storage.model.timestamp import ZERO
+
+SAMPLE_INTERVAL = 256
+_DELETED: Final = pack(b"", Row(ZERO, deleted=True, objects=0))
+_FIELDS_OFFSET: Final = _DELETED.rindex(ZERO) + len(ZERO)
+_DELETED_FIELDS: Final = frozenset(
+    pack(b"", Row(ZERO, deleted=True, objects=0, policy=policy))[_FIELDS_OFFSET:]
+    for policy in range(256)
+)
+Entries = Iterator[tuple[bytes, bytes]]
+
+
+class SparseSnapshot:
+    """A view of the table of rows whose scans are sparse; see `Snapshot`."""
+
+    def __init__(self, snapshot: Snapshot) -> None:
+        self._snapshot = snapshot
+
+    def get(self, table: str, key: bytes) -> bytes | None:
+        """Return the value stored under a key."""
+        return self._snapshot.get(table, key)
+
+    def seek(self, table: str, key: bytes) -> tuple[bytes, bytes] | None:
+        """Return the first entry at or after a key."""
+        return self._snapshot.seek(table, key)
+
+    def seek_before(self, table: str, key: bytes) -> tuple[bytes, bytes] | None:
+        """Return the last entry before a key."""
+        return self._snapshot.seek_before(table, key)
+
+    def scan(self, table: str, start: bytes) -> Entries:
+        """Walk upwards."""
+        return _sparse(self._snapshot.scan(table, start), False)
+
+    def scan_back(self, table: str, end: bytes) -> Entries:
+        """Walk downwards."""
+        return _sparse(self._snapshot.scan_back(table, end), True)
+
+
+def _sparse(entries: Entries, backwards: bool) -> Entries:
+    """Skip deleted rows, in runs that grow, so that a short walk does not read far past its end."""
+    last_key = last_value = b""
+    interval = to_skip = 0
+    was_skipped = False
+    for key, value in entries:
+        if (key < last_key) != backwards:  # the walk finds out which of the two is damaged
+            if was_skipped:
+                yield last_key, last_value
+            was_skipped = False
+        elif value[_FIELDS_OFFSET:] not in _DELETED_FIELDS:
+            was_skipped = False
+        elif to_skip:
+            was_skipped = True
+            to_skip -= 1
+        else:
+            was_skipped = False
+            to_skip = interval = min(16 * interval + 15, SAMPLE_INTERVAL - 1)
+        if not was_skipped:
+            yield key, value
+        last_key, last_value = key, value
