@@ -29,7 +29,7 @@ from storage.model.object import (
     write_digest,
 )
 from storage.model.seal import DamagedError, is_sealed, unpack
-from storage.model.sums import RANGES, Sum, range_bytes, read_sum, ring_key
+from storage.model.sums import RANGES, Sum, range_bytes, read_sum, ring_key, sum_of_subranges
 from storage.model.sums import TABLE as SUMS
 from storage.model.versions import decode_entry, find_fault
 
@@ -106,11 +106,11 @@ def read_range(snapshot: Snapshot, policy: int, number: int) -> RangeFindings:
     damaged += broken
     for key in (digest_key(prefix), coded_key(prefix), held_key(prefix)):
         try:
-            stored = read_sum(snapshot, key)
+            stored, split = read_sum(snapshot, key), sum_of_subranges(snapshot, key)
         except DamagedError:
             damaged += 1
             continue
-        if stored != sums.get(key, Sum()):
+        if stored != sums.get(key, Sum()) or split not in (None, stored):
             fault = fault or "its entries do not add up"
     return RangeFindings(records, fragments, damaged, "" if damaged else fault)
 

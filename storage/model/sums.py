@@ -118,6 +118,21 @@ def read_sum(snapshot: Snapshot, key: bytes) -> Sum:
     return Sum() if body is None else decode_sum(body)
 
 
+def sum_of_subranges(snapshot: Snapshot, key: bytes) -> Sum | None:
+    """Return a range's sum as its subranges have it; None unless all of them are summed.
+
+    Raises:
+        DamagedError: as `read_sum` does.
+    """
+    if read_subrange_cursor(snapshot, key[:2]) != ALL_SUMMED:
+        return None
+    first, total = SUBRANGES + position_of(int.from_bytes(key[2:4]), SUBRANGES), Sum()
+    for number in range(first, first + SUBRANGES // RANGES):
+        part = read_sum(snapshot, key[:2] + number.to_bytes(_RANGE_SIZE_BYTES) + key[4:])
+        total = Sum(total.digest ^ part.digest, total.entries + part.entries)
+    return total
+
+
 def ring_key(policy: int) -> bytes:
     """Return the prefix of the keys of a policy's sums."""
     return policy.to_bytes(2)

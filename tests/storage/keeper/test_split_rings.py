@@ -8,7 +8,8 @@ import trio
 
 from ring import Ring, RingInputError
 from ring.builder import Builder
-from storage.device.comparison import ranges_mask
+from storage.auditor.range_audit import read_range
+from storage.device.comparison import range_of, ranges_mask
 from storage.duties.duty import free_duty
 from storage.model.mutation import SumSubranges
 from storage.model.object import object_prefix
@@ -138,3 +139,14 @@ async def test_the_subranges_of_one_range_move_separately(autojump_clock):
         for stock in (await ledger_of(env).read(), fsck(env).stock):
             assert set(stock.rings[-1].short) == lacking != set()
             assert stock.distances.total() == len(hashes)
+
+
+async def test_the_audit_finds_a_lost_sum_of_a_subrange():
+    async with memory_store() as env:
+        await put(env, await made(env), "o", SMALL)
+        name_hash, device = env.hasher("AUTH_a", "c", "o"), env.devices[0]
+        await sum_subranges(device.replica, 0)
+        with device.index.batch() as batch:
+            assert not read_range(batch, 0, range_of(name_hash)).fault
+            batch.delete("digests", ring_key(0) + subrange_of(name_hash).to_bytes(2))
+            assert read_range(batch, 0, range_of(name_hash)).fault
