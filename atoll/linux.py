@@ -8,12 +8,15 @@ from __future__ import annotations
 
 import ctypes
 import os
+from pathlib import Path
 from typing import Final
 
 _PIDFD_SEND_SIGNAL: Final = 424  # numbers from 424 on are the same on every architecture
 _PIDFD_OPEN: Final = 434
 _MFD_CLOEXEC: Final = 1
 _RWF_NOWAIT: Final = 8
+_AT_FDCWD: Final = -100
+_RENAME_EXCHANGE: Final = 2
 _HAS_NOWAIT: Final = hasattr(os, "RWF_NOWAIT")
 _LIBC: Final = ctypes.CDLL(None, use_errno=True)
 
@@ -35,6 +38,11 @@ def pidfd_open(pid: int) -> int:
 def pidfd_send_signal(pidfd: int, signal_number: int) -> None:
     """Send a signal to the process of a descriptor; raises ProcessLookupError."""
     _syscall(_PIDFD_SEND_SIGNAL, pidfd, signal_number, 0, 0)
+
+
+def exchange_paths(first: Path, second: Path) -> None:
+    """Swap two files or folders of one file system atomically."""
+    _checked(_LIBC.renameat2(_AT_FDCWD, bytes(first), _AT_FDCWD, bytes(second), _RENAME_EXCHANGE))
 
 
 def read_cached(fd: int, buffer: memoryview, offset: int) -> int:

@@ -137,15 +137,17 @@ class DeviceSettings:
         check=_classes_error,
     )
     map_size_bytes: int = setting(
-        64 * GIB,
-        "Maximum size of a new device's index. It cannot be changed after the device is created.",
+        2**46,
+        "Maximum size of a device's index; by default only its disk limits it. A device keeps at "
+        "least the limit that it was created with, up to 64 GiB.",
         low=16 * MIB,
         high=2**46,
     )
     inline_size_bytes_max: int = setting(
         68 * KIB,
         "Maximum size of a payload that is stored in the index. The default fits objects of 64 "
-        "KiB, even encrypted. Once an index is half full, the limit is 16 KiB.",
+        "KiB, even encrypted. Once an index has 32 GiB or half its maximum size, the limit is "
+        "16 KiB.",
         low=0,
         high=MIB,
     )

@@ -2,8 +2,13 @@
 
 from __future__ import annotations
 
+import errno
 import fcntl
+import os
 import select
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
 
 _PAUSE_MS = 5
 
@@ -19,3 +24,22 @@ def try_lock(fd: int, wait_ms: int = 0) -> bool:
             continue
         return True
     return False
+
+
+@contextmanager
+def lock_folder(folder: Path, wait_ms: int) -> Iterator[None]:
+    """Lock the folder at a path, even if the previous holder puts another one there. Blocks.
+
+    Raises:
+        OSError: it cannot be opened, or stays locked.
+    """
+    while True:
+        fd = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        try:
+            if not try_lock(fd, wait_ms):
+                raise TimeoutError(errno.ETIMEDOUT, "timed out waiting for another process")
+            if os.path.samestat(os.fstat(fd), folder.stat()):
+                yield
+                return
+        finally:
+            os.close(fd)

@@ -19,7 +19,7 @@ from typing_extensions import Buffer
 
 from atoll.linux import read_cached
 from atoll.world.early_sync import EarlySync
-from atoll.world.file_lock import try_lock
+from atoll.world.file_lock import lock_folder
 from atoll.world.interface import (
     BlockFile,
     DiskError,
@@ -315,13 +315,9 @@ class RealDisk:
         """Hold a lock on a folder; the kernel releases it if the process dies."""
         with ExitStack() as stack:
             try:
-                fd = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-                stack.callback(os.close, fd)
-                is_locked = try_lock(fd, LOCK_WAIT_MS_MAX)
+                stack.enter_context(lock_folder(folder, LOCK_WAIT_MS_MAX))
             except OSError as error:
                 raise disk_error("lock", folder, error) from error
-            if not is_locked:
-                raise DiskError("lock", folder, "timed out waiting for another process")
             yield
 
     def set_flag(self, name: str, is_set: bool) -> None:

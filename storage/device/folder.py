@@ -23,6 +23,8 @@ FORMAT_VERSION = 2
 """2 has a journal and tails, which a program of 1 would misread. 1 needs no change to be 2."""
 SHARDED_FORMAT_VERSION = 3
 """Is set before a device stores its first shard or shard map, so that older programs refuse it."""
+FIRST_MAP_BYTES_MAX = 64 * 2**30
+"""Maps grow when needed: a process has too few addresses to map all of its disks."""
 _DESCRIPTION = "device.json"
 _FAILED = "failed"
 _INDEX = "index"
@@ -45,7 +47,7 @@ class DeviceDescription:
         cluster_id: the id of the cluster that it belongs to.
         device_id: 32 hex digits; after it is emptied, the device gets a new one.
         number: its id in the rings.
-        map_size_bytes: the maximum size of the index; never changes.
+        map_size_bytes: the initial size of the index's map.
         is_filled: false while the device is new in a cluster that has data already, and so has no
             vote.
         has_index: false until the index is created; if the index is missing later, it was lost.
@@ -111,12 +113,13 @@ class DeviceFolder:
         Args:
             world: for a new device id.
             number: its id in the rings.
-            map_size_bytes: the maximum size of the index; never changes.
+            map_size_bytes: the maximum size of the index.
             is_filled: false if the cluster may already hold data that this device should have.
         """
         self.payloads.format()
         self._disk.make_folder(self.root / _INDEX)
         device_id = world.random.randbytes(16).hex()
+        map_size_bytes = min(map_size_bytes, FIRST_MAP_BYTES_MAX)
         self._describe(
             DeviceDescription(cluster_id, device_id, number, map_size_bytes, is_filled=is_filled)
         )

@@ -10,28 +10,29 @@ their transaction.
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Sequence
-from contextlib import AbstractContextManager, ExitStack, suppress
-from functools import partial
+import select
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import closing, suppress
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
 import lmdb
 
-from atoll.world import DiskError, real_world
+from atoll.world import DiskError, DiskFullError, real_world
 from storage.device import large_values, tails
-from storage.device.checkpoints import Checkpoints
+from storage.device.index_environment import FLAG_OFFSET, MAP_MARGIN_BYTES, Environment, IndexUsage
+from storage.device.index_pages import FreeList, Position, oldest_snapshot
 from storage.device.journal import Change
-from storage.device.recovery import DATA_FILE, enter, has_anchor
-from storage.model.index import (
-    LATER_TABLES,
-    TABLES,
-    IndexCorruptedError,
-    IndexFailedError,
-    IndexFullError,
-)
+from storage.device.recovery import DATA_FILE
+from storage.model.index import IndexCorruptedError, IndexFailedError, IndexFullError
 
-READERS_MAX = 4094
+REMAP_WAIT_MS_MAX = 1000
+HOLES_MAX = 256
+"""How many holes are punched while one commit waits."""
+COMMIT_SPACE_BYTES = 16 * 1024 * 1024
+SHORT_WRITE_SPACE_BYTES = 1024 * 1024
 KEPT_BYTES_MAX = 16 * 1024 * 1024
 KEPT_PART = 8
 PAGES_UNCOUNTED = 16  # two meta pages, the table of tables, the ends of the free list
@@ -50,21 +51,28 @@ _NO_ROOM_TEXTS = ("No space left", "quota exceeded")
 Entries = Iterator[tuple[bytes, bytes]]
 
 
-def _translate(error: lmdb.Error) -> IndexFullError | IndexFailedError:
+def _translate(error: Exception) -> IndexFullError | IndexFailedError:
     if isinstance(error, _CORRUPTED):
         return IndexCorruptedError(str(error))
     full = isinstance(error, _FULL) or any(text in str(error) for text in _NO_ROOM_TEXTS)
     return IndexFullError(str(error)) if full else IndexFailedError(str(error))
 
 
+def _release(environment: Environment) -> None:
+    environment.users.pop()
+    if environment.is_retired and not environment.users:
+        environment.close()
+
+
 class LmdbSnapshot:
     """A read transaction. Its methods raise IndexFailedError if they meet an invalid page."""
 
-    __slots__ = ("_dbs", "_txn")
+    __slots__ = ("_dbs", "_environment", "_txn")
 
-    def __init__(self, dbs: dict[str, Any], txn: Any) -> None:
+    def __init__(self, environment: Environment, txn: Any) -> None:
         """Use a transaction that returns copies, which the types of `lmdb` cannot express."""
-        self._dbs = dbs
+        self._environment = environment
+        self._dbs: dict[str, Any] = environment.dbs
         self._txn = txn
 
     def __enter__(self) -> LmdbSnapshot:
@@ -72,6 +80,21 @@ class LmdbSnapshot:
 
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         self._txn.abort()
+        _release(self._environment)
+
+    def usage(self) -> IndexUsage:
+        """Measure the index."""
+        try:
+            return self._environment.usage(self._txn)
+        except (lmdb.Error, OSError) as error:
+            raise _translate(error) from error
+
+    def count(self) -> dict[str, int]:
+        """Return the number of entries in each table."""
+        try:
+            return {table: int(self._txn.stat(db)["entries"]) for table, db in self._dbs.items()}
+        except lmdb.Error as error:
+            raise _translate(error) from error
 
     def get(self, table: str, key: bytes) -> bytes | None:
         """Return the value stored under a key."""
@@ -113,10 +136,14 @@ class LmdbSnapshot:
 
     def scan(self, table: str, start: bytes) -> Entries:
         """Walk keys and values upwards."""
+        return self._shown(table, self.scan_stored(table, start))
+
+    def scan_stored(self, table: str, start: bytes) -> Entries:
+        """Walk upwards, with tails as entries of their own."""
         try:
             cursor = self._txn.cursor(self._dbs[table])
             if cursor.set_range(start):
-                yield from self._shown(table, cursor.iternext(keys=True, values=True))
+                yield from cursor.iternext(keys=True, values=True)
         except lmdb.Error as error:
             raise _translate(error) from error
 
@@ -141,43 +168,53 @@ class LmdbSnapshot:
 class _ColdSnapshot(LmdbSnapshot):
     """A read transaction that expects to wait for the disk."""
 
-    __slots__ = ("_env", "_file")
-
-    def __init__(self, dbs: dict[str, Any], env: Any, file: Path) -> None:
-        super().__init__(dbs, env.begin())
-        self._env = env
-        self._file = file
+    __slots__ = ()
 
     def get(self, table: str, key: bytes) -> bytes | None:
         if table == tails.TABLE:
-            large_values.prefetch(self._env, self._dbs[table], self._file, key)
+            environment = self._environment
+            large_values.prefetch(environment.env, self._dbs[table], environment.file, key)
         return super().get(table, key)
 
 
 class LmdbBatch(LmdbSnapshot):
     """The write transaction. It commits if its block ends without an error."""
 
-    __slots__ = ("_changes", "_checkpoints")
+    __slots__ = ("_changes", "_index")
 
-    def __init__(self, dbs: dict[str, Any], txn: Any, checkpoints: Checkpoints | None) -> None:
-        super().__init__(dbs, txn)
-        self._checkpoints = checkpoints
+    def __init__(self, environment: Environment, txn: Any, index: LmdbIndex) -> None:
+        super().__init__(environment, txn)
+        self._index = index
         self._changes: list[Change] = []
 
     def __enter__(self) -> LmdbBatch:
         return self
 
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
-        if error is not None or not self._changes:
-            self._txn.abort()
-            return
         try:
-            if self._checkpoints is None:
+            if error is None and self._changes:
+                self._commit()
+            else:
+                self._txn.abort()
+        finally:
+            _release(self._environment)
+            self._index.write_lock.release()
+
+    def _commit(self) -> None:
+        checkpoints, on_commit = self._environment.checkpoints, self._index.on_commit
+        try:
+            if checkpoints is None:
                 self._txn.commit()
             else:
-                self._checkpoints.commit(self._txn, self._changes)
-        except lmdb.Error as failure:
-            raise _translate(failure) from failure
+                checkpoints.commit(self._txn, self._changes)
+        except _CORRUPTED as error:
+            raise _translate(error) from error
+        except lmdb.Error as error:
+            if self._index.free_bytes() < SHORT_WRITE_SPACE_BYTES:  # LMDB reports that as EIO
+                raise IndexFullError(str(error)) from error
+            raise _translate(error) from error
+        if on_commit is not None:
+            on_commit(self._changes)
 
     def put(self, table: str, key: bytes, value: bytes) -> None:
         """Store a value."""
@@ -214,45 +251,20 @@ class LmdbBatch(LmdbSnapshot):
         return was_there
 
 
-def _open_env(
-    folder: Path,
-    map_size_bytes: int,
-    *,
-    readonly: bool = False,
-    create: bool = False,
-    sync: bool = True,
-) -> Any:
-    return lmdb.open(
-        str(folder),
-        map_size=map_size_bytes,
-        max_dbs=len(TABLES),
-        max_readers=READERS_MAX,
-        readonly=readonly,
-        create=create,
-        sync=sync,
-        readahead=False,
-        max_spare_txns=16,
-        mode=0o600,
-    )
-
-
-def _add_tables(env: Any, tables: Sequence[str]) -> None:
-    """Create those that are missing, and close the environment; the journal cannot say this."""
-    with env:
-        with env.begin(write=True) as txn:
-            for table in tables:
-                env.open_db(table.encode(), txn=txn)
-        env.sync(True)
-
-
 class LmdbIndex:
     """An LMDB environment with all tables.
 
     Args:
         folder: the folder of the environment; `create` creates it.
-        map_size_bytes: from the device's description; the same for every process.
+        map_size_bytes: the initial size of the map.
         writable: only for the disk process.
         create: whether to create missing tables.
+
+    Attributes:
+        size_bytes_max: how far the writer lets the map grow; at first, not at all.
+        floor_bytes: with less free space in its file system, the index is nearly full.
+        write_lock: held by the write transaction, and by whatever must exclude it.
+        on_commit: receives the changes of each commit.
 
     Raises:
         IndexFailedError: it cannot be opened.
@@ -261,102 +273,194 @@ class LmdbIndex:
     def __init__(
         self, folder: Path, *, map_size_bytes: int, writable: bool = False, create: bool = False
     ) -> None:
-        world = real_world()  # LMDB does its own I/O, so no other world would do
-        open_env = partial(_open_env, folder, map_size_bytes)
+        self.folder = folder.resolve()
+        self.size_bytes_max = map_size_bytes
+        self.floor_bytes = 0
+        self.write_lock = threading.Lock()
+        self.on_commit: Callable[[list[Change]], None] | None = None
+        self._world = real_world()  # LMDB does its own I/O, so no other world would do
+        self._map_size_bytes = map_size_bytes
+        self._writable = writable
         self._file = folder / DATA_FILE
         self._ahead_bytes = 0
-        self._checkpoints: Checkpoints | None = None
-        self._opened = stack = ExitStack()
+        self._punched: Position = (0, 0)
+        self._is_closed = False
+        self._lock = threading.Lock()  # keeps new users out while the environment changes
+        self._environment = self._open(create)
+
+    def _open(self, create: bool) -> Environment:
+        size_bytes, writable = self._map_size_bytes, self._writable
         try:
-            if create and not self._file.exists():
-                open_env(create=True).close()
-            unsynced = partial(open_env, sync=False)
-            stack.enter_context(enter(world, folder, unsynced, writable=writable))
-            if writable:
-                _add_tables(open_env(), TABLES if create else LATER_TABLES)
-            is_journaled = writable and has_anchor(world, folder)
-            self._env = stack.enter_context(open_env(readonly=not writable, sync=not is_journaled))
-            self._dbs: dict[str, Any] = {
-                table: self._env.open_db(table.encode(), create=False) for table in TABLES
-            }
-            if is_journaled:
-                self._checkpoints = Checkpoints(world, folder, self._env)
-                stack.callback(self._checkpoints.close)
+            return Environment(
+                self._world, self.folder, size_bytes, writable=writable, create=create
+            )
+        except lmdb.Error as error:
+            raise _translate(error) from error
+        except (OSError, DiskError) as error:
+            raise IndexFailedError(str(error)) from error
+
+    def _acquire(self) -> Environment:
+        """Return the current environment, which the caller has to `_release`."""
+        with self._lock:
+            if self._environment.header[FLAG_OFFSET]:
+                self._follow_compaction()
+            if self._is_closed:
+                raise IndexFailedError("it is closed")
+            self._environment.users.append(None)
+            return self._environment
+
+    def _follow_compaction(self) -> None:
+        old = self._environment
+        try:
+            if not old.is_replaced():
+                return
+        except OSError as error:
+            raise IndexFailedError(str(error)) from error
+        self._environment, self._punched = self._open(False), (0, 0)
+        old.is_retired = True
+        if not old.users:
+            old.close()
+
+    def snapshot(self, is_cold: bool = False) -> LmdbSnapshot:
+        """Open a view."""
+        environment = self._acquire()
+        try:
+            txn = environment.env.begin()
+        except lmdb.Error as error:
+            _release(environment)
+            if isinstance(error, lmdb.MapResizedError) and self._grow(REMAP_WAIT_MS_MAX):
+                return self.snapshot(is_cold)
+            raise _translate(error) from error
+        return _ColdSnapshot(environment, txn) if is_cold else LmdbSnapshot(environment, txn)
+
+    def _grow(self, wait_ms: int) -> bool:
+        """Enlarge the map if the file is near its end; return False if snapshots prevent that."""
+        info = self._info()
+        file_bytes = (info["last_pgno"] + 1) * self._environment.page_bytes
+        size_bytes = 2 * (file_bytes + MAP_MARGIN_BYTES)
+        if self._writable and file_bytes <= self.size_bytes_max:  # a lowered limit allows deletions
+            size_bytes = min(size_bytes, self.size_bytes_max)
+        if info["map_size"] >= min(size_bytes, file_bytes * 5 // 4 + MAP_MARGIN_BYTES):
+            return True
+        with self._lock:
+            for _ in range(wait_ms):
+                if self._environment.users:
+                    select.poll().poll(1)
+            if self._environment.users:
+                return False
+            try:
+                self._environment.remap(size_bytes)
+            except lmdb.Error as error:
+                raise IndexFailedError(f"cannot enlarge its map: {error}") from error
+        return True
+
+    def _info(self) -> dict[str, int]:
+        environment = self._acquire()
+        try:
+            info: dict[str, int] = environment.env.info()
+        except lmdb.Error as error:
+            raise _translate(error) from error
+        finally:
+            _release(environment)
+        return info
+
+    def batch(self) -> LmdbBatch:
+        """Open the write transaction."""
+        # Deletions fill holes too, and must not run out of space while other pages are free.
+        while self._environment.has_holes and self.free_bytes() < COMMIT_SPACE_BYTES:
+            if not self.punch_holes():
+                break
+        self.write_lock.acquire()
+        try:
+            self._grow(1)
+            environment = self._environment
+            if environment.checkpoints is not None:
+                environment.checkpoints.prepare()
+            txn = environment.env.begin(write=True)
         except BaseException as error:
-            stack.close()
+            self.write_lock.release()
             if isinstance(error, lmdb.Error):
                 raise _translate(error) from error
-            if isinstance(error, (OSError, DiskError)):
-                raise IndexFailedError(str(error)) from error
             raise
+        environment.users.append(None)
+        return LmdbBatch(environment, txn, self)
 
-    def snapshot(self, is_cold: bool = False) -> AbstractContextManager[LmdbSnapshot]:
-        """Open a view."""
-        try:
-            if is_cold:
-                return _ColdSnapshot(self._dbs, self._env, self._file)
-            return LmdbSnapshot(self._dbs, self._env.begin())
-        except lmdb.Error as error:
-            raise _translate(error) from error
+    @property
+    def can_shrink(self) -> bool:
+        """Whether this is the writer, and the file has the layout that `index_pages` knows."""
+        return self._environment.checkpoints is not None
 
-    def batch(self) -> AbstractContextManager[LmdbBatch]:
-        """Open the write transaction."""
-        if self._checkpoints is not None:
-            self._checkpoints.prepare()
+    def checkpoint(self) -> Environment:
+        """Sync all commits into the data file, and return its environment; needs `write_lock`."""
+        environment = self._acquire()
+        _release(environment)
+        if environment.checkpoints is not None:
+            environment.checkpoints.make()
+        return environment
+
+    def punch_holes(self) -> bool:
+        """Return some free pages to the file system, and whether there may be more. Blocks.
+
+        After a checkpoint, only snapshots older than a commit need the pages that it freed.
+        """
+        if not self.can_shrink:
+            return False
+        with self.write_lock, suppress(DiskFullError):  # splitting an extent can need a block
+            environment = self.checkpoint()
+            environment.has_holes, page_bytes = True, environment.page_bytes
+            self.reader_check()
+            with closing(self._world.disk.open_blocks(self._file)) as data:
+                free = FreeList(data).runs(self._punched, oldest_snapshot(environment.env))
+                runs = list(islice(free, HOLES_MAX))
+                for position, count in runs:
+                    data.free(position[1] * page_bytes, count * page_bytes)
+                    self._punched = position
+            return len(runs) == HOLES_MAX
+        return False
+
+    def free_bytes(self) -> int:
+        """Return the free space in the index's file system."""
         try:
-            return LmdbBatch(self._dbs, self._env.begin(write=True), self._checkpoints)
-        except lmdb.Error as error:
-            raise _translate(error) from error
+            return self._world.disk.free_bytes(self.folder)
+        except DiskError as error:
+            raise IndexFailedError(str(error)) from error
+
+    def usage(self) -> IndexUsage:
+        """Measure the index."""
+        with self.snapshot() as snapshot:
+            return snapshot.usage()
 
     def is_nearly_full(self) -> bool:
-        """Tell whether so few pages are free that deletions may need all of them.
+        """Tell whether so little space is left that deletions may need all of it.
 
-        LMDB does not say how many are free. They are the pages that no table uses, except those of
+        LMDB does not say how many pages are free. They are those that no table uses, except for
         the free list itself, which needs less than one page for 256 free ones.
         """
-        try:
-            info, page_size_bytes = self._env.info(), self._env.stat()["psize"]
-            kept = min(KEPT_BYTES_MAX, info["map_size"] // KEPT_PART) // page_size_bytes
-            end = info["last_pgno"] + 1
-            beyond = info["map_size"] // page_size_bytes - end
-            if beyond > kept:
-                return False
-            with self._env.begin() as txn:
-                tables = [txn.stat(db) for db in self._dbs.values()]
-        except lmdb.Error as error:
-            raise _translate(error) from error
-        used = sum(
-            one["branch_pages"] + one["leaf_pages"] + one["overflow_pages"] for one in tables
-        )
-        unused = end - used
-        return bool(beyond + unused - unused // 256 - kept < PAGES_UNCOUNTED)
+        if self.floor_bytes and self.free_bytes() < self.floor_bytes:
+            return True
+        page_bytes = self._environment.page_bytes
+        kept = min(KEPT_BYTES_MAX, self.size_bytes_max // KEPT_PART) // page_bytes
+        end = self._info()["last_pgno"] + 1
+        beyond = self.size_bytes_max // page_bytes - end
+        if beyond > kept:
+            return False
+        unused = end - self.usage().used_bytes // page_bytes
+        return beyond + unused - unused // 256 - kept < PAGES_UNCOUNTED
 
     def is_half_full(self) -> bool:
-        """Tell whether the file has grown to half the size of the map."""
-        try:
-            info, page_size_bytes = self._env.info(), self._env.stat()["psize"]
-        except lmdb.Error as error:
-            raise _translate(error) from error
-        return bool(info["last_pgno"] * page_size_bytes * 2 > info["map_size"])
+        """Tell whether the file has grown to half the initial size of the map."""
+        return self._info()["last_pgno"] * self._environment.page_bytes * 2 > self._map_size_bytes
 
     def commits(self) -> int:
         """Return the number of the last write transaction."""
-        try:
-            return int(self._env.info()["last_txnid"])
-        except lmdb.Error as error:
-            raise _translate(error) from error
+        return self._info()["last_txnid"]
 
     def measure(self) -> dict[str, int]:
         """Return the number of entries per table, and how many pages of the map are used."""
-        try:
-            with self._env.begin() as txn:
-                facts = {table: int(txn.stat(db)["entries"]) for table, db in self._dbs.items()}
-            info = self._env.info()
-        except lmdb.Error as error:
-            raise _translate(error) from error
-        facts["pages"] = int(info["last_pgno"]) + 1
-        facts["transaction"] = int(info["last_txnid"])
-        return facts
+        with self.snapshot() as snapshot:
+            counts = snapshot.count()
+        info = self._info()
+        return {**counts, "pages": info["last_pgno"] + 1, "transaction": info["last_txnid"]}
 
     def read_ahead(self) -> None:
         """Ask the disk for the next part of the file; start again at the beginning after its end.
@@ -375,8 +479,10 @@ class LmdbIndex:
 
     def reader_check(self) -> int:
         """Free the slots of dead readers; return how many."""
-        return int(self._env.reader_check())
+        with self._lock:
+            return int(self._environment.env.reader_check())
 
     def close(self) -> None:
         """Close the environment."""
-        self._opened.close()
+        self._is_closed = True
+        self._environment.close()

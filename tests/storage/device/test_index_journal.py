@@ -159,7 +159,7 @@ def test_a_commit_waits_for_one_sync_and_is_seen_only_then(index, monkeypatch):
     monkeypatch.setattr(RealFile, "sync", lambda _: seen.append(len(content(index))))
     put(index, b"d")
     assert seen == [3]
-    assert not index._env.flags()["sync"]
+    assert not index._environment.env.flags()["sync"]
 
 
 @pytest.mark.parametrize("record", range(3))
