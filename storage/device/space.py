@@ -24,8 +24,16 @@ from typing import Final, NamedTuple
 
 from atoll.world import Disk, DiskError, DiskFullError, World
 from atoll.world.moment import moment
-from storage.model.reserved import CONTROL_ACCOUNT, RINGS, SYSTEM_ACCOUNT, VOLUME_SEGMENTS, VOLUMES
+from storage.model.reserved import (
+    CONTROL_ACCOUNT,
+    IMPORT_DELETIONS,
+    RINGS,
+    SYSTEM_ACCOUNT,
+    VOLUME_SEGMENTS,
+    VOLUMES,
+)
 
+_EXEMPT: Final = (VOLUMES, VOLUME_SEGMENTS, RINGS, IMPORT_DELETIONS)
 RESERVE_FILE: Final = "reserve"
 SEGMENT_BYTES_MAX: Final = 33 * 1024 * 1024
 """No segment of a volume is larger, open or closed."""
@@ -91,11 +99,11 @@ def may_use_reserve(account: str, container: str) -> bool:
     """Tell whether a full device stores the objects of a container.
 
     Volumes have to write in order to free space, and new rings are how a disk is added. Deleting
-    a volume or an image needs a commit of its service.
+    a volume or an image needs a commit of its service, and an import records each deletion.
     """
     if account == CONTROL_ACCOUNT:
         return True
-    return account == SYSTEM_ACCOUNT and container in (VOLUMES, VOLUME_SEGMENTS, RINGS)
+    return account == SYSTEM_ACCOUNT and container in _EXEMPT
 
 
 def check_upload(disk: Disk, path: Path, reserve_bytes: int, *, is_data: bool) -> None:

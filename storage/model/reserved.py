@@ -69,6 +69,11 @@ def uploads_of(container: str) -> str:
     return f"\0uploads\0{container}"
 
 
+def is_uploads(container: str) -> bool:
+    """Tell whether a container holds a bucket's open multipart uploads."""
+    return container.startswith(uploads_of(""))
+
+
 def parts_of(container: str) -> str:
     """Return the container of the parts of a bucket's multipart objects."""
     return f"\0parts\0{container}"

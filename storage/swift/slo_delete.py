@@ -7,6 +7,7 @@ manifests. With `async=yes` the segments only expire at once, and the keeper rem
 from __future__ import annotations
 
 from collections import deque
+from contextlib import suppress
 from functools import partial
 from typing import NamedTuple
 from urllib.parse import quote
@@ -14,7 +15,7 @@ from urllib.parse import quote
 import trio
 
 from storage.model.container import ContainerRecord
-from storage.model.errors import ObjectMissingError
+from storage.model.errors import ObjectMissingError, StoreFullError
 from storage.model.header_text import is_true
 from storage.model.link import is_static
 from storage.model.lock import protects
@@ -204,6 +205,9 @@ class ManifestDeletions:
                 try:
                     async with self._objects.writes.pacer:
                         await self._engine.amend_object(container, place.name, expire)
+                except StoreFullError:  # full devices refuse a change, but not a deletion
+                    with suppress(ObjectMissingError):
+                        await self._delete_one(request, place)
                 except ObjectMissingError:
                     continue
 

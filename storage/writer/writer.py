@@ -31,6 +31,7 @@ from storage.model.index import Index, IndexCorruptedError, IndexFailedError, In
 from storage.model.mutation import (
     ACCEPTED,
     AmendObject,
+    Authority,
     ClearDue,
     ClearEvents,
     ClearFragmentDebt,
@@ -66,7 +67,7 @@ from storage.model.mutation import (
     WithdrawRow,
 )
 from storage.model.object import State
-from storage.model.reserved import SYSTEM_ACCOUNT
+from storage.model.reserved import SYSTEM_ACCOUNT, is_uploads
 from storage.model.seal import DamagedError, pack
 from storage.model.shards import is_shard
 from storage.model.sums import ring_key
@@ -159,7 +160,7 @@ _SERVERS: dict[type, Callable[[Transaction, Any], Decision]] = {
 }
 
 
-_GROWING = (AmendObject, PutAccount, PutFragment, PutStretch, PutRows)
+_GROWING = (PutFragment, PutStretch, PutRows)
 
 
 def frees_space(group: Sequence[Mutation]) -> bool:
@@ -170,19 +171,27 @@ def frees_space(group: Sequence[Mutation]) -> bool:
 def _grows(mutation: Mutation) -> bool:
     if isinstance(mutation, PutContainer):  # deletions and purges need the records of shards
         return mutation.record.alive and not is_shard(mutation.record.name)
+    if isinstance(mutation, PutAccount):
+        return mutation.record.alive
+    if isinstance(mutation, AmendObject):  # an abort waits until the upload's claim is released
+        return not is_uploads(mutation.record.container)
     return isinstance(mutation, _GROWING)
 
 
 def _adds_data(mutation: Mutation) -> bool:
     """Tell whether a mutation stops at the floor; see `storage.device.space`."""
     if isinstance(mutation, PutObject):
+        if mutation.ballot and mutation.authority == Authority.PEER:
+            return False  # a round settles an earlier write, which a deletion may be waiting for
         record = mutation.record
         return record.state == State.DATA and not may_use_reserve(record.account, record.container)
     if isinstance(mutation, PutContainer):
         return mutation.record.account != SYSTEM_ACCOUNT and _grows(mutation)
     if isinstance(mutation, PutAccount):
-        return mutation.record.name != SYSTEM_ACCOUNT
-    return isinstance(mutation, (AmendObject, CopyRows))
+        return mutation.record.name != SYSTEM_ACCOUNT and _grows(mutation)
+    if isinstance(mutation, AmendObject):
+        return _grows(mutation)
+    return isinstance(mutation, CopyRows)
 
 
 def _replaces_record(txn: Transaction, group: Sequence[Mutation]) -> bool:

@@ -27,6 +27,7 @@ from storage.model.mutation import DeleteContainer, Mutation, PutContainer, Stat
 from storage.model.shards import is_plain, is_shard
 from storage.model.timestamp import ZERO, Timestamp
 from storage.proxy.agreement.ballots import Ballot, Ballots, OutvotedError
+from storage.proxy.agreement.capacity import Capacity
 from storage.proxy.agreement.coalescing import Coalescing
 from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.quorum import Verdict, in_majority, majority
@@ -59,6 +60,7 @@ class ContainerRegisters:
         self._hasher = context.hasher
         self._placement = context.placement
         self._voters = context.voters
+        self._capacity = Capacity(context.voters)
         self._ballots = ballots
         self._attempts_max = context.settings.attempts_max
         self._questions = Coalescing(self._newest)
@@ -143,6 +145,8 @@ class ContainerRegisters:
             if holder is not None and votes.refused_by(Status.FULL):
                 _PASSED_OVER.reached()
                 return found[holder]
+            if is_change and votes.refusal is Status.FULL:
+                raise StoreFullError("the devices are full")
             is_outvoted = votes.refused_by(Status.PROMISED) or votes.refused_by(Status.STALE)
             error = OutvotedError if is_outvoted else UnavailableError
             raise error("too few replicas take what one of them knows")
@@ -203,6 +207,7 @@ class ContainerRegisters:
                 except ContainerNotEmptyError:
                     await self._release(name_hash, held, numbers, ballot)
                     raise
+                await self._require_space(name_hash, record)
                 before = held
                 votes = await self._tell(name_hash, record, numbers, ballot)
                 if votes.verdict is Verdict.ENOUGH:
@@ -222,6 +227,11 @@ class ContainerRegisters:
         if sent is not None:
             raise OutcomeUnknownError("too few devices confirmed the change")
         raise UnavailableError("too many writers at once")
+
+    async def _require_space(self, name_hash: bytes, record: ContainerRecord) -> None:
+        if record.alive:  # no device accepts a record under a ballot that it has not promised
+            probe = PutContainer(self._hasher(record.account), name_hash, record, ballot=b"probe")
+            await self._capacity.require(self._placement.container(name_hash), probe)
 
     async def release(self, name_hash: bytes) -> None:
         """Lift the ban on new rows that an abandoned deletion left behind.

@@ -26,10 +26,11 @@ from storage.model.metadata import stamp
 from storage.model.mutation import ClearOutbox, Mutation, PutAccount, PutRow, Status, WithdrawRow
 from storage.model.path import RESERVED_PREFIX, collection_id
 from storage.model.quotas import ACCOUNT_QUOTAS
-from storage.model.reserved import bucket_of_payloads
+from storage.model.reserved import SYSTEM_ACCOUNT, bucket_of_payloads
 from storage.model.row import MODIFIED, TIER_BYTES, Counters, Row
 from storage.model.shards import root_name
 from storage.model.timestamp import ZERO, ClockDriftError, Timestamp, milliseconds
+from storage.proxy.agreement.capacity import NEW_DATA, Capacity
 from storage.proxy.agreement.coalescing import Coalescing
 from storage.proxy.agreement.container_registers import ContainerRegisters
 from storage.proxy.agreement.context import EngineContext
@@ -164,10 +165,17 @@ class Accounts:
             record = AccountRecord(
                 RECORD_VERSION, account, own_id, generation, now, now, ZERO, stamp(values, now)
             )
+        await self._require_space(account, held)
         await self._write(record)
         is_leased = held is not None and len(self._placement.account(self._hasher(account))) > 1
         if is_leased and any(name.startswith(ACCOUNT_QUOTAS) for name in values):
             await run_out()
+
+    async def _require_space(self, account: str, held: AccountRecord | None) -> None:
+        if account != SYSTEM_ACCOUNT:
+            name_hash = self._hasher(account)
+            probe = PutAccount(name_hash, held) if held is not None and held.alive else NEW_DATA
+            await Capacity(self._voters).require(self._placement.account(name_hash), probe)
 
     async def ensure(self, account: str) -> None:
         """Create an account unless it is there."""

@@ -21,14 +21,15 @@ from storage.model.errors import (
     StoreFullError,
     UnavailableError,
 )
+from storage.model.event import has_listeners
 from storage.model.lineage import Fate, fate_of, lineage_after, reissued
-from storage.model.mutation import Authority, Mutation, PutObject
+from storage.model.mutation import Authority, Mutation, PutObject, WithdrawEvent
 from storage.model.object import LINEAGE, Location, ObjectRecord, Where, buried, tombstone
-from storage.model.timestamp import Timestamp
+from storage.model.timestamp import ZERO, Timestamp
 from storage.model.versions import Sight
 from storage.proxy.agreement.ballots import Ballot, Ballots, OutvotedError
 from storage.proxy.agreement.context import EngineContext
-from storage.proxy.agreement.quorum import Verdict
+from storage.proxy.agreement.quorum import Verdict, majority
 from storage.proxy.registers.registers import Registers
 from storage.proxy.registers.writes import LostRaceError, Target, UnsettledError, Writes
 
@@ -105,6 +106,8 @@ class Attempts:
             _UNSETTLED.reached()
             if sent is not None:
                 failure.timestamps.update(sent.timestamps)
+            elif await self._agreement.cancel(self._target, failure):
+                raise StoreFullError("the devices are full") from failure
             self._unsettled = failure
             return False
         if isinstance(failure, (LostRaceError, OutvotedError)):
@@ -168,11 +171,46 @@ class Agreement:
         if fate is Fate.DONE:
             _COUNTED.reached()
             await self._writes.list(target, sent.rows)
-        elif record.created == record.changed and len(sent.rows) > 1:
-            # the row of a new version is named after the timestamp that the version was sent with
-            gone = target.rows.removed(record.created, since)
-            await self._writes.list(target, [gone])
+        else:
+            await self._unlist(target, sent, since)
         return fate
+
+    async def _unlist(self, target: Target, lost: UnsettledError, since: Timestamp) -> None:
+        """Remove the row of a new version, which is named after the timestamp it was sent with."""
+        if lost.record.created == lost.record.changed and len(lost.rows) > 1:
+            await self._writes.list(target, [target.rows.removed(lost.record.created, since)])
+
+    async def cancel(self, target: Target, sent: UnsettledError) -> bool:
+        """Undo a write that a majority refused for lack of space; return whether that succeeded.
+
+        A round may rely on any majority. This one reads only the full voters, so it does not have
+        to finish the write, and stores their state again over it.
+
+        Raises:
+            OutcomeUnknownError: too few devices confirm the rows.
+        """
+        name, record = target.name, sent.record
+        if len(sent.full) < majority(len(name.voters)) or not record.is_data:
+            return False
+        try:
+            promised = await self.ballots.prepare(name.prefix, name.voters)
+            ballot = Ballot(promised.timestamp, [n for n in promised.voters if n in sent.full])
+            if len(ballot.voters) < majority(len(name.voters)):
+                return False
+            sight = await self._registers.sight(name, record.version_id, ballot)
+        except UnavailableError:
+            return False
+        if ballot.is_spent or max(sight.standing.floor, _changed(sight)) >= ballot.timestamp:
+            return False  # other writes came between
+        if _fate(sent, sight, is_judged=True) is not Fate.LOST:
+            return False
+        if not await self._restore(target, record, sight, promised):
+            return False
+        await self._unlist(target, sent, ballot.timestamp)
+        if has_listeners(target.container):
+            group: list[Mutation] = [WithdrawEvent(record.changed)]
+            await self._voters.write(dict.fromkeys(name.voters, group), name.voters)
+        return True
 
     async def conclude(self, target: Target, sent: UnsettledError, *, is_judged: bool) -> Fate:
         """Find out the fate of a write that is refused now. If it is lost, ensure it stays lost."""
@@ -202,9 +240,13 @@ class Agreement:
         _FENCED.reached()
         ballot = await self.ballots.prepare(name.prefix, name.voters)
         sight = await self._registers.sight(name, lost.version_id, ballot)
-        held, timestamp = sight.version, ballot.timestamp
-        if ballot.is_spent:
-            return False
+        return not ballot.is_spent and await self._restore(target, lost, sight, ballot)
+
+    async def _restore(
+        self, target: Target, lost: ObjectRecord, sight: Sight, ballot: Ballot
+    ) -> bool:
+        """Store the present state over a lost write; return whether a majority has it."""
+        name, held, timestamp = target.name, sight.version, ballot.timestamp
         truth = _never(lost, timestamp) if held is None else _again(held, timestamp)
         ask = PutObject(name.policy, name.hash, truth, authority=Authority.PEER, ballot=timestamp)
         group: list[Mutation] = [ask]
@@ -213,6 +255,10 @@ class Agreement:
             return False
         await self._writes.list(target, [target.rows.current(sight.standing.head, timestamp)])
         return True
+
+
+def _changed(sight: Sight) -> Timestamp:
+    return ZERO if sight.version is None else sight.version.changed
 
 
 def _fate(sent: UnsettledError, sight: Sight, *, is_judged: bool) -> Fate:

@@ -103,7 +103,7 @@ class ReadRepair:
         ask = await self.copy(name, record, found, Authority.PEER)
         since = ZERO
         if ballot is not None:
-            since, ballot.is_spent = ballot.timestamp, True
+            since = ballot.timestamp
             ask = ask._replace(ballot=since)
             if not is_only_written(record):
                 record = reissued(record, ballot.timestamp)
@@ -117,6 +117,11 @@ class ReadRepair:
         asks = dict.fromkeys(targets, ask)
         if ask.record.location.where == Where.DAMAGED:
             asks = await self._with_payloads(ask, record, found, targets)
+            if len(targets) - len(asks) >= majority(len(name.voters)):
+                # A majority cannot store the payload. The round keeps its ballot, so it can delete.
+                return unfinished, Votes(unsent=set(found))
+        if ballot is not None:
+            ballot.is_spent = True
         shared = set(name.voters).intersection(listing.numbers)
         if listing.is_sharded or len(shared) < blocking(len(name.voters)):
             votes = await self._list_first(asks, listing, note)

@@ -338,6 +338,9 @@ class Registers:
                     return record
                 if votes.refused_by(Status.PROMISED) or votes.refused_by(Status.STALE):
                     raise OutvotedError("another write came between")
+                full = len(votes.refused_by(Status.FULL))
+                if full and ballot is None and (full < needed or len(found) < len(name.voters)):
+                    raise OutvotedError("full devices accept the record only in a round")
                 barred = votes.refused_by(Status.LOCKED), votes.refused_by(Status.AHEAD)
                 taken_by = votes.taken_by(found)
                 if max(map(len, barred)) >= needed:

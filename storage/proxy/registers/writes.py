@@ -32,6 +32,7 @@ from storage.model.mutation import (
 )
 from storage.model.object import ObjectRecord
 from storage.model.timestamp import ZERO
+from storage.proxy.agreement.capacity import Capacity
 from storage.proxy.agreement.container_registers import ContainerRegisters
 from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.name import Name
@@ -41,6 +42,7 @@ from storage.proxy.registers.late_rows import LateRows
 from storage.proxy.registers.owed_rows import OwedRows
 from storage.proxy.registers.routing import Route, Router, is_rerouted
 from storage.proxy.registers.rows import NameRows
+from storage.writer.writer import frees_space
 
 WITHDRAW_DEADLINE_S = 5.0
 _AHEAD = Branch("object: a write from the future was refused, and taken back where it was not")
@@ -59,11 +61,13 @@ class UnsettledError(Exception):
     Attributes:
         timestamps: all timestamps that it was sent with. The value tells whether the timestamp is
             known to be greater than everything acknowledged before the write began.
+        full: the voters that refused it for lack of space.
     """
 
     def __init__(self, record: ObjectRecord, rows: Sequence[PutRow]) -> None:
         self.record = record
         self.rows = rows
+        self.full: list[int] = []
         self.timestamps = {record.changed: False}
         super().__init__(f"{record.name}: too few devices confirmed the write")
 
@@ -118,6 +122,7 @@ class Writes:
     ) -> None:
         self.late_rows = LateRows(context.voters)
         self.owed_rows = OwedRows(context.voters)
+        self._capacity = Capacity(context.voters)
         self._clock = context.clock
         self._hasher = context.hasher
         self._placement = context.placement
@@ -185,6 +190,8 @@ class Writes:
             LockedError: no device holds the record, because a lock protects what it would replace.
             UnsettledError: the write may count; only a round of agreement can tell.
         """
+        if self._capacity.full and not frees_space(list(asks.values())):
+            await self._capacity.recheck(asks.keys(), len(target.name.voters))
         groups: dict[int, list[Mutation]] = {number: [ask] for number, ask in asks.items()}
         if has_listeners(target.container):
             is_change = any(isinstance(ask, AmendObject) for ask in asks.values())
@@ -258,6 +265,8 @@ class Writes:
     ) -> Exception:
         """Return the error for a write that did not get its majorities."""
         refusal = votes.refusal
+        full = [one for one in votes.refused_by(Status.FULL) if one in asked]
+        self._capacity.full.update(full)
         is_nowhere = votes.is_surely_nowhere(asked) or _is_outdated(votes, target, record)
         is_gone = len(votes.refused_by(Status.GONE)) >= blocking(len(target.container_voters))
         has_new_route, sent_to = False, replace(target)
@@ -278,7 +287,9 @@ class Writes:
             return OutcomeUnknownError("this node's clock is ahead of the others'")
         await self._release(votes, target)
         if not is_nowhere:
-            return UnsettledError(record, rows)
+            unsettled = UnsettledError(record, rows)
+            unsettled.full = full
+            return unsettled
         if has_new_route:
             return LostRaceError(target.object_name)
         if refusal is Status.OUTDATED:

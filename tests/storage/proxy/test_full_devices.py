@@ -1,10 +1,12 @@
 """Users can read and delete while some or all of a container's devices are full."""
 
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 
-from storage.model.errors import StoreError
+from storage.model.errors import StoreError, StoreFullError
+from storage.proxy.agreement.capacity import Capacity
 from tests.storage.memory_store import memory_store
 from tests.storage.sharder.shard_steps import names_in, put, start
 
@@ -40,7 +42,7 @@ async def test_half_of_the_reserve_is_kept_for_deletions(memory, change):
     before = await records(store)
     await put(store, before[0], "a", "z")
     fill(memory, 2, 3)
-    with pytest.raises(StoreError):
+    with pytest.raises(StoreFullError):
         await CHANGES[change](store)
     assert await records(store) == before
     await store.delete_object(before[0], "a")
@@ -72,15 +74,19 @@ async def test_an_empty_container_can_be_deleted_with_the_rest_of_the_reserve(me
 
 
 @pytest.mark.parametrize("kind", ["container", "account"])
-async def test_a_creation_that_only_one_device_took_is_invisible_until_there_is_room(memory, kind):
+@pytest.mark.parametrize("is_raced", [False, True])
+async def test_a_refused_creation_is_invisible(memory, kind, is_raced, monkeypatch):
+    """If devices fill up just after the probe, one stores it, and it counts once there is space."""
+    if is_raced:
+        monkeypatch.setattr(Capacity, "require", AsyncMock())
     store = memory.store
     create, find, names = {
         "container": (store.create_container, store.container, ("a", "new")),
         "account": (store.update_account, store.account, ("new",)),
     }[kind]
     fill(memory, 2)
-    with pytest.raises(StoreError):
+    with pytest.raises(StoreError if is_raced else StoreFullError):
         await create(*names, {})
     assert await find(*names) is None
     fill(memory, 2, 0)
-    assert await find(*names) is not None
+    assert (await find(*names) is not None) == is_raced

@@ -1,0 +1,128 @@
+"""If a majority is full, writes are refused at once and for good, and deletions work."""
+
+import pytest
+import trio
+
+from storage.model.errors import OutcomeUnknownError, StoreFullError
+from storage.model.index import TABLES
+from storage.model.listing import Query
+from storage.model.version_rows import VersionQuery
+from storage.proxy.engine import Attributes, Versioning
+from storage.proxy.registers.agreement import Agreement
+from tests.storage.memory_store import BytesBody, memory_store
+
+PLAIN = Attributes("text/plain", {}, {})
+SHAPES = {"3 of 3": (3, ()), "3 of 7": (7, ()), "2+2": (5, ("ec:2+2",))}
+
+
+class Bucket:
+    def __init__(self, memory, container):
+        self.memory, self.store, self.container = memory, memory.store, container
+        numbers = memory.placement.object(0, memory.hasher("a", "c", "o"))
+        self.voters = [memory.devices[number] for number in numbers]
+        self.versioned = Versioning.OFF
+
+    def fill(self, count):
+        for rank, device in enumerate(self.voters):
+            device.writer._floor_bytes = 2**62 * (rank < count)
+
+    async def put(self, body=b"new", **options):
+        arguments = self.container, "o", PLAIN, BytesBody(body)
+        return await self.store.put_object(*arguments, versioned=self.versioned, **options)
+
+    async def state(self):
+        record = await self.store.object(self.container, "o")
+        body = None
+        if record is not None:
+            async with self.store.open(self.container, record) as payload:
+                body = b"".join([bytes(one) async for one in payload.read(0, record.size_bytes)])
+        rows = await self.store.list_objects(self.container, Query())
+        versions = await self.store.list_versions(self.container, VersionQuery())
+        described = record and (record.write_id, record.modified, record.content_type)
+        return described, body, [one.row.etag for one in rows], len(versions)
+
+
+WRITES = {
+    "small": Bucket.put,
+    "large": lambda bucket: bucket.put(bytes(100_000)),
+    "conditional": lambda bucket: bucket.put(condition=lambda _: None),
+    "metadata": lambda bucket: bucket.store.amend_object(
+        bucket.container, "o", lambda _: Attributes("text/html", {}, {})
+    ),
+}
+
+
+@pytest.fixture(params=SHAPES)
+async def bucket(request, autojump_clock):
+    devices, policies = SHAPES[request.param]
+    async with memory_store(devices=devices, replicas=3, policies=policies) as memory:
+        await memory.store.create_container("a", "c", {})
+        yield Bucket(memory, await memory.store.container("a", "c"))
+
+
+@pytest.mark.sample(bucket=["3 of 7"])
+@pytest.mark.parametrize("write", WRITES)
+@pytest.mark.parametrize("past", ["nothing", "object", "version", "object, now versioned"])
+async def test_a_refused_write_changes_nothing(bucket, write, past):
+    if past == "version":
+        bucket.versioned = Versioning.ENABLED
+    if past != "nothing" or write == "metadata":
+        await bucket.put(b"old" * (30_000 if write == "large" else 1))
+    if "version" in past:
+        bucket.versioned = Versioning.ENABLED
+    before = await bucket.state()
+    bucket.fill(2)
+    for _ in range(2):
+        with trio.fail_after(0.5), pytest.raises(StoreFullError):
+            await WRITES[write](bucket)
+        assert await bucket.state() == before
+    bucket.fill(0)
+    assert await bucket.state() == before
+    await WRITES[write](bucket)
+    assert await bucket.state() != before
+
+
+async def test_repeated_refusals_take_no_space(bucket):
+    bucket.fill(2)
+    contents = set()
+    for _ in range(3):
+        with pytest.raises(StoreFullError):
+            await bucket.put()
+        with bucket.voters[0].index.snapshot() as view:
+            contents.add(tuple(entry for table in TABLES for entry in view.scan(table, b"")))
+    assert len(contents) == 1
+
+
+@pytest.mark.parametrize("write", WRITES)
+@pytest.mark.parametrize("versioned", [Versioning.OFF, Versioning.ENABLED])
+async def test_a_write_left_on_a_minority_does_not_block_deletion(
+    bucket, write, versioned, monkeypatch
+):
+    async def die(*_):
+        raise OutcomeUnknownError("its process died")
+
+    bucket.versioned = versioned
+    old = await bucket.put(b"old")
+    bucket.fill(2)
+    monkeypatch.setattr(Agreement, "cancel", die)
+    with pytest.raises(OutcomeUnknownError):
+        await WRITES[write](bucket)
+    for device in bucket.voters[:2]:
+        device.replica._reserve_bytes = 2**62  # refuses payload files too
+    with trio.fail_after(1):
+        await bucket.store.delete_object(bucket.container, "o", versioned=versioned)
+        if versioned is Versioning.ENABLED:
+            await bucket.store.delete_version(bucket.container, "o", old.version_id)
+    assert (await bucket.state())[1:3] == (None, [])
+
+
+async def test_one_voter_is_full_and_one_is_down(bucket):
+    await bucket.put(b"old")
+    bucket.fill(1)
+    bucket.voters[1].replica.failed = "injected"
+    with trio.fail_after(1):
+        await bucket.put()  # cannot be undone, so the full device completes it
+        with pytest.raises(StoreFullError):
+            await bucket.put(b"newer")
+        assert (await bucket.state())[1] == b"new"
+        await bucket.store.delete_object(bucket.container, "o")
