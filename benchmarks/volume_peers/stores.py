@@ -147,6 +147,11 @@ class Ceph(Store):
         output("ceph", "tell", "osd.*", "cache", "drop")
 
 
+def _enable_tls(data: Path) -> None:
+    data.mkdir()
+    (data / "atoll.toml").write_text("[nodes]\ntls = true\n")
+
+
 class Atoll(Store):
     """Nodes with one device each; the volume is attached to the first."""
 
@@ -156,8 +161,7 @@ class Atoll(Store):
         policies = ("--policy", str(nodes), "--policy", f"volumes={policy}") if policy else ()
         self._clouds = [cloud := Cloud(folder / "data", ("--devices", "1", *several, *policies))]
         if several:  # the default of real clusters, but not of nodes that share a machine
-            cloud.data.mkdir()
-            (cloud.data / "atoll.toml").write_text("[nodes]\ntls = true\n")
+            _enable_tls(cloud.data)
         cloud.start()
         self._node = self._first = find_node(cloud.data).root
         if policy:
@@ -199,8 +203,9 @@ class Atoll(Store):
         """Add a node that has no device, and move the attachment there."""
         self._detach()
         token = self._atoll("cluster", "token").split()[-1]
-        peer = json.loads((self._first / "cluster.json").read_text())["address"]
+        peer = json.loads((self._first / "node.json").read_text())["address"]
         self._node = self.folder / "diskless"
+        _enable_tls(self._node)
         flags = ("--name", "diskless", "--devices", 0, "--address", f"{HOST}:{free_port()}")
         self._atoll("node", "join", peer, "--token", token, *flags)
         self._clouds.append(Cloud(self._node, ()))
