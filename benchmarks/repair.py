@@ -139,7 +139,7 @@ def _sizes(device: DeviceFolder) -> list[int]:
         raise RefusedRequestError(f"{device.root}: there is no device")
     with closing(device.open_index(description)) as index:
         objects = index.measure()["objects"]
-    large = len(list(device.root.glob("payload/*/*")))
+    large = len(list(device.root.glob("payload/??/*")))
     return [LARGE_BYTES] * large + [SMALL_BYTES] * (objects - large)
 
 

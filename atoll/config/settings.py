@@ -145,11 +145,17 @@ class DeviceSettings:
     )
     inline_size_bytes_max: int = setting(
         68 * KIB,
-        "Maximum size of a payload that is stored in the index. The default fits objects of 64 "
-        "KiB, even encrypted. Once an index has 32 GiB or half its maximum size, the limit is "
-        "16 KiB.",
+        "Maximum size of a payload that is read and repaired together with its record. The "
+        "default fits objects of 64 KiB, even encrypted. Payloads of up to an eighth of this size "
+        "are stored in the index, and the others in pack files.",
         low=0,
         high=MIB,
+    )
+    pack_size_bytes_max: int = setting(
+        64 * MIB,
+        "Size at which a device starts a new pack file. Disks under 16 GiB use smaller packs.",
+        low=KIB,
+        high=128 * MIB,
     )
     direct_writes: bool = setting(
         True,

@@ -202,6 +202,7 @@ class DeviceFolder:
         )
         if writable and description != _with_index(description):
             self._update(_with_index)
+        self.payloads.index = index
         return index
 
     def touch(self) -> None:

@@ -11,11 +11,15 @@ Format, version 1 (all integers little-endian):
 
 The record in the index contains the last 16 bytes of the tail. So a file of another write, or an
 older one under the same name, is never taken for the right one.
+
+The bytes of such a file are its *image*. A pack file holds many images; see `pack_format`.
 """
 
 from __future__ import annotations
 
 import struct
+from contextlib import closing, suppress
+from functools import lru_cache
 from pathlib import Path
 from typing import Any, Final
 
@@ -26,7 +30,11 @@ from typing_extensions import Buffer
 
 from atoll.buffers import allocate
 from atoll.world import Disk, DiskError, File, UnreadableError
+from storage.device.pack_format import PACK_ID_BYTES, Place
+from storage.device.pack_index import find_place
 from storage.model.blocks import BLOCK_SIZE_BYTES
+from storage.model.index import Index, IndexFailedError
+from storage.model.seal import DamagedError
 
 FLUSH_SIZE_BYTES: Final = 1024 * 1024
 LOOK_BLOCKS: Final = 16
@@ -50,16 +58,21 @@ class PayloadDamagedError(Exception):
 
 
 class PayloadFolder:
-    """The payload files of one device.
+    """The payload files and packs of one device.
 
     Args:
         root: the device's folder.
+
+    Attributes:
+        index: the device's index, once it is open. Packed payloads cannot be found without it.
     """
 
     def __init__(self, disk: Disk, root: Path) -> None:
         self.disk = disk
         self.root = root / "payload"
         self.quarantine = root / "quarantine"
+        self.packs = self.root / "packs"
+        self.index: Index | None = None
         self._folders: dict[int, Path] = {}
 
     def format(self) -> None:
@@ -92,7 +105,55 @@ class PayloadFolder:
             file.avoid_cache()
         return PayloadWriter(self.disk, file, self.path(write_id), is_hashed)
 
+    def pack_path(self, pack: bytes) -> Path:
+        """Return a pack's path."""
+        return _pack_path(self.packs, pack)
+
+    def list_packs(self) -> list[bytes]:
+        """Return the IDs of the pack files, oldest first. Other files are ignored."""
+        packs: list[bytes] = []
+        for name in self.disk.entries(self.packs):
+            with suppress(ValueError):
+                packs.append(bytes.fromhex(name))
+        return [pack for pack in packs if len(pack) == PACK_ID_BYTES]
+
+    def place(self, name: bytes) -> Place | None:
+        """Return where a payload is now, if it is packed; raises DiskError."""
+        if self.index is None:
+            return None
+        try:
+            with self.index.snapshot() as snapshot:
+                return find_place(snapshot, name)
+        except (DamagedError, IndexFailedError) as error:
+            raise DiskError("locate", self.path(name), str(error)) from error
+
+    def locate(self, name: bytes) -> tuple[Path, int]:
+        """Return the file that should hold a payload now, and the offset of its first byte."""
+        place = self.place(name)
+        return self._path_at(name, place), 0 if place is None else place.offset
+
+    def _path_at(self, name: bytes, place: Place | None) -> Path:
+        return self.path(name) if place is None else self.pack_path(place.pack)
+
+    def _follow(self, name: bytes, place: Place | None) -> tuple[File, Place | None]:
+        """Open the file of a payload, which may have been moved since its place was read."""
+        while True:
+            try:
+                return self.disk.open(self._path_at(name, place)), place
+            except FileNotFoundError:
+                tried, place = place, self.place(name)
+                if place == tried:
+                    raise
+
     def has(self, write_id: bytes) -> bool:
+        """Tell whether a payload's file or pack exists, in whatever state."""
+        try:
+            self._follow(write_id, self.place(write_id))[0].close()
+        except FileNotFoundError:
+            return False
+        return True
+
+    def has_file(self, write_id: bytes) -> bool:
         """Tell whether a file with this name exists, in whatever state."""
         try:
             self.disk.open(self.path(write_id)).close()
@@ -108,17 +169,35 @@ class PayloadFolder:
             DiskError: the disk failed; the payload may be intact.
             PayloadDamagedError: its block table or tail is damaged.
         """
-        path = self.path(write_id)
-        file = self.disk.open(path)
-        try:
-            table = _read_table(file, path, size_bytes, seal)
-        except BaseException:
+        file, place = self._follow(write_id, self.place(write_id))
+        return _reader(file, self._path_at(write_id, place), size_bytes, seal, place)
+
+    def prefetch(self, name: bytes, size_bytes: int, seal: bytes) -> None:
+        """Bring what `open` reads into the page cache; of a pack, the whole image with one seek."""
+        place = self.place(name)
+        if place is None:
+            self.open(name, size_bytes, seal).close()
+        else:
+            with suppress(FileNotFoundError, UnreadableError):  # the reader handles these
+                self.read_image(place)
+
+    def read_image(self, place: Place) -> memoryview:
+        """Return the unverified image at a place, or as much of it as the pack has."""
+        return _read_image(self.disk.open(self.pack_path(place.pack)), place)
+
+    def read_packed(self, name: bytes, last_place: Place) -> bytes:
+        """Return a whole packed payload, verified. It raises what `open` does."""
+        file, place = self._follow(name, last_place)
+        if place is None:
             file.close()
-            raise
-        return PayloadReader(file, path, size_bytes, table)
+            raise FileNotFoundError(name.hex())
+        image = _read_image(file, place)
+        if not is_intact(image, place.seal):
+            raise PayloadDamagedError(self.pack_path(place.pack), f"{name.hex()} is damaged")
+        return bytes(image[: place.size_bytes])
 
     def is_damaged(self, write_id: bytes, size_bytes: int, seal: bytes, block: int) -> bool:
-        """Tell whether a payload is gone, or damaged in the `LOOK_BLOCKS` blocks from `block` on.
+        """Tell whether a file is gone, or damaged in the `LOOK_BLOCKS` blocks from `block` on.
 
         If the disk fails without reporting lost data, the payload counts as undamaged.
         """
@@ -129,6 +208,20 @@ class PayloadFolder:
             return True
         except DiskError:
             return False
+
+    def is_entry_damaged(self, place: Place, seal: bytes) -> bool:
+        """Like `is_damaged`, for a whole entry. Only the writer knows that it does not move."""
+        try:
+            return not is_intact(self.read_image(place), seal)
+        except (FileNotFoundError, UnreadableError):
+            return True
+        except DiskError:
+            return False
+
+    def set_entry_aside(self, place: Place, name: bytes) -> None:
+        """Copy a damaged entry's image into quarantine, durably."""
+        with suppress(FileNotFoundError):
+            self.disk.replace(self.quarantine / name.hex(), bytes(self.read_image(place)))
 
     def set_aside(self, write_id: bytes) -> None:
         """Move a damaged payload into quarantine, durably."""
@@ -204,11 +297,9 @@ class PayloadWriter:
             self._sum_up(view)
         if self._partial:
             self._table += _block_digest(self._partial)
-        about = msgpack.packb(description)
-        tail = _TAIL.pack(_MAGIC, self._size_bytes, len(about), _VERSION)
-        checked = bytes(self._table) + about + tail
-        seal = xxhash.xxh3_128_digest(checked)
-        self._file.write(checked + seal)
+        trailer = _trailer(bytes(self._table), self._size_bytes, description)
+        seal = trailer[-_SEAL_SIZE_BYTES:]
+        self._file.write(trailer)
         self._file.sync()  # first, so that a file with a name is always whole
         try:
             self._file.link(self._path)
@@ -229,9 +320,12 @@ class PayloadWriter:
 class PayloadReader:
     """Reads one payload in whole blocks; only the payload's last block may be shorter."""
 
-    __slots__ = ("_file", "_path", "_table", "size_bytes")
+    __slots__ = ("_file", "_offset", "_path", "_table", "size_bytes")
 
-    def __init__(self, file: File, path: Path, size_bytes: int, table: bytes) -> None:
+    def __init__(
+        self, file: File, path: Path, size_bytes: int, table: bytes, offset: int = 0
+    ) -> None:
+        self._offset = offset
         self._file = file
         self._path = path
         self._table = table
@@ -267,7 +361,8 @@ class PayloadReader:
         return blocks
 
     def _fill(self, blocks: memoryview, first_block: int, *, wait: bool) -> None:
-        if self._file.read_into(blocks, first_block * BLOCK_SIZE_BYTES, wait=wait) != len(blocks):
+        start = self._offset + first_block * BLOCK_SIZE_BYTES
+        if self._file.read_into(blocks, start, wait=wait) != len(blocks):
             raise PayloadDamagedError(self._path, "cut short")
 
     def sums(self, first_block: int, count: int) -> bytes:
@@ -291,30 +386,97 @@ class PayloadReader:
         self._file.close()
 
 
-def _is_whole(disk: Disk, path: Path, size_bytes: int, seal: bytes, blocks: range) -> bool:
-    """Tell whether a file is the payload with this seal, and undamaged in the given blocks."""
-    file = disk.open(path)
-    try:
-        reader = PayloadReader(file, path, size_bytes, _read_table(file, path, size_bytes, seal))
-        buffer = memoryview(bytearray(BLOCK_SIZE_BYTES))
-        for number in blocks:
-            if number * BLOCK_SIZE_BYTES < size_bytes:
-                reader.read_blocks(buffer, number)
-    except PayloadDamagedError:
+@lru_cache(maxsize=1024)
+def _pack_path(folder: Path, pack: bytes) -> Path:
+    return folder / pack.hex()
+
+
+def build_image(payload: Buffer, description: dict[str, str]) -> tuple[bytes, bytes]:
+    """Return the image of a payload that is in memory, and its seal."""
+    view = memoryview(payload)
+    trailer = _trailer(_block_table(view), len(view), description)
+    return b"".join((view, trailer)), trailer[-_SEAL_SIZE_BYTES:]
+
+
+def payload_size(image: Buffer) -> int:
+    """Return the size of the payload in an image."""
+    return int(_TAIL.unpack_from(image, -_TAIL_SIZE_BYTES)[1])
+
+
+def is_intact(image: Buffer, seal: bytes) -> bool:
+    """Return whether an image has this seal, and matches all its checksums."""
+    view = memoryview(image)
+    if len(view) < _TAIL_SIZE_BYTES or bytes(view[-_SEAL_SIZE_BYTES:]) != seal:
         return False
+    size_bytes = payload_size(view)
+    checked = bytes(view[size_bytes:-_SEAL_SIZE_BYTES])
+    is_sealed = xxhash.xxh3_128_digest(checked) == seal
+    return is_sealed and checked.startswith(_block_table(view[:size_bytes]))
+
+
+def describe_image(image: Buffer) -> dict[str, Any]:
+    """Return the description in an intact image."""
+    start = -_TAIL_SIZE_BYTES - _TAIL.unpack_from(image, -_TAIL_SIZE_BYTES)[2]
+    description: dict[str, Any] = msgpack.unpackb(memoryview(image)[start:-_TAIL_SIZE_BYTES])
+    return description
+
+
+def _block_table(payload: memoryview) -> bytes:
+    starts = range(0, len(payload), BLOCK_SIZE_BYTES)
+    return b"".join([_block_digest(payload[at : at + BLOCK_SIZE_BYTES]) for at in starts])
+
+
+def _trailer(table: bytes, size_bytes: int, description: dict[str, Any]) -> bytes:
+    """Return all that follows the payload in an image."""
+    about: bytes = msgpack.packb(description)
+    checked = table + about + _TAIL.pack(_MAGIC, size_bytes, len(about), _VERSION)
+    return checked + xxhash.xxh3_128_digest(checked)
+
+
+def _read_image(file: File, place: Place) -> memoryview:
+    """Read an image, and close its pack."""
+    try:
+        image = memoryview(bytearray(place.image_bytes))
+        return image[: file.read_into(image, place.offset)]
     finally:
         file.close()
+
+
+def _reader(
+    file: File, path: Path, size_bytes: int, seal: bytes, place: Place | None
+) -> PayloadReader:
+    """Return a reader that owns the file, or close it."""
+    try:
+        offset, total = (0, file.size()) if place is None else (place.offset, place.image_bytes)
+        table = _read_table(file, path, size_bytes, seal, offset, total)
+    except BaseException:
+        file.close()
+        raise
+    return PayloadReader(file, path, size_bytes, table, offset)
+
+
+def _is_whole(disk: Disk, path: Path, size_bytes: int, seal: bytes, blocks: range) -> bool:
+    """Tell whether a file is the payload with this seal, and undamaged in the given blocks."""
+    buffer = memoryview(bytearray(BLOCK_SIZE_BYTES))
+    try:
+        with closing(_reader(disk.open(path), path, size_bytes, seal, None)) as reader:
+            for number in blocks:
+                if number * BLOCK_SIZE_BYTES < size_bytes:
+                    reader.read_blocks(buffer, number)
+    except PayloadDamagedError:
+        return False
     return True
 
 
-def _read_table(file: File, path: Path, size_bytes: int, seal: bytes) -> bytes:
-    total = file.size()
+def _read_table(
+    file: File, path: Path, size_bytes: int, seal: bytes, offset: int, total: int
+) -> bytes:
     rest = total - size_bytes
     table_size = -(-size_bytes // BLOCK_SIZE_BYTES) * 8
     if not 0 <= rest - table_size - _TAIL_SIZE_BYTES <= DESCRIPTION_SIZE_BYTES_MAX:
         raise PayloadDamagedError(path, "has the wrong size")
     end = bytearray(rest)
-    count = file.read_into(end, size_bytes)
+    count = file.read_into(end, offset + size_bytes)
     view = memoryview(end)
     checked = view[:-_SEAL_SIZE_BYTES]
     if count != rest or view[-_SEAL_SIZE_BYTES:] != seal:

@@ -7,11 +7,17 @@ one container writes its counters only once.
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from itertools import islice
 from pathlib import Path
 from typing import NamedTuple
 
-from storage.device.payload import PayloadFolder
+from typing_extensions import Buffer
+
+from storage.device.pack_appender import PackAppender
+from storage.device.pack_format import PACKED_BYTES_MAX
+from storage.device.pack_index import PackUpdates, find_place
+from storage.device.payload import PayloadFolder, build_image
 from storage.model.due import DueKind, due_key
 from storage.model.index import Batch, Snapshot, lookup
 from storage.model.mutation import Outcome
@@ -57,9 +63,11 @@ class Transaction:
         reclaim_age_s: after how many seconds a tombstone may be reclaimed.
         now_ms: the node's time, in milliseconds since 1970.
         drift_ms_max: how far a new timestamp may be ahead of it.
+        appender: writes the device's packs.
 
     Attributes:
         batch: for reads, and for writes to tables that are not cached here.
+        packs: the changes to the places of packed payloads.
         folders: payload folders to sync before the commit.
         retired: by the names of payload files, what to do with each once the commit is durable.
         has_shards: whether it stores a record that programs without sharding would misread.
@@ -72,7 +80,10 @@ class Transaction:
         reclaim_age_s: int,
         now_ms: int,
         drift_ms_max: int,
+        appender: PackAppender | None = None,
     ) -> None:
+        self._appender = appender or PackAppender(payloads)
+        self.packs = PackUpdates(batch)
         self.batch = batch
         self.payloads = payloads
         self._reclaim_age_s = reclaim_age_s
@@ -256,8 +267,64 @@ class Transaction:
         """Store a small payload in the index."""
         self.batch.put("inline", write_id, seal(write_id, payload))
 
+    def belongs_in_pack(self, size_bytes: int) -> bool:
+        """Return whether an inline payload is too large for the index."""
+        return self._appender.is_active and size_bytes > self._appender.indexed_bytes_max
+
+    def pack_inline(self, name: bytes, payload: bytes, description: dict[str, str]) -> None:
+        """Append an inline payload to a pack."""
+        image, image_seal = build_image(payload, description)
+        self.put_image(name, image, len(payload), image_seal)
+        self.batch.delete("inline", name)
+
+    def put_image(self, name: bytes, image: Buffer, size_bytes: int, image_seal: bytes) -> None:
+        """Append a payload's image to a pack."""
+        self.packs.add(name, self._appender.append(name, image, size_bytes, image_seal).place)
+
+    def pack_later(self, name: bytes, size_bytes: int, file_seal: bytes) -> None:
+        """Queue a file for conversion, if it is a copy or fragment of a small payload."""
+        if self._appender.is_active and size_bytes <= PACKED_BYTES_MAX:
+            self.packs.enqueue(name, file_seal)
+
+    def keep_file(self, name: bytes, size_bytes: int, file_seal: bytes) -> None:
+        """Keep a published file; see `pack_later`. It replaces a damaged entry in a pack."""
+        place = find_place(self.batch, name)
+        if place is not None:
+            if not self.payloads.has_file(name):
+                return  # it was converted meanwhile
+            if self.payloads.is_entry_damaged(place, file_seal):
+                self.packs.remove(name)
+        self.rely_on(name)
+        self.pack_later(name, size_bytes, file_seal)
+
+    def has_payload(self, name: bytes, file_seal: bytes) -> bool:
+        """Return whether a payload is in a pack or a file, in whatever state."""
+        place = find_place(self.batch, name)
+        return (place is not None and place.seal == file_seal) or self.payloads.has_file(name)
+
+    def is_damaged(self, name: bytes, size_bytes: int, file_seal: bytes, block: int) -> bool:
+        """Read a payload again; see `PayloadFolder.is_damaged`. An inline one has no seal."""
+        value = None if file_seal else self.batch.get("inline", name)
+        if value is not None:
+            return not is_sealed(name, value)
+        place = find_place(self.batch, name)
+        if place is None:
+            return self.payloads.is_damaged(name, size_bytes, file_seal, block)
+        return self.payloads.is_entry_damaged(place, file_seal or place.seal)
+
+    def set_aside(self, name: bytes) -> None:
+        """Remove a damaged payload; one in a pack or a file goes into quarantine."""
+        has_file = self.packs.dequeue(name) and self.payloads.has_file(name)
+        place = self.packs.remove(name)
+        if place is not None and not has_file:
+            self.retired[name] = partial(self.payloads.set_entry_aside, place)
+        elif not self.batch.delete("inline", name):
+            self.retired[name] = self.payloads.set_aside
+
     def finish(self) -> None:
-        """Write what was collected and sync the folders. The commit follows."""
+        """Write what was collected, and sync the pack and the folders. The commit follows."""
+        self._appender.prepare_commit(self.packs)
+        self.packs.finish()
         for owner_id, counters in self._counters.items():
             self.batch.put("counters", owner_id, encode_counters(owner_id, counters))
         for key, total in self._sums.items():

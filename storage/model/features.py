@@ -45,6 +45,7 @@ BACKUP_PATCHES = ReleaseFeature(
     "backup-patches", "0.4.0", Scope.CLUSTER, "block-level incremental volume backups"
 )
 SPLIT_RINGS = ReleaseFeature("split-rings", "0.4.0", Scope.CLUSTER, "split rings")
+PACKS = ReleaseFeature("packs", "0.4.0", Scope.CLUSTER, "pack files")
 
 FEATURES = declared_in(globals())  # declare features above this line
 CLUSTER_FEATURES = tuple(one for one in FEATURES if one.scope is Scope.CLUSTER)

@@ -19,7 +19,7 @@ from storage.model.row import Row
 from storage.model.timestamp import ZERO, Timestamp
 from storage.model.tuples import tuple_of
 
-GROUP_SIZE_BYTES_MAX = 1024 * 1024
+GROUP_SIZE_BYTES_MAX = 2 * 1024 * 1024
 
 
 class Authority(IntEnum):
@@ -38,7 +38,8 @@ class PutObject(NamedTuple):
         policy: storage policy.
         name_hash: the hash of account, container and object.
         record: with the location of the payload on this device.
-        payload: the bytes, if the location is inline.
+        payload: the bytes, if the location is inline. If it is a file that was not published, its
+            image, which the device appends to a pack; that needs the feature `packs`.
         expected: if given, the `changed` of the version that the writer judged; `ZERO` if it saw
             none. For a tombstone, that is the version to delete; otherwise the current version.
         null_id: `null_id_of` the null version that the writer saw; empty for none. The writer
@@ -240,6 +241,21 @@ class PutFragment(NamedTuple):
     fragment: Fragment
 
 
+class PackFragment(NamedTuple):
+    """Append a fragment to a pack, and record it. It needs the feature `packs`.
+
+    Attributes:
+        image: the bytes that its file would have.
+        is_data: false if it may use the space that ordinary data leaves free.
+        may_defer: whether another commit follows soon, which can index it without a further sync.
+    """
+
+    fragment: Fragment
+    image: bytes
+    is_data: bool = True
+    may_defer: bool = False
+
+
 class DropFragments(NamedTuple):
     """Remove the fragments that a device has of a write.
 
@@ -426,6 +442,7 @@ Mutation = (
     | OweRow
     | CopyRows
     | PurgeRows
+    | PackFragment
     | SumSubranges
 )
 
@@ -462,6 +479,7 @@ _KINDS: tuple[Any, ...] = (
     CopyRows,
     PurgeRows,
     SumSubranges,
+    PackFragment,
 )
 _KIND_OF = {kind: number for number, kind in enumerate(_KINDS)}
 _NESTED: dict[type, dict[int, Any]] = {
@@ -472,6 +490,7 @@ _NESTED: dict[type, dict[int, Any]] = {
     PutAccount: {1: AccountRecord},
     OweEvent: {0: Event},
     PutFragment: {0: Fragment},
+    PackFragment: {0: Fragment},
 }
 
 

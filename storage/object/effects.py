@@ -12,6 +12,7 @@ from storage.model.object import (
     Where,
     coded_key,
     damage_key,
+    describe_payload,
     digest_key,
     encode_object,
     record_digest,
@@ -99,18 +100,28 @@ def take_away(
         txn.delete(TABLE, directory_key(prefix, record.version_id))
 
 
-def keep_payload(txn: Transaction, record: ObjectRecord, payload: bytes) -> None:
-    """Store a small payload in the index, or make sure that a payload file is durable."""
-    if record.location.where == Where.INLINE:
-        txn.put_payload(record.payload_id, payload)
-    elif record.location.where == Where.FILE:
-        txn.rely_on(record.payload_id)
+def keep_payload(
+    txn: Transaction, record: ObjectRecord, payload: bytes, prefix: bytes = b""
+) -> None:
+    """Store the payload or image that came with a record, or make sure that its file is durable."""
+    name, (where, seal) = record.payload_id, record.location
+    if where == Where.INLINE:
+        if txn.belongs_in_pack(len(payload)):
+            txn.pack_inline(name, payload, describe_payload(prefix, record))
+        else:
+            txn.put_payload(name, payload)
+    elif where == Where.FILE:
+        if payload:
+            txn.put_image(name, payload, record.stored_size_bytes, seal)
+        else:
+            txn.keep_file(name, record.stored_size_bytes, seal)
 
 
 def drop_payload(txn: Transaction, prefix: bytes, record: ObjectRecord) -> None:
     """Remove a record's payload; fragments go later, once a majority dropped the record."""
     if record.location.where == Where.INLINE:
         txn.batch.delete("inline", record.payload_id)
+        txn.packs.remove(record.payload_id)
     elif record.location.where == Where.FILE:
         remove_file(txn, record.payload_id)
     elif record.location.where == Where.FRAGMENTS:
@@ -151,8 +162,10 @@ def drop_tier_object(
 
 
 def remove_file(txn: Transaction, payload_id: bytes) -> None:
-    """Remove a payload file once the transaction has been committed durably."""
-    txn.retired[payload_id] = txn.payloads.remove
+    """Remove a packed payload, or its file once the transaction has been committed durably."""
+    was_queued = txn.packs.dequeue(payload_id)  # then there may be both
+    if txn.packs.remove(payload_id) is None or was_queued:
+        txn.retired[payload_id] = txn.payloads.remove
 
 
 def _remind(txn: Transaction, prefix: bytes, record: ObjectRecord) -> None:

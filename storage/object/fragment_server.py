@@ -2,7 +2,8 @@
 
 The archive file is written first, and its entry in the index second. So an entry only ever refers
 to a file that was published and synced, and the commit of the entry makes the file's name durable.
-A file without an entry is a leftover, and is removed.
+A file without an entry is a leftover, and is removed. A small fragment comes with its entry
+instead, and is appended to a pack.
 """
 
 from __future__ import annotations
@@ -27,6 +28,7 @@ from storage.model.mutation import (
     DropFragments,
     MarkFragmentDamaged,
     Outcome,
+    PackFragment,
     PutFragment,
     Status,
 )
@@ -41,18 +43,34 @@ _GOOD = Branch("device: a fragment that was called damaged is good, and stayed")
 def put(txn: Transaction, ask: PutFragment) -> Decision:
     """Add the entry of a fragment whose archive file exists."""
     fragment = ask.fragment
-    if not txn.payloads.has(fragment.file_name):
+    if not txn.has_payload(fragment.file_name, fragment.seal):
         return Decision(Outcome(Status.MISSING))
-    held = read_fragment(txn.batch, fragment.key)
 
     def effect() -> None:
-        if held is not None:
-            _sum_up(txn, held, -1)
-        _sum_up(txn, fragment, 1)
-        txn.rely_on(fragment.file_name)
-        txn.batch.put(TABLE, fragment.key, encode_fragment(fragment))
+        txn.keep_file(fragment.file_name, fragment.size_bytes, fragment.seal)
+        add_entry(txn, fragment)
 
     return Decision(ACCEPTED, effect)
+
+
+def put_packed(txn: Transaction, ask: PackFragment) -> Decision:
+    """Append a fragment to a pack, and add its entry."""
+    fragment = ask.fragment
+
+    def effect() -> None:
+        txn.put_image(fragment.file_name, ask.image, fragment.layout.archive_bytes, fragment.seal)
+        add_entry(txn, fragment)
+
+    return Decision(ACCEPTED, effect)
+
+
+def add_entry(txn: Transaction, fragment: Fragment) -> None:
+    """Add a fragment to the index, or replace its entry."""
+    held = read_fragment(txn.batch, fragment.key)
+    if held is not None:
+        _sum_up(txn, held, -1)
+    _sum_up(txn, fragment, 1)
+    txn.batch.put(TABLE, fragment.key, encode_fragment(fragment))
 
 
 def drop(txn: Transaction, ask: DropFragments) -> Decision:
@@ -84,12 +102,12 @@ def mark_damaged(txn: Transaction, ask: MarkFragmentDamaged) -> Decision:
     if held is None or held.is_damaged:
         return Decision(Outcome(Status.MISSING))
     size_bytes = held.layout.archive_bytes
-    if not txn.payloads.is_damaged(held.file_name, size_bytes, held.seal, ask.block):
+    if not txn.is_damaged(held.file_name, size_bytes, held.seal, ask.block):
         _GOOD.reached()
         return Decision(Outcome(Status.MISSING))
 
     def effect() -> None:
-        txn.retired[held.file_name] = txn.payloads.set_aside
+        txn.set_aside(held.file_name)
         _sum_up(txn, held, -1)
         txn.batch.put(TABLE, held.key, encode_fragment(held._replace(is_damaged=True)))
         stamp = _DAMAGED + bytes([held.number])

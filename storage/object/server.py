@@ -39,7 +39,6 @@ from storage.model.object import (
     outranks,
     record_digest,
 )
-from storage.model.seal import is_sealed
 from storage.model.timestamp import ZERO
 from storage.model.versions import (
     Standing,
@@ -90,7 +89,7 @@ class _Place(NamedTuple):
 def put(txn: Transaction, ask: PutObject) -> Decision:
     """Store a record. One from a client must be newer than all others and meet its condition."""
     prefix = object_prefix(ask.policy, ask.name_hash)
-    if ask.record.location.where == Where.FILE and not txn.payloads.has(ask.record.payload_id):
+    if _names_file(ask) and not txn.has_payload(ask.record.payload_id, ask.record.location.seal):
         _FILE_GONE.reached()
         return Decision(Outcome(Status.MISSING))
     record = _adopt(txn, ask.record)
@@ -108,7 +107,8 @@ def put(txn: Transaction, ask: PutObject) -> Decision:
     if refusal is not None:
         return Decision(refusal)
     keeps_payload = held is not None and held.payload_id == record.payload_id and record.is_visible
-    if keeps_payload and held is not None and record.location.where not in _PRESENT:
+    has_payload = record.location.where in _PRESENT
+    if keeps_payload and held is not None and not has_payload:
         record = record._replace(location=held.location)  # the same write again, without payload
 
     def effect() -> None:
@@ -118,11 +118,17 @@ def put(txn: Transaction, ask: PutObject) -> Decision:
                 drop_parts(txn, prefix, held, record)
                 drop_tier_object(txn, prefix, held, record)
             take_away(txn, prefix, held, is_listed=not place.is_plain)
-        keep_payload(txn, record, ask.payload)
+        if has_payload:
+            keep_payload(txn, record, ask.payload, prefix)
         is_listed = ask.null_id is not None or not place.is_plain
         keep(txn, prefix, record, place.standing.head, is_listed=is_listed)
 
     return Decision(ACCEPTED, effect)
+
+
+def _names_file(ask: PutObject) -> bool:
+    """Return whether a record's payload was published as a file beforehand."""
+    return ask.record.location.where == Where.FILE and not ask.payload
 
 
 def _is_same(one: ObjectRecord, other: ObjectRecord) -> bool:
@@ -266,7 +272,7 @@ def _adopt(txn: Transaction, record: ObjectRecord) -> ObjectRecord:
     """If a copied record has no payload, use the file that its writer may have published here."""
     location = record.location
     is_sought = location.where == Where.DAMAGED and bool(location.seal)
-    if not is_sought or not txn.payloads.has(record.payload_id):
+    if not is_sought or not txn.has_payload(record.payload_id, location.seal):
         return record
     _ADOPTED.reached()
     return record._replace(location=Location(Where.FILE, location.seal))
@@ -289,14 +295,17 @@ def _accept_again(
     if promised is not None:
         return Decision(promised)
     merged = newer._replace(location=held.location if is_kept else record.location)
-    if merged == held:
+    # A repair may have published a second copy of what is in a pack.
+    is_duplicate = _names_file(ask) and held.location == record.location
+    if merged == held and not is_duplicate:
         return Decision(ACCEPTED)
-    _COMPLETED.reached()
 
     def effect() -> None:
-        if not is_kept:
-            keep_payload(txn, record, ask.payload)
-        rewrite(txn, prefix, held, merged)
+        if not is_kept or is_duplicate:
+            keep_payload(txn, record, ask.payload, prefix)
+        if merged != held:
+            _COMPLETED.reached()
+            rewrite(txn, prefix, held, merged)
 
     return Decision(ACCEPTED, effect)
 
@@ -355,27 +364,15 @@ def mark_damaged(txn: Transaction, ask: MarkDamaged) -> Decision:
     held = find_write(txn.batch, prefix, ask.write_id)
     if held is None or held.location.where not in _PRESENT:
         return Decision(Outcome(Status.MISSING))
-    if not _is_damaged(txn, held, ask.block):
+    if not txn.is_damaged(held.payload_id, held.stored_size_bytes, held.location.seal, ask.block):
         _GOOD.reached()
         return Decision(Outcome(Status.MISSING))
 
     def effect() -> None:
-        if held.location.where == Where.FILE:
-            txn.retired[held.payload_id] = txn.payloads.set_aside
-        else:
-            txn.delete("inline", held.payload_id)
+        txn.set_aside(held.payload_id)
         rewrite(txn, prefix, held, held._replace(location=Location(Where.DAMAGED)))
 
     return Decision(ACCEPTED, effect)
-
-
-def _is_damaged(txn: Transaction, record: ObjectRecord, block: int) -> bool:
-    """Read a payload again at the block where it was found damaged."""
-    payload_id, seal = record.payload_id, record.location.seal
-    if record.location.where == Where.FILE:
-        return txn.payloads.is_damaged(payload_id, record.stored_size_bytes, seal, block)
-    value = txn.batch.get("inline", payload_id)
-    return value is None or not is_sealed(payload_id, value)
 
 
 def discard_payload(txn: Transaction, ask: DiscardPayload) -> Decision:

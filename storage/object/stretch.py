@@ -21,11 +21,11 @@ from storage.device.transaction import Decision, Transaction
 from storage.model.index import Snapshot, prove_absent
 from storage.model.mutation import ACCEPTED, PutStretch
 from storage.model.object import PREFIX_SIZE_BYTES, TABLE, ObjectRecord, Where
-from storage.model.seal import DamagedError, is_sealed, pack, unpack
+from storage.model.seal import SEAL_SIZE_BYTES, DamagedError, is_sealed, pack, unpack
 from storage.model.sums import read_sum, ring_key
 from storage.model.timestamp import ZERO
 from storage.model.versions import decode_entry
-from storage.object.effects import take_in
+from storage.object.effects import keep_payload, take_in
 
 STRETCH_SIZE_BYTES = 512 * 1024
 NAME_SIZE_BYTES_MAX = 256 * 1024
@@ -169,7 +169,7 @@ def put(txn: Transaction, ask: PutStretch) -> Decision:
             if record is None:
                 continue
             if payload is not None:
-                txn.batch.put("inline", record.payload_id, payload)
+                keep_payload(txn, record, payload[SEAL_SIZE_BYTES:], key[:PREFIX_SIZE_BYTES])
             take_in(txn, key[:PREFIX_SIZE_BYTES], record)
 
     return Decision(ACCEPTED, effect)

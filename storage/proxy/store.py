@@ -13,6 +13,7 @@ from atoll.world import World
 from storage.model.account import AccountRecord
 from storage.model.container import ContainerRecord
 from storage.model.errors import ContainerNotEmptyError, StoreError, UnavailableError
+from storage.model.features import PACKS
 from storage.model.listing import Entry, Query
 from storage.model.object import FRAGMENTS, NULL_VERSION, PAYLOAD, STORED_SIZE, TIER, ObjectRecord
 from storage.model.path import PathHasher
@@ -92,7 +93,7 @@ class Store:
         self._placement = placement
         context = EngineContext(world, clock, hasher, placement, voters, settings)
         self.records = records = assemble(context)
-        self.payloads = StoredPayloads(context)
+        self.payloads = StoredPayloads(context, lambda: self.features.is_active(PACKS))
         self.containers = Containers(records)
         self.accounts = Accounts(context, records.containers, self.containers)
         self.objects = Objects(records, self.payloads)

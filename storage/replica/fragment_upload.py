@@ -1,4 +1,4 @@
-"""Makes a fragment durable on a device: first its file, then its entry in the index."""
+"""Makes a fragment durable on a device: in a pack, or first its file and then its entry."""
 
 from __future__ import annotations
 
@@ -7,11 +7,29 @@ from pathlib import Path
 from typing_extensions import Buffer
 
 from atoll.world import DiskFullError
+from storage.device.payload import build_image
+from storage.device.space import may_use_reserve
 from storage.model.fragments import Fragment
-from storage.model.mutation import PutFragment, Status
+from storage.model.mutation import PackFragment, PutFragment, Status
 from storage.replica.interface import Replica, ReplicaFailedError, Upload, UploadMode
 
 _INDEX = Path("index")
+
+
+async def pack_fragment(
+    device: Replica,
+    fragment: Fragment,
+    description: dict[str, str],
+    archive: Buffer,
+    deadline_s: float,
+    *,
+    may_defer: bool = False,
+) -> None:
+    """Append a fragment to a pack; see `publish_fragment` and `PackFragment`."""
+    image, seal = build_image(archive, _describe(fragment, description))
+    is_data = not may_use_reserve(description.get("account", ""), description.get("container", ""))
+    ask = PackFragment(fragment._replace(seal=seal), image, is_data, may_defer)
+    await _commit(device, ask, deadline_s)
 
 
 async def upload_fragment(
@@ -55,12 +73,19 @@ async def publish_fragment(
         DeviceUnavailableError: the request was not sent.
         CommitUnknownError: the device did not answer in time.
     """
+    location, _ = await upload.publish(_describe(fragment, description), last)
+    await _commit(device, PutFragment(fragment._replace(seal=location.seal)), deadline_s)
+
+
+def _describe(fragment: Fragment, description: dict[str, str]) -> dict[str, str]:
     about = {key: value for key, value in description.items() if key != "content-type"}
     about["fragment"] = f"{fragment.number} of {fragment.data_count}+{fragment.parity_count}"
     about["size"] = str(fragment.size_bytes)
-    location, _ = await upload.publish(about, last)
-    entry = fragment._replace(seal=location.seal)
-    [outcome] = await device.commit([PutFragment(entry)], deadline_s)
+    return about
+
+
+async def _commit(device: Replica, ask: PutFragment | PackFragment, deadline_s: float) -> None:
+    [outcome] = await device.commit([ask], deadline_s)
     if outcome.status == Status.FULL:
         raise DiskFullError("commit", _INDEX, "no room for a fragment")
     if outcome.status != Status.ACCEPTED:

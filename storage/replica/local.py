@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from pathlib import Path
 from typing import Any, Final, TypeVar
 
 import trio
@@ -14,6 +15,8 @@ from storage.device.comparison import (
     NO_DIGEST,
     Share,
 )
+from storage.device.pack_index import find_place
+from storage.device.packed_snapshot import PackedSnapshot, read_inline
 from storage.device.payload import (
     PayloadDamagedError,
     PayloadFolder,
@@ -40,6 +43,7 @@ from storage.model.mutation import (
     Mutation,
     Outcome,
     OweRow,
+    PackFragment,
     Prove,
     PutFragment,
     PutObject,
@@ -48,23 +52,41 @@ from storage.model.mutation import (
 from storage.model.object import (
     ObjectRecord,
 )
-from storage.model.seal import DamagedError, unpack, unseal
+from storage.model.seal import DamagedError, unpack
 from storage.replica.fragment_upload import upload_fragment
 from storage.replica.interface import ReplicaFailedError, UploadMode
 from storage.replica.local_files import LocalPayload, LocalUpload, open_payload
 from storage.replica.page_cache import CachedReads
-from storage.replica.reads import CONTAINER, SHARED_DIGESTS, Answer, Arguments, Read
-from storage.writer.client import DeviceUnavailableError, DiskClient, GiveUp, OnResult
+from storage.replica.reads import (
+    BUNDLE,
+    CONTAINER,
+    FRAGMENTS,
+    SHARED_DIGESTS,
+    STANDING_WITH_PAYLOAD,
+    STANDINGS,
+    STRETCH,
+    Answer,
+    Arguments,
+    Read,
+)
+from storage.writer.client import (
+    CommitUnknownError,
+    DeviceUnavailableError,
+    DiskClient,
+    GiveUp,
+    OnResult,
+)
 
 THREADS_MAX: Final = 32
 """How many threads of a process may wait for one disk; a disk that hangs keeps them."""
 HANG_S_MIN: Final = 5.0
 """If one step of an upload takes the disk longer than this, it gets no new uploads."""
+FLUSH_DEADLINE_S: Final = 2.0
 NOT_FILLED: Final = "not filled yet"
 HANGS: Final = "its disk hangs"
 NO_VOTES: Final = (
     MarkDamaged, DiscardPayload, ClearOutbox, ClearDue, ClearEvents, Prove,
-    PutFragment, DropFragments, MarkFragmentDamaged, ClearFragmentDebt, SumSubranges,
+    PutFragment, PackFragment, DropFragments, MarkFragmentDamaged, ClearFragmentDebt, SumSubranges,
 )  # fmt: skip
 T = TypeVar("T")
 
@@ -96,6 +118,7 @@ class LocalReplica:
         self._number = number
         self._index = index
         self._payloads = payloads
+        payloads.index = index
         self._client = client
         self._world = replace(world, threads=world.threads.limited(THREADS_MAX))
         self._index_reads = CachedReads(world)
@@ -143,22 +166,31 @@ class LocalReplica:
         began_s = cached.begin()
         try:
             with self._index.snapshot() as snapshot:
-                answer = what.function(snapshot, key)
+                answer = what.function(self._view(snapshot, what.function), key)
         except (DamagedError, IndexFailedError) as error:
             raise ReplicaFailedError(self._number, str(error)) from error
         cached.end(began_s)
         return answer
 
+    def _view(self, snapshot: Snapshot, read: object) -> Snapshot:
+        return PackedSnapshot(snapshot, self._payloads) if read in _WITH_PAYLOADS else snapshot
+
+    def _in_snapshot(
+        self, is_cold: bool, read: Callable[..., T], arguments: tuple[object, ...]
+    ) -> T:
+        with self._index.snapshot(is_cold) as snapshot:
+            return read(self._view(snapshot, read), *arguments)
+
     async def _look(self, read: Callable[..., T], arguments: tuple[object, ...]) -> T:
         if self.failed is not None:
             raise ReplicaFailedError(self._number, self.failed)
-        look: Callable[..., T] = _in_snapshot
+        look: Callable[..., T] = self._in_snapshot
         cached = self._reads_of(read)
         try:
             if cached.is_cold:
-                return await cached.apart(look, self._index, True, read, arguments)
-            return cached.here(look, self._index, False, read, arguments)
-        except (DamagedError, IndexFailedError, trio.TooSlowError) as error:
+                return await cached.apart(look, True, read, arguments)
+            return cached.here(look, False, read, arguments)
+        except (DamagedError, DiskError, IndexFailedError, trio.TooSlowError) as error:
             raise ReplicaFailedError(self._number, str(error) or HANGS) from error
 
     async def read(self, what: Read[Answer, *Arguments], *arguments: *Arguments) -> Answer:
@@ -172,14 +204,33 @@ class LocalReplica:
         if what.reads_ahead:
             self._index.read_ahead()
         answer: Answer = await self._look(function, arguments)
+        if what.name == FRAGMENTS.name and not answer and await self._flush():
+            answer = await self._look(function, arguments)
         return answer
+
+    async def _flush(self) -> bool:
+        """Have the disk process index its deferred fragments; return whether it did."""
+        if not self._client.is_connected:
+            return False
+        try:
+            await self._client.commit([], FLUSH_DEADLINE_S)
+        except (DeviceUnavailableError, CommitUnknownError) as error:
+            raise ReplicaFailedError(self._number, str(error)) from error
+        return True
+
+    async def locate(self, name: bytes) -> tuple[Path, int]:
+        """Return the file that should hold a payload or fragment now, and its offset there."""
+        place = await self._look(find_place, (name,))
+        if place is None:
+            return self._payloads.path(name), 0
+        return self._payloads.pack_path(place.pack), place.offset
 
     async def owed_row(self, prefix: bytes, changed: bytes) -> OweRow | None:
         """Return the note that the row of a write may be missing, if there is one."""
         return await self._look(_owed_row, (prefix, changed))
 
     async def inline_payload(self, record: ObjectRecord) -> bytes:
-        """Return a payload from the index."""
+        """Return an inline payload."""
         return await self._look(_inline, (record, self._payloads))
 
     async def open_payload(self, record: ObjectRecord) -> LocalPayload:
@@ -190,7 +241,10 @@ class LocalReplica:
         self, prefix: bytes, write_id: bytes, number: int, blocks: int = 0
     ) -> LocalPayload:
         """Open the archive of a fragment."""
-        fragment = await self._look(read_fragment, (fragment_key(prefix, write_id, number),))
+        key = fragment_key(prefix, write_id, number)
+        fragment = await self._look(read_fragment, (key,))
+        if fragment is None and await self._flush():
+            fragment = await self._look(read_fragment, (key,))
         name = file_name(write_id, number)
         if fragment is None or fragment.is_damaged:
             raise FileNotFoundError(name.hex())
@@ -271,13 +325,6 @@ class LocalReplica:
         return await self._client.commit_each(groups, deadline_s)
 
 
-def _in_snapshot(
-    index: Index, is_cold: bool, read: Callable[..., T], arguments: tuple[object, ...]
-) -> T:
-    with index.snapshot(is_cold) as snapshot:
-        return read(snapshot, *arguments)
-
-
 def _is_no_vote(ask: Mutation) -> bool:
     """Tell whether a mutation is no vote: a repair's copy, a fragment, or internal bookkeeping."""
     if isinstance(ask, PutObject):
@@ -296,10 +343,16 @@ def _owed_row(snapshot: Snapshot, prefix: bytes, changed: bytes) -> OweRow | Non
 
 
 def _inline(snapshot: Snapshot, record: ObjectRecord, payloads: PayloadFolder) -> bytes:
-    value = snapshot.get("inline", record.payload_id)
-    if value is None:
-        raise FileNotFoundError(record.payload_id.hex())
     try:
-        return unseal("inline", record.payload_id, value)
+        payload = read_inline(snapshot, record.payload_id)
     except DamagedError as damage:
         raise PayloadDamagedError(payloads.root, str(damage)) from damage
+    if payload is None:
+        raise FileNotFoundError(record.payload_id.hex())
+    return payload
+
+
+_WITH_PAYLOADS: Final[set[object]] = {
+    STANDING_WITH_PAYLOAD.function, STANDINGS.function, BUNDLE.function, STRETCH.function, _inline,
+}  # fmt: skip
+"""The reads that return inline payloads."""

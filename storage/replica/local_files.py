@@ -29,7 +29,7 @@ async def open_payload(
     while True:
         try:
             if openings.is_cold:  # only warms the cache: a thread left behind must keep no file
-                await openings.apart(lambda: payloads.open(name, size_bytes, seal).close())
+                await openings.apart(payloads.prefetch, name, size_bytes, seal)
             return openings.here(payloads.open, name, size_bytes, seal)
         except ExhaustedError:
             if trio.current_time() >= until:

@@ -10,6 +10,7 @@ from functools import partial
 from itertools import islice
 from typing import Any, Final, Generic, NamedTuple, TypeVar, TypeVarTuple
 
+from atoll.world import DiskError
 from storage.container.shards import SourcePage, Survey, continue_survey, read_source_page
 from storage.container.stretch import RowStretch, read_row_stretch
 from storage.device.comparison import (
@@ -34,6 +35,7 @@ from storage.device.ledger import (
     marks_of_range,
     range_states,
 )
+from storage.device.packed_snapshot import read_inline
 from storage.model.account import AccountRecord, read_account
 from storage.model.container import ContainerRecord, read_container
 from storage.model.due import Due, read_due
@@ -57,7 +59,7 @@ from storage.model.object import (
 )
 from storage.model.paging import PageRequest, Run, count_ranges, read_page
 from storage.model.row import Counters, Row, decode_counters, read_row, scan_rows, scan_rows_back
-from storage.model.seal import DamagedError, unpack_body, unseal
+from storage.model.seal import DamagedError, unpack_body
 from storage.model.sparse_rows import SparseSnapshot
 from storage.model.sums import read_subrange_cursor
 from storage.model.version_rows import VersionEntry, VersionQuery, list_versions, versions_id
@@ -202,10 +204,9 @@ def _standing_with_payload(snapshot: Snapshot, prefix: bytes) -> tuple[Standing,
     record = standing.head
     if record is None or record.location.where != Where.INLINE:
         return standing, None
-    value = snapshot.get("inline", record.payload_id)
     try:
-        return standing, unseal("inline", record.payload_id, value or b"")
-    except DamagedError:
+        return standing, read_inline(snapshot, record.payload_id)
+    except (DamagedError, DiskError):
         return standing, None  # the caller opens the payload, finds the damage and reports it
 
 

@@ -14,7 +14,7 @@ from storage.device.payload import PayloadDamagedError
 from storage.model.blocks import BLOCK_SIZE_BYTES
 from storage.model.features import UPLOAD_MODES
 from storage.model.fragments import Fragment
-from storage.model.mutation import Mutation, Outcome, pack_group, unpack_outcomes
+from storage.model.mutation import Mutation, Outcome, PackFragment, pack_group, unpack_outcomes
 from storage.model.object import ObjectRecord
 from storage.placement.epochs import Epochs
 from storage.replica.decoding import Decode, plain
@@ -216,7 +216,9 @@ class RemoteReplica:
     ) -> list[Outcome]:
         arguments, data = self._commit_arguments(deadline_s, is_vote), pack_group(0, list(group))
         try:
-            result = self._result_of(await self._peer.call("commit", arguments, deadline_s, data))
+            is_bulk = any(isinstance(one, PackFragment) for one in group)
+            via = await self._peer.bulk(deadline_s) if is_bulk else self._peer
+            result = self._result_of(await via.call("commit", arguments, deadline_s, data))
         except errors.RpcError as error:
             raise self._commit_error(error) from error
         if isinstance(result, list):

@@ -58,7 +58,9 @@ class ReplicaService:
             name: Handler(partial(self._read_index, name), is_at_once=True, unless=self._is_cold)
             for name in reads.BY_NAME
         }
+        fragments = reads.FRAGMENTS.name  # may wait for the disk process
         found |= {
+            fragments: Handler(partial(self._read_index, fragments)),
             "inline_payload": Handler(self._inline_payload, is_at_once=True, unless=self._is_cold),
             "commit": Handler(self._commit, start=self._start_commit),
             "read_payload": Handler(self._read_payload),

@@ -157,6 +157,11 @@ class DiskClient:
                 self._forget(number)
 
     @property
+    def is_connected(self) -> bool:
+        """Whether there is a connection to the disk process."""
+        return self._connected.is_set()
+
+    @property
     def _is_ready(self) -> bool:
         return self._connected.is_set() and self._outgoing.queued_bytes < BACKLOG_BYTES_MAX
 

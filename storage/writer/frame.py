@@ -24,7 +24,8 @@ class FrameDecoder:
 
     def __init__(self, size_bytes_max: int = FRAME_SIZE_BYTES_MAX) -> None:
         self._size_bytes_max = size_bytes_max
-        self._held = b""
+        self._held: list[bytes] = []
+        self._missing_bytes = 0
 
     def feed(self, data: bytes) -> list[bytes]:
         """Add data; return the frames that are complete now.
@@ -32,7 +33,11 @@ class FrameDecoder:
         Raises:
             FrameError: a length is over the limit.
         """
-        held = self._held + data if self._held else data
+        self._held.append(data)
+        self._missing_bytes -= len(data)
+        if self._missing_bytes > 0:  # a long frame is joined only once
+            return []
+        held = b"".join(self._held)
         frames = []
         at = 0
         while len(held) - at >= _LENGTH_SIZE_BYTES:
@@ -41,10 +46,11 @@ class FrameDecoder:
                 raise FrameError(f"a frame of {size} bytes is over the limit")
             end = at + _LENGTH_SIZE_BYTES + size
             if end > len(held):
+                self._missing_bytes = end - len(held)
                 break
             frames.append(held[at + _LENGTH_SIZE_BYTES : end])
             at = end
-        self._held = held[at:]
+        self._held = [held[at:]] if at < len(held) else []
         return frames
 
     @property

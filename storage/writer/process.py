@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 from mmap import PAGESIZE
 
 import trio
@@ -10,6 +11,7 @@ import trio
 from atoll.cluster import read_cluster
 from atoll.config import DeviceSettings
 from atoll.errors import RefusedError
+from atoll.feature_record import FeatureRecord, LocalRecord, extend_record
 from atoll.log import get_logger
 from atoll.roles import RoleContext
 from atoll.ticking import rest
@@ -18,6 +20,7 @@ from storage.data_folder import StorageFolder
 from storage.device.events import has_events
 from storage.device.folder import DeviceFolder, FolderWatch, remedy
 from storage.device.lmdb_index import AHEAD_SIZE_BYTES, LmdbIndex
+from storage.device.pack_appender import PackAppender, pack_size_bytes
 from storage.device.probe import fail_deadly
 from storage.device.space import measure_space
 from storage.metrics import (
@@ -29,9 +32,11 @@ from storage.metrics import (
     OUTBOX_ENTRIES,
     QUARANTINED,
 )
+from storage.model.features import PACKS
 from storage.model.index import Index, IndexCorruptedError, IndexFailedError, OpenIndex
 from storage.settings import StorageSettings
 from storage.writer.leftovers import Leftovers
+from storage.writer.pack_upkeep import PackUpkeep
 from storage.writer.recount import upgrade_sums
 from storage.writer.service import DiskService
 from storage.writer.writer import Writer
@@ -94,11 +99,18 @@ def _first(errors: BaseExceptionGroup[IndexCorruptedError]) -> BaseException:
     return error
 
 
-async def _serve(context: RoleContext, folder: DeviceFolder, index: Index, device_id: str) -> None:
-    world = context.world
+def _open_writer(context: RoleContext, folder: DeviceFolder, index: Index) -> Writer:
+    world, devices = context.world, context.config[DeviceSettings]
     settings = context.config[StorageSettings]
-    reserve_bytes = context.config[DeviceSettings].reserve_size_bytes
-    writer = Writer(
+    reserve_bytes = devices.reserve_size_bytes
+    appender = PackAppender(
+        folder.payloads,
+        world.random.randbytes(4),
+        pack_size_bytes(world.disk.total_bytes(folder.root), devices.pack_size_bytes_max),
+        devices.inline_size_bytes_max // 8,
+        partial(extend_record, world.disk, context.data, FeatureRecord.of([PACKS])),
+    )
+    return Writer(
         index,
         folder.payloads,
         reclaim_age_s=settings.reclaim_age_s,
@@ -107,8 +119,18 @@ async def _serve(context: RoleContext, folder: DeviceFolder, index: Index, devic
         clock=world.clock,
         drift_ms_max=settings.clock_drift_ms_max,
         allow_shards=folder.allow_shards,
+        appender=appender,
     )
+
+
+async def _serve(context: RoleContext, folder: DeviceFolder, index: Index, device_id: str) -> None:
+    world = context.world
+    settings = context.config[StorageSettings]
+    writer = _open_writer(context, folder, index)
+    writer.flush()
     service = DiskService(writer, world, QUICK_COMMIT_S)
+    is_active = partial(LocalRecord(world, context.data).is_active, PACKS)
+    upkeep = PackUpkeep(index, writer, service, is_active)
     leftovers = Leftovers(index, folder.payloads, world, 2 * settings.request_deadline_s)
 
     number = (str(context.index),)
@@ -126,7 +148,7 @@ async def _serve(context: RoleContext, folder: DeviceFolder, index: Index, devic
         }
         context.metrics.gauge(DEVICE_FILLING)[number] = int(not facts["is_filled"])
         try:
-            measured = dict(index.measure())
+            measured = index.measure() | upkeep.status()
             if measured.get("events"):
                 with index.snapshot() as snapshot:
                     if not has_events(snapshot):
@@ -144,9 +166,12 @@ async def _serve(context: RoleContext, folder: DeviceFolder, index: Index, devic
         async with trio.open_nursery() as nursery:
             nursery.start_soon(_watch_folder, folder, device_id)
             nursery.start_soon(_keep_house, writer, index, leftovers, context)
+            nursery.start_soon(upkeep.run)
             await service.serve(listener, context.stopping)
             nursery.cancel_scope.cancel()
+        writer.flush()
     finally:
+        writer.appender.close()
         index.close()
 
 

@@ -7,7 +7,9 @@ one collects, so many small writes share the cost of a sync.
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Callable
 from dataclasses import dataclass
+from typing import TypeVar
 
 import trio
 
@@ -23,6 +25,8 @@ QUICK_BATCH_S_MAX = 0.5
 BATCH_GROUPS_MAX = 1024
 BATCH_SIZE_BYTES_MAX = 8 * 1024 * 1024
 WAITING_GROUPS_MAX = 4096
+WAITING_BYTES_MAX = 4 * BATCH_SIZE_BYTES_MAX
+T = TypeVar("T")
 
 
 @dataclass(slots=True)
@@ -53,6 +57,8 @@ class DiskService:
         self._is_quick = False
         self._lone: Outgoing | None = None  # the client whose one group was the last, quick batch
         self._waiting: deque[_Waiting] = deque()
+        self._waiting_bytes = 0
+        self._turn = trio.StrictFIFOLock()
         self._has_waiting = trio.Event()
         self._blocked_clients = trio.lowlevel.ParkingLot()
         self._clients = 0
@@ -77,6 +83,14 @@ class DiskService:
             while self._clients:
                 await self._client_left.wait()
             nursery.cancel_scope.cancel()
+
+    async def between_batches(self, work: Callable[[], T]) -> T:
+        """Run a function in a thread while no batch is committed, so that it may use the writer."""
+        async with self._turn:
+            self._lone = None
+            with trio.CancelScope(shield=True):  # the disk cannot be interrupted
+                result: T = await self._world.threads.run_apart(work)
+        return result
 
     async def _accept(self, listener: Listener, nursery: trio.Nursery) -> None:
         try:
@@ -115,17 +129,27 @@ class DiskService:
                 except (ValueError, TypeError, IndexError) as error:
                     raise FrameError(f"no group of mutations: {error}") from error
                 self._waiting.append(_Waiting(answers, number, group, len(body)))
+                self._waiting_bytes += len(body)
             if self._lone is answers and len(self._waiting) == 1 and not self._has_waiting.is_set():
                 await self._commit()  # it does not wait
             if self._waiting:
                 self._has_waiting.set()
-            while len(self._waiting) >= WAITING_GROUPS_MAX:
+            while (
+                len(self._waiting) >= WAITING_GROUPS_MAX or self._waiting_bytes > WAITING_BYTES_MAX
+            ):
                 await self._blocked_clients.park()
 
     async def _commit_forever(self) -> None:
         while True:
             await self._has_waiting.wait()
-            await self._commit()
+            try:
+                self._turn.acquire_nowait()  # saves a turn of the event loop
+            except trio.WouldBlock:
+                await self._turn.acquire()
+            try:
+                await self._commit()
+            finally:
+                self._turn.release()
 
     async def _commit(self) -> None:
         batch: list[_Waiting] = []
@@ -133,6 +157,7 @@ class DiskService:
         while self._waiting and len(batch) < BATCH_GROUPS_MAX and size_bytes < BATCH_SIZE_BYTES_MAX:
             batch.append(self._waiting.popleft())
             size_bytes += batch[-1].size_bytes
+        self._waiting_bytes -= size_bytes
         if not self._waiting and self._has_waiting.is_set():
             self._has_waiting = trio.Event()
         self._blocked_clients.unpark_all()

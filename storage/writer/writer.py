@@ -11,6 +11,8 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Any
 
+import msgpack
+
 import storage.account.server
 import storage.container.server
 import storage.container.shards
@@ -21,12 +23,15 @@ import storage.object.stretch
 import storage.object.subranges
 from atoll.world import Clock, DiskError, DiskFullError, wall_ms
 from storage.device.events import append_event, remove_events, withdraw_event
+from storage.device.pack_appender import PackAppender
+from storage.device.pack_format import Entry
 from storage.device.payload import PayloadFolder
 from storage.device.space import HEADROOM_RATIO_MAX, RESERVE_FILE, may_use_reserve
 from storage.device.transaction import Decision, Transaction
 from storage.model.account import read_account
 from storage.model.container import read_container
 from storage.model.due import DueKind
+from storage.model.fragments import Fragment
 from storage.model.index import Index, IndexCorruptedError, IndexFailedError, IndexFullError
 from storage.model.mutation import (
     ACCEPTED,
@@ -50,6 +55,7 @@ from storage.model.mutation import (
     OweEvent,
     OweListing,
     OweRow,
+    PackFragment,
     Promise,
     Prove,
     PurgeRows,
@@ -66,14 +72,19 @@ from storage.model.mutation import (
     WithdrawObject,
     WithdrawRow,
 )
-from storage.model.object import State
+from storage.model.object import State, Where
 from storage.model.reserved import SYSTEM_ACCOUNT, is_uploads
 from storage.model.seal import DamagedError, pack
 from storage.model.shards import is_shard
 from storage.model.sums import ring_key
 from storage.model.timestamp import DRIFT_MS_MAX
+from storage.writer.compaction import URGENT_LEVEL, Compaction
 
 SHORT_WRITE_ROOM_BYTES = 1024 * 1024
+DEFERRED_MAX = 256
+SHORT_OF_SPACE_RATIO = 0.04
+URGENT_STEPS_MAX = 8
+"""How many steps of compaction a batch waits for on a full disk."""
 
 
 def _clear_outbox(txn: Transaction, ask: ClearOutbox) -> Decision:
@@ -148,6 +159,7 @@ _SERVERS: dict[type, Callable[[Transaction, Any], Decision]] = {
     ClearEvents: _clear_events,
     WithdrawEvent: _withdraw_event,
     PutFragment: storage.object.fragment_server.put,
+    PackFragment: storage.object.fragment_server.put_packed,
     DropFragments: storage.object.fragment_server.drop,
     MarkFragmentDamaged: storage.object.fragment_server.mark_damaged,
     ClearFragmentDebt: storage.object.fragment_server.clear_debt,
@@ -160,7 +172,7 @@ _SERVERS: dict[type, Callable[[Transaction, Any], Decision]] = {
 }
 
 
-_GROWING = (PutFragment, PutStretch, PutRows)
+_GROWING = (PutFragment, PackFragment, PutStretch, PutRows)
 
 
 def frees_space(group: Sequence[Mutation]) -> bool:
@@ -191,7 +203,32 @@ def _adds_data(mutation: Mutation) -> bool:
         return mutation.record.name != SYSTEM_ACCOUNT and _grows(mutation)
     if isinstance(mutation, AmendObject):
         return _grows(mutation)
+    if isinstance(mutation, PackFragment):
+        return mutation.is_data
     return isinstance(mutation, CopyRows)
+
+
+def _has_image(mutation: Mutation) -> bool:
+    if isinstance(mutation, PutObject):
+        return mutation.record.location.where == Where.FILE and bool(mutation.payload)
+    return isinstance(mutation, PackFragment)
+
+
+def _has_bytes(mutation: Mutation) -> bool:
+    if isinstance(mutation, PutObject):
+        return bool(mutation.payload)
+    return isinstance(mutation, (PackFragment, PutStretch))
+
+
+def _deferrable(groups: Sequence[list[Mutation]]) -> list[PackFragment]:
+    """Return the fragments of a batch that needs no commit; none if it needs one."""
+    fragments: list[PackFragment] = []
+    for group in groups:
+        ask = group[0] if len(group) == 1 else None
+        if not isinstance(ask, PackFragment) or not ask.may_defer:
+            return []
+        fragments.append(ask)
+    return fragments
 
 
 def _replaces_record(txn: Transaction, group: Sequence[Mutation]) -> bool:
@@ -220,6 +257,10 @@ class _GroupFailedError(Exception):
         self.number = number
 
 
+class _DeferredFailedError(Exception):
+    """A deferred fragment met a damaged index, so the transaction must run again without it."""
+
+
 class Writer:
     """The writing side of one device.
 
@@ -232,6 +273,12 @@ class Writer:
             future.
         drift_ms_max: how far a timestamp may be ahead of the clock.
         allow_shards: is called before each commit that stores a shard or a shard map.
+        appender: writes packs. By default, only images that come with a mutation are packed.
+
+    Attributes:
+        commits: the number of transactions so far.
+        removals: the number of batches that left garbage in packs.
+        queuings: the number of batches that queued payloads for conversion.
     """
 
     def __init__(
@@ -245,6 +292,7 @@ class Writer:
         clock: Clock | None = None,
         drift_ms_max: int = DRIFT_MS_MAX,
         allow_shards: Callable[[], None] | None = None,
+        appender: PackAppender | None = None,
     ) -> None:
         self._allow_shards = allow_shards
         self._index = index
@@ -256,6 +304,21 @@ class Writer:
         self._drift_ms_max = drift_ms_max
         self._reserve = payloads.root.parent / RESERVE_FILE
         self.unsettled = 0
+        self.commits = 0
+        self.removals = 0
+        self.queuings = 0
+        self.appender = appender or PackAppender(payloads)
+        self.compaction = Compaction(index, payloads, self.appender, self.transact, self._make_room)
+        spare_bytes = int(payloads.disk.total_bytes(payloads.root) * SHORT_OF_SPACE_RATIO)
+        self._short_bytes = max(floor_bytes, reserve_bytes) + spare_bytes
+        self._last_room_bytes = payloads.disk.free_bytes(payloads.root)
+        with index.snapshot() as snapshot:
+            self.appender.recover(snapshot)
+
+    @property
+    def is_short_of_space(self) -> bool:
+        """Whether the disk was almost full when it was last measured."""
+        return self._last_room_bytes < self._short_bytes
 
     def apply(self, groups: Sequence[list[Mutation]]) -> list[list[Outcome]]:
         """Apply groups in order, in one transaction; return once it is durable. Blocks.
@@ -267,12 +330,14 @@ class Writer:
             IndexFailedError: the outcome is unknown and the device has to be failed.
         """
         verdicts: dict[int, Outcome] = {}
-        full, room_bytes = Outcome(Status.FULL), self._room_bytes()
+        full, room_bytes = Outcome(Status.FULL), self._room_for(groups)
         is_index_full = self._index.is_nearly_full()
         if is_index_full or room_bytes < self._reserve_bytes:
             verdicts = {n: full for n, group in enumerate(groups) if not frees_space(group)}
         elif room_bytes < self._floor_bytes:
             verdicts = {n: full for n, group in enumerate(groups) if any(map(_adds_data, group))}
+        if 8 * room_bytes < self._reserve_bytes:
+            verdicts |= {n: full for n, group in enumerate(groups) if any(map(_has_image, group))}
         may_replace = bool(verdicts) and not is_index_full and 2 * room_bytes >= self._reserve_bytes
         while True:
             try:
@@ -287,15 +352,51 @@ class Writer:
                     return [[Outcome(Status.FULL)] * len(group) for group in groups]
                 verdicts |= dict.fromkeys(refused, Outcome(Status.FULL))
                 may_replace = False
+            except DiskError:  # a pack failed before the commit; the other groups can proceed
+                refused = {n for n, group in enumerate(groups) if any(map(_has_bytes, group))}
+                if refused <= verdicts.keys():
+                    raise
+                verdicts |= dict.fromkeys(refused, Outcome(Status.DAMAGED))
+
+    def flush(self) -> None:
+        """Index the deferred fragments, if there is space for that. Blocks."""
+        if self.appender.sizes:
+            self.apply([])
+
+    def _room_for(self, groups: Sequence[list[Mutation]]) -> int:
+        """Return the free space. Near the floor, writes wait for compaction instead of failing."""
+        room_bytes = self._room_bytes()
+        wanted_bytes = self._floor_bytes + 3 * self.appender.size_bytes_max
+        if room_bytes < wanted_bytes and not all(map(frees_space, groups)):
+            with suppress(DamagedError, DiskError, IndexFullError):  # the upkeep reports them
+                for _ in range(URGENT_STEPS_MAX):
+                    if room_bytes >= wanted_bytes or not self.compaction.step(URGENT_LEVEL):
+                        break
+                    room_bytes = self._room_bytes()
+        return room_bytes
+
+    def _make_room(self, size_bytes: int) -> bool:
+        """Return whether compaction may write this much, if need be in the reserve file's space."""
+        needed_bytes = size_bytes + min(self._reserve_bytes // 8, SHORT_WRITE_ROOM_BYTES)
+        if self._room_bytes() < needed_bytes:
+            self._release_reserve()
+        return self._room_bytes() >= needed_bytes
+
+    def retry_upkeep(self) -> None:
+        """Measure the free space again, and let compaction try all packs again. Blocks."""
+        self._room_bytes()
+        self.compaction.skipped.clear()
 
     def _attempt(
         self, groups: Sequence[list[Mutation]], verdicts: dict[int, Outcome], may_replace: bool
     ) -> list[list[Outcome]]:
+        fragments = [] if verdicts else _deferrable(groups)
+        if fragments and len(self.appender.deferred) < DEFERRED_MAX:
+            self._defer(fragments)
+            return [[ACCEPTED] for _ in groups]
         answers: list[list[Outcome]] = []
-        with self._index.batch() as batch:
-            txn = Transaction(
-                batch, self._payloads, self._reclaim_age_s, self._now_ms(), self._drift_ms_max
-            )
+
+        def apply_all(txn: Transaction) -> None:
             for number, group in enumerate(groups):
                 verdict = verdicts.get(number)
                 if verdict is not None and not (
@@ -304,15 +405,73 @@ class Writer:
                     answers.append([verdict] * len(group))
                     continue
                 answers.append(self._apply_group(txn, number, group))
-            txn.finish()
-            if txn.has_shards and self._allow_shards is not None:
-                self._allow_shards()
+            self.removals += txn.packs.has_removed
+            self.queuings += txn.packs.has_queued
+
+        self._commit(apply_all)
+        return answers
+
+    def _defer(self, fragments: list[PackFragment]) -> None:
+        """Make fragments durable with one sync, by storing their index entries in the pack."""
+        entries: list[Entry] = []
+        for ask in fragments:
+            fragment, note = ask.fragment, msgpack.packb(ask.fragment)
+            name, size_bytes = fragment.file_name, fragment.layout.archive_bytes
+            entries.append(self.appender.append(name, ask.image, size_bytes, fragment.seal, note))
+        self.appender.sync()
+        self.appender.deferred += entries
+
+    def transact(self, change: Callable[[Transaction], object]) -> None:
+        """Commit a transaction of background work, between two batches. Blocks.
+
+        Raises:
+            IndexFullError: there is no space; nothing was changed.
+            IndexFailedError: see `apply`.
+        """
+        try:
+            self._commit(change)
+        except IndexFailedError as error:
+            if self._was_cut_short(error):
+                raise IndexFullError(str(error)) from error
+            raise
+        self._room_bytes()
+
+    def _commit(self, change: Callable[[Transaction], object]) -> None:
+        try:
+            with self._index.batch() as batch:
+                txn = Transaction(
+                    batch,
+                    self._payloads,
+                    self._reclaim_age_s,
+                    self._now_ms(),
+                    self._drift_ms_max,
+                    self.appender,
+                )
+                self._index_deferred(txn)
+                change(txn)
+                txn.finish()
+                if txn.has_shards and self._allow_shards is not None:
+                    self._allow_shards()
+        except _DeferredFailedError:
+            self._commit(change)
+            return
+        self.appender.committed()
+        self.commits += 1
         for file_name, settle in txn.retired.items():
             try:
                 settle(file_name)
             except DiskError:
                 self.unsettled += 1  # the sweep of leftovers will find the file
-        return answers
+
+    def _index_deferred(self, txn: Transaction) -> None:
+        for entry in self.appender.deferred:
+            try:
+                txn.packs.add(entry.name, entry.place)
+                fragment = Fragment(*msgpack.unpackb(entry.note))
+                storage.object.fragment_server.add_entry(txn, fragment)
+            except DamagedError as error:
+                self.appender.deferred.remove(entry)  # repair finds it missing
+                raise _DeferredFailedError from error
 
     def _apply_group(self, txn: Transaction, number: int, group: list[Mutation]) -> list[Outcome]:
         try:
@@ -335,7 +494,8 @@ class Writer:
         return sys.maxsize if self._clock is None else wall_ms(self._clock)
 
     def _room_bytes(self) -> int:
-        return self._payloads.disk.free_bytes(self._payloads.root)
+        self._last_room_bytes = self._payloads.disk.free_bytes(self._payloads.root)
+        return self._last_room_bytes
 
     def _was_cut_short(self, error: IndexFailedError) -> bool:
         """Tell whether a commit failed for lack of room: LMDB reports a short write as I/O error.

@@ -304,6 +304,10 @@ class RunningCloud:
         return {name: value for name, _, value in pairs}
 
     def payload_files(self, device: int = 0) -> set[str]:
-        """Return the names of all payload files of a device."""
-        folder = self.storage.device(device) / "payload"
-        return {path.name for path in folder.glob("*/*")}
+        """Return the names of all payload files of a device, including those in packs."""
+        root = self.storage.device(device)
+        names = {path.name for path in root.glob("payload/??/*")}
+        if any(root.glob("payload/packs/*")):
+            command = [sys.executable, "-P", Path(__file__).with_name("packed_files.py"), root]
+            names.update(subprocess.check_output(command, text=True).split())
+        return names

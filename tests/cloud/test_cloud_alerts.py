@@ -56,9 +56,9 @@ def test_alerts_of_one_node(cloud, tmp_path):
         assert prometheus.firing() <= OF_THIS_MACHINE
 
         client.put("/c")
-        before = set(cloud.storage.devices.glob("*/payload/*/*"))
-        assert client.put("/c/o", os.urandom(2**20)).status == 201
-        copies = sorted(set(cloud.storage.devices.glob("*/payload/*/*")) - before)
+        before = set(cloud.storage.devices.glob("*/payload/??/*"))
+        assert client.put("/c/o", os.urandom(2**21)).status == 201
+        copies = sorted(set(cloud.storage.devices.glob("*/payload/??/*")) - before)
         flip_at(0)(copies[0])
         cloud.atoll("fsck")
         (chunk,) = client.listing("/volume-backups", prefix="chunks/")

@@ -44,7 +44,7 @@ DAMAGES: dict[str, Callable[[Path], object]] = {
 
 def payload_of(cloud: RunningCloud, device: int) -> Path:
     """Return the only payload file of a device."""
-    (path,) = (cloud.storage.device(device) / "payload").glob("*/*")
+    (path,) = (cloud.storage.device(device) / "payload").glob("??/*")
     return path
 
 

@@ -57,7 +57,7 @@ def test_device_comes_and_goes_unnoticed(cluster: RunningCluster) -> None:
     for number in range(OBJECTS):
         assert s3.get_object(Bucket="moving", Key=f"{number}")["Body"].read() == payload
     wait_for(lambda: f"disk-{device}" not in names(second))
-    assert payload_bytes(second, device) == 0
+    assert not second.payload_files(device)
 
 
 def test_containers_move_while_clients_write_and_nodes_die(cluster: RunningCluster) -> None:

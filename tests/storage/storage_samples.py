@@ -25,6 +25,7 @@ from storage.model.object import (
 from storage.model.path import PathHasher, collection_id
 from storage.model.row import Row
 from storage.model.timestamp import ZERO, Timestamp
+from tests.storage.stored_payloads import flip
 
 HASHER = PathHasher(bytes(range(32)))
 ACCOUNT_HASH = HASHER("AUTH_a")
@@ -104,6 +105,5 @@ def spoil(index: Index, payloads: PayloadFolder, write_id: bytes) -> None:
         if batch.get("inline", write_id) is not None:
             batch.put("inline", write_id, b"rotten")
     assert isinstance(payloads.disk, MemoryDisk)
-    file = payloads.disk.files.get(payloads.path(write_id))
-    if file is not None:
-        file.written[0] ^= 1
+    if payloads.has(write_id):
+        flip(payloads, write_id, 0)

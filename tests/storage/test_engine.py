@@ -19,6 +19,7 @@ from storage.model.listing import Query
 from storage.model.object import ObjectRecord
 from storage.proxy.engine import Attributes
 from tests.storage.memory_store import BytesBody, MemoryStore, memory_store
+from tests.storage.stored_payloads import flip, stored_names
 
 PLAIN = Attributes("text/plain", {"color": "red"}, {})
 
@@ -68,11 +69,11 @@ async def test_overwrite_and_delete_leave_no_file_behind() -> None:
         await env.store.create_container("AUTH_a", "c", {})
         for size in (5000, 6000, 10, 7000):
             await put(env, "o", b"z" * size)
-        files = [path for path in env.disk.files if "payload" in path.parts]
+        files = stored_names(env)
         assert len(files) == 1
         container = await env.store.container("AUTH_a", "c")
         await env.store.delete_object(container, "o")
-        assert not [path for path in env.disk.files if "payload" in path.parts]
+        assert not stored_names(env)
         assert await env.store.object(container, "o") is None
         with pytest.raises(ObjectMissingError):
             await env.store.delete_object(container, "o")
@@ -155,9 +156,9 @@ async def test_damage_is_never_served() -> None:
         await env.store.create_container("AUTH_a", "c", {})
         data = bytes(range(256)) * 1000
         await put(env, "o", data)
-        [first, second, _] = sorted(path for path in env.disk.files if "payload" in path.parts)
-        env.disk.files[first].written[70_000] ^= 1
-        env.disk.files[second].written[-60] ^= 1
+        name = stored_names(env)[0]
+        flip(env.devices[0].payloads, name, 70_000)
+        flip(env.devices[1].payloads, name, -60)
         assert await get(env, "o") == data
         assert [path.parts[2] for path in sorted(env.disk.files)].count("quarantine") >= 1
 

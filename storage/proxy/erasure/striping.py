@@ -1,8 +1,8 @@
 """Writes a payload in fragments: encodes its segments as they arrive, and sends the pieces.
 
-A fragment is durable once its file is synced and its device's index names it. Devices that fail or
-are slow are given up. The write goes on while enough devices are left, and the record says which
-fragments are missing.
+A fragment is durable once its device has acknowledged it. Devices that fail or are slow are given
+up. The write goes on while enough devices are left, and the record says which fragments are
+missing.
 
 A short payload takes one request to each device. A longer one is streamed.
 """
@@ -10,7 +10,7 @@ A short payload takes one request to each device. A longer one is streamed.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Collection, Iterator
 from contextlib import suppress
 from functools import partial
 from itertools import islice
@@ -20,6 +20,7 @@ import trio
 from blake3 import blake3
 
 from atoll.branch import Branch
+from storage.device.pack_format import PACKED_BYTES_MAX
 from storage.model.fragments import (
     FRAGMENT_VERSION,
     Fragment,
@@ -36,7 +37,7 @@ from storage.proxy.agreement.name import Name
 from storage.proxy.erasure.codec import add_parity, split
 from storage.proxy.payloads.copies import DISCARD_DEADLINE_S, Published
 from storage.proxy.payloads.fanout import FAILURES, SideBySide
-from storage.replica.fragment_upload import publish_fragment
+from storage.replica.fragment_upload import pack_fragment, publish_fragment
 from storage.replica.interface import Replica, ReplicaFailedError, Upload, UploadMode
 
 STAND_IN_S = 1.0
@@ -53,9 +54,24 @@ _SHORT = Branch("fragments: a write was finished without all of its fragments")
 
 
 class Striping:
-    """Writes a payload to the devices of a partition in fragments; see `copies.Spread`."""
+    """Writes a payload to the devices of a partition in fragments; see `copies.Spread`.
 
-    def __init__(self, context: EngineContext, policy: Policy, name: Name, write_id: bytes) -> None:
+    Args:
+        uses_packs: whether the fragments of a short payload go into packs.
+        committers: the devices that will get the record or its row, and so may defer a fragment.
+    """
+
+    def __init__(
+        self,
+        context: EngineContext,
+        policy: Policy,
+        name: Name,
+        write_id: bytes,
+        uses_packs: bool = False,
+        committers: Collection[int] = (),
+    ) -> None:
+        self._uses_packs = uses_packs
+        self._committers = committers
         self._context = context
         self._policy = policy
         self._name = name
@@ -152,7 +168,13 @@ class Striping:
         archive, deadline_s = self._last[number], self._context.settings.write_deadline_s
 
         async def request(device: Replica) -> None:
-            await device.put_fragment(self._offer(number, device), description, archive, deadline_s)
+            fragment, may_defer = self._offer(number, device), device.number in self._committers
+            if self._uses_packs and self._size_bytes <= PACKED_BYTES_MAX:
+                await pack_fragment(
+                    device, fragment, description, archive, deadline_s, may_defer=may_defer
+                )
+            else:
+                await device.put_fragment(fragment, description, archive, deadline_s)
 
         await self._with_handoffs(number, request)
 

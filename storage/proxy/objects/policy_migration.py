@@ -163,7 +163,10 @@ class NameMigration:
                 aclosing(cast(AsyncGenerator[bytes], payload.read(0, size_bytes))) as chunks,
             ):
                 intake = await self._payloads.intakes.take(
-                    StoredBody(chunks, spend), spread, size_bytes
+                    StoredBody(chunks, spend),
+                    spread,
+                    size_bytes,
+                    self._payloads.inline_bytes_max(new.name),
                 )
                 inline, payload_digest, locations = intake.inline, intake.payload_digest, {}
                 if inline is None:

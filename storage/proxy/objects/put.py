@@ -114,11 +114,13 @@ class Puts:
         async with charge:
             judge = charge.guard(judge)
             write_id = write_id or self._clock.now()
-            files = self._payloads.spread(target.name, write_id)
+            payloads = self._payloads
+            inline_bytes_max = payloads.inline_bytes_max(target.name)
+            files = payloads.spread(target.name, write_id, new.size_bytes, target.container_voters)
             try:
                 # Transfer: a small body stays in memory, a large one goes to unnamed files.
                 body = charge.meter(new.body) if is_plain else new.body
-                intake = await self._payloads.intakes.take(body, files, new.size_bytes)
+                intake = await payloads.intakes.take(body, files, new.size_bytes, inline_bytes_max)
                 record = _describe(new, write_id, intake)
                 if new.graft is not None:
                     record = new.graft.apply(record)
@@ -198,11 +200,12 @@ class Puts:
             raise
         record.system.update(published.system)
         record = record._replace(payload_digest=published.payload_digest)
+        locations, image = published.locations, published.image
         try:
             if new.graft is not None:
-                return await self._grafts.store(target, record, new.graft, published.locations)
+                return await self._grafts.store(target, record, new.graft, locations, image)
             return await self._recorder.store(
-                target, record, judge, new.versioned, locations=published.locations
+                target, record, judge, new.versioned, locations=locations, payload=image
             )
         except (OutcomeUnknownError, ExceptionGroup):
             raise

@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from typing import Final
+
+from storage.device.pack_format import PACKED_BYTES_MAX
 from storage.model.fragments import map_of
 from storage.model.object import ObjectRecord
 from storage.proxy.agreement.context import EngineContext
@@ -11,19 +15,27 @@ from storage.proxy.erasure.reading import FragmentReader, OpenFragmented
 from storage.proxy.erasure.striping import Striping
 from storage.proxy.payloads.cache import PayloadCache
 from storage.proxy.payloads.copies import Copies, Spread
+from storage.proxy.payloads.packed_copies import PackedCopies
 from storage.proxy.payloads.reading import OpenPayload
 from storage.proxy.payloads.upload import Intakes
+
+UNCODED_BYTES_MAX: Final = 16 * 1024
 
 
 class StoredPayloads:
     """The stored payloads of a store.
+
+    Args:
+        uses_packs: returns whether the cluster feature `packs` is active.
 
     Attributes:
         intakes: takes in new payloads.
         cache: memcached; usually there is none.
     """
 
-    def __init__(self, context: EngineContext) -> None:
+    def __init__(self, context: EngineContext, uses_packs: Callable[[], bool] = bool) -> None:
+        self._uses_packs = uses_packs
+        self._collected_bytes = 0
         self._context = context
         self._placement = context.placement
         self._voters = context.voters
@@ -31,12 +43,42 @@ class StoredPayloads:
         self.cache = PayloadCache(context.world.threads, servers) if servers else None
         self.intakes = Intakes(context.world, context.settings)
 
-    def spread(self, name: Name, write_id: bytes) -> Spread:
-        """Return the writer of a large payload. No device is contacted before a write."""
-        policy = self._placement.erasure(name.policy)
-        if policy is None:
-            return Copies(self._context, name, write_id)
-        return Striping(self._context, policy, name, write_id)
+    def spread(
+        self,
+        name: Name,
+        write_id: bytes,
+        size_bytes: int | None = None,
+        row_voters: tuple[int, ...] = (),
+    ) -> Spread:
+        """Return the writer of a large payload. No device is contacted before a write.
+
+        Args:
+            size_bytes: the announced size, from a caller that passes `Published.image` on.
+            row_voters: the devices that will get the listing row.
+        """
+        context, policy = self._context, self._placement.erasure(name.policy)
+        if policy is not None:
+            committers = (*name.voters, *row_voters)
+            return Striping(context, policy, name, write_id, self._uses_packs(), committers)
+        has_memory = self._collected_bytes < 2 * context.settings.pieces_bytes_max
+        if size_bytes and size_bytes <= PACKED_BYTES_MAX and has_memory and self._uses_packs():
+            self._collected_bytes += size_bytes
+            return PackedCopies(name.voters, size_bytes, self._release)
+        return Copies(context, name, write_id)
+
+    def _release(self, size_bytes: int) -> None:
+        self._collected_bytes -= size_bytes
+
+    def inline_bytes_max(self, name: Name) -> int:
+        """Return the size up to which a payload is copied to each voter with its record.
+
+        Fragments take a second round of requests, to more devices. For a small payload that is
+        worthwhile only if it at least halves the space, as in 4+2 or 8+3, but not in 2+2.
+        """
+        usual, policy = self.intakes.inline_size_bytes_max, self._placement.erasure(name.policy)
+        if policy is None or policy.voter_count * policy.data_count < 2 * policy.width:
+            return usual
+        return min(usual, UNCODED_BYTES_MAX) if self._uses_packs() else usual
 
     def open_cached(self, record: ObjectRecord, policy: int, name_hash: bytes) -> OpenedPayload:
         """Open a payload for a client, through the cache if there is one."""

@@ -26,11 +26,13 @@ class Published(NamedTuple):
         payload_digest: BLAKE3 of the payload.
         locations: by voter, where the payload is, for the record on that voter.
         system: system metadata about the payload, for the record on all voters.
+        image: if not empty, the payload is not durable yet, and this must be sent with the record.
     """
 
     payload_digest: bytes
     locations: Mapping[int, Location]
     system: Mapping[str, str]
+    image: bytes = b""
 
 
 class Spread(Protocol):

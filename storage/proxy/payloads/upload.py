@@ -61,7 +61,13 @@ class Intakes:
         self._active = 0
         self.inline_size_bytes_max = settings.inline_size_bytes_max
 
-    async def take(self, body: Body, spread: Spread, size_bytes: int | None) -> Intake:
+    async def take(
+        self,
+        body: Body,
+        spread: Spread,
+        size_bytes: int | None,
+        inline_bytes_max: int | None = None,
+    ) -> Intake:
         """Take in a body. A large one goes to `spread`, which the caller publishes or abandons.
 
         A body that is announced as small has no time limit of its own. It takes only a few waits
@@ -73,14 +79,18 @@ class Intakes:
             StoreFullError: too few devices have room.
             UnavailableError: too few devices work.
         """
-        if size_bytes is not None and size_bytes <= self.inline_size_bytes_max:
+        if inline_bytes_max is None:
+            inline_bytes_max = self.inline_size_bytes_max
+        if size_bytes is not None and size_bytes <= inline_bytes_max:
             intake = _inline(await _receive(body, size_bytes + 1))
         else:
             deadline_s = self._settings.request_deadline_s
             self._active += 1
             try:
                 with trio.move_on_after(deadline_s) as patience:
-                    intake = await self._take_any(body, spread, self._first_bytes(size_bytes))
+                    intake = await self._take_any(
+                        body, spread, self._first_bytes(size_bytes), inline_bytes_max
+                    )
             finally:
                 self._active -= 1
             if patience.cancelled_caught:
@@ -89,9 +99,11 @@ class Intakes:
             raise BodyIncompleteError(f"{intake.size_bytes} of {size_bytes} bytes came")
         return intake
 
-    async def _take_any(self, body: Body, spread: Spread, first_bytes: int) -> Intake:
+    async def _take_any(
+        self, body: Body, spread: Spread, first_bytes: int, inline_size_bytes_max: int
+    ) -> Intake:
         """Receive, hash and write, each in a task of its own, so that none waits for the others."""
-        hashes, inline_size_bytes_max = Hashes(), self.inline_size_bytes_max
+        hashes = Hashes()
         hashes.take_over(body)
         pieces = _Pieces(body)
         first = await pieces.receive(max(inline_size_bytes_max + 1, first_bytes))

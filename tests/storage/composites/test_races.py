@@ -17,6 +17,7 @@ from storage.proxy.multipart.multipart import Multipart, MultipartSettings
 from storage.proxy.multipart.uploads import Completion, Upload, UploadQuery
 from tests.storage.composites.multipart_env import ACCOUNT, BUCKET, PART, Env, multipart_env
 from tests.storage.memory_store import BytesBody
+from tests.storage.stored_payloads import stored_names
 
 Act = Callable[[], Awaitable[object]]
 PARTS = (b"a" * 3000, b"b" * 10)
@@ -162,7 +163,7 @@ async def test_a_part_that_comes_while_its_upload_is_aborted_leaves_nothing(env:
     with pytest.raises(NoSuchUploadError):
         await env.multipart.upload_part(env.bucket, upload, 3, PART, Slow(b"x" * 5000))
     assert await env.part_names() == []
-    assert not [path for path in env.memory.disk.files if "payload" in path.parts]
+    assert not stored_names(env.memory)
 
 
 async def test_a_part_that_was_completed_before_its_sender_knew_stays(env: Env) -> None:

@@ -19,6 +19,7 @@ from storage.proxy.payloads.reading import FilePayload
 from storage.proxy.segments import NESTING_MAX, CompositePayload
 from tests.storage.composites.multipart_env import PART, Env, multipart_env
 from tests.storage.memory_store import BytesBody
+from tests.storage.stored_payloads import flip
 
 
 @pytest.fixture(params=[(1, 1), (3, 3), (4, 2)], ids=["1 of 1", "3 of 3", "2 of 4"])
@@ -159,9 +160,8 @@ async def damage(env: Env, name: str) -> None:
     record = await env.store.object(env.bucket, name)
     assert record is not None
     for device in env.memory.devices.values():
-        content = env.memory.disk.files.get(device.payloads.path(record.write_id))
-        if content is not None:
-            content.written[100] ^= 1
+        if device.payloads.has(record.write_id):
+            flip(device.payloads, record.write_id, 100)
 
 
 async def test_a_segment_that_is_not_the_one_named_is_lost(env: Env) -> None:

@@ -14,6 +14,7 @@ from storage.model.object import ObjectRecord, object_prefix
 from storage.proxy.engine import Attributes, Versioning
 from storage.proxy.settings import EngineSettings
 from tests.storage.memory_store import BytesBody, MemoryStore, memory_store
+from tests.storage.stored_payloads import flip, images, lose
 
 PLAIN = Attributes("text/plain", {}, {})
 INLINE = 1024
@@ -61,13 +62,12 @@ class Coded:
         return found
 
     def files(self) -> dict[tuple[int, str], bytes]:
-        """Return all payload files, by device and name."""
-        found = {}
-        for number, device in self.memory.devices.items():
-            for path, content in self.memory.disk.files.items():
-                if device.payloads.root in path.parents:
-                    found[number, path.name] = bytes(content.written)
-        return found
+        """Return the images of all payloads, by device and name."""
+        return {
+            (number, name.hex()): image
+            for number, device in self.memory.devices.items()
+            for name, image in images(device.payloads).items()
+        }
 
     def archives(self, write_id: bytes) -> dict[int, bytes]:
         """Return the bytes of the archives of a write, by number."""
@@ -80,13 +80,11 @@ class Coded:
     def lose(self, device: int, write_id: bytes, number: int) -> None:
         """Have the file of a fragment vanish."""
         payloads = self.memory.devices[device].payloads
-        self.memory.disk.unlink(payloads.path(file_name(write_id, number)))
+        lose(payloads, file_name(write_id, number))
 
     def rot(self, device: int, write_id: bytes, number: int, at: int) -> None:
         """Flip a bit of an archive."""
-        path = self.memory.devices[device].payloads.path(file_name(write_id, number))
-        content = self.memory.disk.files[path].written
-        content[at % len(content)] ^= 1
+        flip(self.memory.devices[device].payloads, file_name(write_id, number), at)
 
 
 def some_bytes(size: int, seed: int = 0) -> bytes:

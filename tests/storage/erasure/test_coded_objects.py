@@ -20,6 +20,7 @@ from storage.model.errors import (
     UnavailableError,
 )
 from storage.model.fragments import SEGMENT_SIZE_BYTES, FragmentMap, Layout, map_of
+from storage.model.mutation import PackFragment
 from storage.model.object import FRAGMENTS, Where
 from storage.proxy.engine import Versioning
 from storage.replica import reads
@@ -317,10 +318,20 @@ async def test_handoffs_stand_in_for_devices_that_are_away(size: int) -> None:
         assert await store.get("o") == some_bytes(size)
 
 
+def intercept_fragments(replica, handle):
+    commit = replica.commit
+
+    def route(group, deadline_s):
+        has_fragment = any(isinstance(one, PackFragment) for one in group)
+        return (handle if has_fragment else commit)(group, deadline_s)
+
+    replica.commit = route
+
+
 async def test_a_device_that_hangs_in_its_only_request_is_left_out(autojump_clock) -> None:
     async with coded() as store:
         *working, hanging = store.devices("o")
-        store.memory.devices[hanging].replica.put_fragment = lambda *_: trio.sleep_forever()
+        intercept_fragments(store.memory.devices[hanging].replica, lambda *_: trio.sleep_forever())
         record = await store.put("o", some_bytes(5000))
         assert map_of(record).devices == (*working, None)
         assert await store.get("o") == some_bytes(5000)
@@ -332,7 +343,9 @@ async def test_a_handoff_replaces_a_device_that_hangs(does_handoff_hang, autojum
         *working, hanging = store.devices("o")
         [handoff] = store.memory.devices.keys() - {*working, hanging}
         for number in (hanging, handoff) if does_handoff_hang else (hanging,):
-            store.memory.devices[number].replica.put_fragment = lambda *_: trio.sleep_forever()
+            intercept_fragments(
+                store.memory.devices[number].replica, lambda *_: trio.sleep_forever()
+            )
         with trio.fail_after(4.5 if does_handoff_hang else 2.5):
             record = await store.put("o", some_bytes(5000))
         assert map_of(record).devices == (*working, None if does_handoff_hang else handoff)
@@ -343,13 +356,13 @@ async def test_a_handoff_replaces_a_device_that_hangs(does_handoff_hang, autojum
 async def test_a_full_cluster_is_not_searched_for_handoffs() -> None:
     attempts = []
 
-    async def refuse(fragment, *_):
-        attempts.append(fragment.number)
+    async def refuse(group, _):
+        attempts.append(group)
         raise DiskFullError("write in", Path("device"), "the device is full")
 
     async with coded("ec:2+1", devices=16) as store:
         for device in store.memory.devices.values():
-            device.replica.put_fragment = refuse
+            intercept_fragments(device.replica, refuse)
         with pytest.raises(StoreFullError):
             await store.put("o", some_bytes(5000))
         assert len(attempts) == 3 * 3
@@ -357,12 +370,12 @@ async def test_a_full_cluster_is_not_searched_for_handoffs() -> None:
 
 async def test_a_failed_write_removes_fragments_whose_reply_was_lost() -> None:
     async def store_and_fail(replica, *arguments):
-        await LocalReplica.put_fragment(replica, *arguments)
+        await LocalReplica.commit(replica, *arguments)
         raise ReplicaFailedError(replica.number, "the connection broke")
 
     async with coded(devices=8) as store:
         for device in store.memory.devices.values():
-            device.replica.put_fragment = partial(store_and_fail, device.replica)
+            intercept_fragments(device.replica, partial(store_and_fail, device.replica))
         with pytest.raises(UnavailableError):
             await store.put("o", some_bytes(5000))
         assert not store.files()

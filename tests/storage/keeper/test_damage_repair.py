@@ -12,6 +12,7 @@ from storage.replicator.damage_repair import DamageRepair, RepairReport
 from tests.storage.keeper.test_ledger import LARGE, SMALL, agreed, ledger_of, made, put
 from tests.storage.memory_store import MemoryStore, memory_store
 from tests.storage.storage_samples import spoil
+from tests.storage.stored_payloads import flip
 
 
 def repair_of(env: MemoryStore, number: int) -> DamageRepair:
@@ -52,8 +53,7 @@ async def test_the_last_good_copy_may_be_damaged_as_well(autojump_clock: object)
     async with memory_store(devices=2, replicas=2) as env:
         await put(env, await made(env), "o", LARGE)
         record = await damage(env, 0, "o")
-        path = env.devices[1].payloads.path(record.write_id)
-        env.disk.files[path].written[70_000] ^= 1
+        flip(env.devices[1].payloads, record.write_id, 70_000)
         repair = repair_of(env, 0)
         assert await repair.run_once() == RepairReport(left=1)
         assert (await ledger_of(env).read()).lost == 1

@@ -31,6 +31,7 @@ from storage.proxy.engine import Attributes, Versioning
 from storage.replica import reads
 from tests.storage.memory_store import BytesBody, MemoryStore, memory_store
 from tests.storage.storage_samples import spoil
+from tests.storage.stored_payloads import flip, lose
 
 PLAIN = Attributes("text/plain", {}, {})
 SMALL, LARGE = b"few bytes", bytes(range(256)) * 300
@@ -145,7 +146,7 @@ async def test_undiscovered_damage_is_found_by_the_count_alone(autojump_clock: o
         device = env.devices[1]
         record = await device.replica.read(reads.NEWEST, bytes(2) + env.hasher("AUTH_a", "c", "o"))
         assert record is not None
-        env.disk.files[device.payloads.path(record.write_id)].written[70_000] ^= 1
+        flip(device.payloads, record.write_id, 70_000)
         assert (await ledger_of(env).read()).short == 0
         found = fsck(env)
         assert (found.stock.short, found.stock.distances) == (1, {1: 1})
@@ -191,7 +192,7 @@ async def test_parity_counts(autojump_clock: object) -> None:
             ask = MarkFragmentDamaged if number == 5 else DropFragments
             if ask is MarkFragmentDamaged:
                 payloads = env.devices[own[number]].payloads
-                env.disk.unlink(payloads.path(file_name(record.write_id, number)))
+                lose(payloads, file_name(record.write_id, number))
             group = [ask(0, name_hash, record.write_id, number)]
             await env.devices[own[number]].replica.commit(group, 5.0)
             stock = await agreed(env)

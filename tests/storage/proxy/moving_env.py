@@ -25,6 +25,7 @@ from storage.proxy.engine import Attributes, Condition, Versioning
 from storage.proxy.settings import EngineSettings
 from storage.proxy.store import Store
 from tests.storage.memory_store import BytesBody, MemoryStore, memory_store
+from tests.storage.stored_payloads import images
 
 PLAIN = Attributes("text/plain", {"color": "red"}, {"content-encoding": "identity"})
 POLICIES = ("three=3,default", "coded=ec:4+2", "two=2", "one=1")
@@ -149,9 +150,7 @@ class Moving:
                 for _, body in walk(snapshot, "fragments", b"", b""):
                     fragment = Fragment(*unpack_body(body))
                     named.add(("file", fragment.file_name))
-            root = device.payloads.root
-            files = [path for path in self.memory.disk.files if root in path.parents]
-            held |= {("file", bytes.fromhex(path.name)) for path in files}
+            held |= {("file", name) for name in images(device.payloads)}
             found |= {(number, one) for one in held ^ named}
         return found
 

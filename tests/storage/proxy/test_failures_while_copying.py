@@ -14,6 +14,7 @@ from tests.storage.erasure.reconstruction import Keeper
 from tests.storage.erasure.test_reconstructor import bring_back, places, pull
 from tests.storage.proxy.moving_env import BIG, CONTAINER, moving
 from tests.storage.proxy.test_transitions import sweep
+from tests.storage.stored_payloads import lose
 
 pytestmark = pytest.mark.slow
 OPERATIONS = ("open", "read", "create", "write", "sync", "link")
@@ -59,8 +60,8 @@ async def test_a_move_and_a_transition_survive_disk_errors(
 async def test_a_lost_payload_stays_an_error_and_does_not_stop_a_move(autojump_clock):
     async with moving() as env:
         lost, _ = await env.put("lost", BIG), await env.put("kept", BIG)
-        for path in [one for one in env.memory.disk.files if one.name == lost.payload_id.hex()]:
-            env.memory.disk.unlink(path)
+        for device in env.memory.devices.values():
+            lose(device.payloads, lost.payload_id)
         await env.move("two")
         assert (await env.names(), await env.get("kept")) == (["kept", "lost"], BIG)
         with pytest.raises(PayloadLostError):

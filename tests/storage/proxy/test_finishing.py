@@ -18,6 +18,7 @@ from storage.proxy.engine import Attributes
 from storage.replica import reads
 from storage.writer.client import CommitUnknownError
 from tests.storage.memory_store import BytesBody, MemoryStore, memory_store
+from tests.storage.stored_payloads import flip
 
 PLAIN = Attributes("text/plain", {}, {})
 OLD = bytes(range(256)) * 1200  # in a file, as the new one
@@ -61,7 +62,7 @@ def damage(env: MemoryStore, number: int, record: ObjectRecord) -> None:
     """Change a byte of a payload behind a device's back."""
     device = env.devices[number]
     if record.location.where == Where.FILE:
-        env.disk.files[device.payloads.path(record.payload_id)].written[100] ^= 1
+        flip(device.payloads, record.payload_id, 100)
     else:
         stored = device.index.tables["inline"].values[record.payload_id]
         device.index.tables["inline"].put(record.payload_id, bytes([stored[0] ^ 1]) + stored[1:])

@@ -10,6 +10,7 @@ from storage.model.lock import HOLD
 from storage.proxy.engine import Attributes, Deletion
 from storage.proxy.objects.mass_deletion import SENT_TOGETHER
 from tests.storage.memory_store import BytesBody, memory_store
+from tests.storage.stored_payloads import stored_names
 
 PLAIN = Attributes("text/plain", {}, {})
 HELD = Attributes("text/plain", {}, {HOLD: "ON"})
@@ -42,7 +43,7 @@ async def test_each_has_its_own_outcome(devices: int, replicas: int) -> None:
             assert sum(isinstance(one, Deletion) for one in twice) == 1
         assert [one.name for one in await store.list_objects(container, Query())] == ["held"]
         assert (await store.counters(container)).objects == 1
-        assert not [path for path in memory.disk.files if "payload" in path.parts]
+        assert not stored_names(memory)
 
 
 async def test_without_a_device_nothing_is_deleted() -> None:

@@ -101,6 +101,9 @@ MUTATIONS: dict[type, st.SearchStrategy[Any]] = {
     ),
     mutation.PurgeRows: st.builds(mutation.PurgeRows, BYTES),
     mutation.SumSubranges: st.builds(mutation.SumSubranges, st.integers(0, 255)),
+    mutation.PackFragment: st.builds(
+        mutation.PackFragment, FRAGMENTS, BYTES, st.booleans(), st.booleans()
+    ),
 }
 
 

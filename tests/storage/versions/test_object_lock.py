@@ -17,6 +17,7 @@ from storage.proxy.engine import Attributes, Versioning
 from storage.reaper.due import settle_due
 from storage.replica import reads
 from tests.storage.memory_store import BytesBody, memory_store
+from tests.storage.stored_payloads import stored_names
 from tests.storage.versions.version_model import Compared
 
 YEAR_S = 365 * 86400
@@ -83,7 +84,7 @@ async def test_a_locked_null_version_is_not_replaced(
         await write(env, Versioning.SUSPENDED)
     assert await env.read("o", NULL_VERSION) == b"locked"
     for device in env.env.devices.values():
-        assert [path for path in env.env.disk.files if "payload" in path.parts] == []
+        assert stored_names(env.env) == []
         assert device.index
 
 

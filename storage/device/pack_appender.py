@@ -1,0 +1,181 @@
+"""Appends entries to the newest pack file of a device. Only the device's writer has an appender."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import closing, suppress
+from typing import Final
+
+from typing_extensions import Buffer
+
+from atoll.branch import Branch
+from atoll.world import BlockFile, DiskError, UnreadableError
+from storage.device.pack_format import FIXED_HEADER_BYTES, Entry, Place, encode_header, scan
+from storage.device.pack_index import PackUpdates, read_state, read_totals
+from storage.device.payload import PayloadFolder, is_intact
+from storage.model.index import Snapshot
+from storage.model.seal import DamagedError
+
+PACK_BYTES_MIN: Final = 4 * 1024 * 1024
+PACKS_PER_DISK_MIN: Final = 256
+_SEQUENCE_BYTES: Final = 4
+_RECOVERED: Final = Branch("packs: a deferred fragment was recovered from a tail")
+
+
+class PackAppender:
+    """Writes packs. All methods block, and raise DiskError.
+
+    Args:
+        salt: four random bytes for the IDs of new packs.
+        size_bytes_max: a pack of this size gets no further entries.
+        indexed_bytes_max: inline payloads up to this size stay in the index.
+        on_activation: is called if an entry arrives while `is_active` is false. Its sender knows
+            that the cluster uses packs, which this node must record first.
+
+    Attributes:
+        is_active: whether the cluster feature is active, so that the device may pack any payload.
+        pack: the ID of the pack that takes the next entry; empty if that will be a new one.
+        sizes: the sizes of packs that have grown since the last commit.
+        deferred: durable entries of fragments that the next transaction must index.
+    """
+
+    def __init__(
+        self,
+        payloads: PayloadFolder,
+        salt: bytes = bytes(4),
+        size_bytes_max: int = PACK_BYTES_MIN,
+        indexed_bytes_max: int = 8192,
+        on_activation: Callable[[], object] | None = None,
+    ) -> None:
+        self._payloads = payloads
+        self._salt = salt
+        self._on_activation = on_activation
+        self._file: BlockFile | None = None
+        self._sequence = 0
+        self._end = 0
+        self._is_synced = True
+        self._has_folder = False
+        self.size_bytes_max = size_bytes_max
+        self.indexed_bytes_max = indexed_bytes_max
+        self.is_active = False
+        self.pack = b""
+        self.sizes: dict[bytes, int] = {}
+        self.deferred: list[Entry] = []
+
+    def recover(self, snapshot: Snapshot) -> None:
+        """Find what the previous process appended after its last commit."""
+        newest = read_totals(snapshot).newest
+        packs = [pack for pack in self._payloads.list_packs() if pack >= newest]
+        self._sequence = int.from_bytes(max([newest, *packs])[:_SEQUENCE_BYTES])
+        for pack in packs:
+            with suppress(DamagedError):  # the audit reports the index
+                self._recover_tail(pack, read_state(snapshot, pack).size_bytes)
+
+    def _recover_tail(self, pack: bytes, start: int) -> None:
+        payloads = self._payloads
+        with closing(payloads.disk.open_blocks(payloads.pack_path(pack))) as file:
+            if 0 < file.size() <= start:
+                return
+            self.sizes[pack] = file.size()
+            with suppress(UnreadableError):  # repair rebuilds what the disk has lost
+                for entry in scan(file, pack, start, resync=True):
+                    place = entry.place
+                    if entry.note and is_intact(image := payloads.read_image(place), place.seal):
+                        # After a failed sync, only the page cache has it, in pages that look clean.
+                        _write(file, entry, image)
+                        self.deferred.append(entry)
+                        _RECOVERED.reached()
+            file.sync()
+
+    def append(
+        self, name: bytes, image: Buffer, size_bytes: int, seal: bytes, note: bytes = b""
+    ) -> Entry:
+        """Write an entry. It is durable after `sync`, unless a call fails before then."""
+        if self._end >= self.size_bytes_max or (self._is_synced and self._is_lost()):
+            self.sync()
+            self.close()
+        file = self._file or self._create()
+        header_bytes = FIXED_HEADER_BYTES + len(name) + len(note)
+        offset, image_bytes = self._end + header_bytes, len(memoryview(image))
+        place = Place(self.pack, offset, image_bytes, header_bytes, size_bytes, seal)
+        entry = Entry(name, note, place)
+        self._end = self.sizes[self.pack] = place.end
+        self._is_synced = False
+        try:
+            _write(file, entry, image)
+        except DiskError:
+            self.close()  # an unknown part was written
+            raise
+        return entry
+
+    def _is_lost(self) -> bool:
+        """Return whether somebody else has deleted or truncated the open pack."""
+        if not self.pack:
+            return False
+        try:
+            with closing(self._payloads.disk.open(self._payloads.pack_path(self.pack))) as file:
+                return file.size() != self._end
+        except FileNotFoundError:
+            return True
+
+    def sync(self) -> None:
+        """Make the entries durable."""
+        if self._file is not None and not self._is_synced:
+            try:
+                self._file.sync()
+            except DiskError:
+                self.close()  # a second sync might succeed falsely
+                raise
+            self._is_synced = True
+
+    def prepare_commit(self, updates: PackUpdates) -> None:
+        """Make the entries durable, and record the ends of the packs."""
+        self.sync()
+        for pack, size_bytes in self.sizes.items():
+            try:
+                updates.resize(pack, size_bytes)
+            except DamagedError:
+                self.close()  # further writes succeed in a new pack
+
+    def committed(self) -> None:
+        """Note that the index has everything that was appended."""
+        self.sizes.clear()
+        self.deferred.clear()
+
+    def close(self) -> None:
+        """Close the pack for good; a further entry begins a new one."""
+        if self._file is not None:
+            self._file.close()
+        self._file, self.pack, self._end = None, b"", 0
+
+    def _create(self) -> BlockFile:
+        if not self.is_active and self._on_activation is not None:
+            self._on_activation()
+            self.is_active = True
+        disk, folder = self._payloads.disk, self._payloads.packs
+        if not self._has_folder:
+            disk.make_folder(folder)
+            disk.sync_folder(folder.parent)  # its creator may have died before it did
+            self._has_folder = True
+        self._sequence += 1
+        pack = self._sequence.to_bytes(_SEQUENCE_BYTES) + self._salt
+        file = disk.create_blocks(folder, FIXED_HEADER_BYTES)
+        try:
+            self.sizes[pack] = FIXED_HEADER_BYTES
+            file.link(self._payloads.pack_path(pack))
+            file.sync()
+            disk.sync_folder(folder)
+        except BaseException:
+            file.close()
+            raise
+        self._file, self.pack = file, pack
+        return file
+
+
+def pack_size_bytes(disk_bytes: int, size_bytes_max: int) -> int:
+    """Return the size of a disk's packs: a full disk must have space to compact one."""
+    return min(size_bytes_max, max(PACK_BYTES_MIN, disk_bytes // PACKS_PER_DISK_MIN))
+
+
+def _write(file: BlockFile, entry: Entry, image: Buffer) -> None:
+    file.write_at([encode_header(entry), image], entry.place.offset - entry.place.header_bytes)

@@ -1,0 +1,56 @@
+"""Collects a payload in memory, so that it reaches its devices together with its record."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+from blake3 import blake3
+
+from storage.device.payload import build_image
+from storage.model.errors import BodyIncompleteError
+from storage.model.object import Location, Where
+from storage.proxy.payloads.copies import Published
+
+
+class PackedCopies:
+    """A `Spread` for whole copies that the devices append to packs.
+
+    Args:
+        size_bytes: the announced size.
+        release: is called with that size once the memory is free again.
+    """
+
+    def __init__(
+        self, voters: Sequence[int], size_bytes: int, release: Callable[[int], None]
+    ) -> None:
+        self._voters = voters
+        self._size_bytes = size_bytes
+        self._release = release
+        self._pieces: list[memoryview] = []
+        self._digest = blake3()
+
+    async def write(self, piece: memoryview) -> None:
+        """Append bytes."""
+        self._pieces.append(piece)
+        if sum(map(len, self._pieces)) > self._size_bytes:
+            raise BodyIncompleteError(f"the body has more than {self._size_bytes} bytes")
+
+    def end(self) -> None:
+        """Compute the digest."""
+        for piece in self._pieces:
+            self._digest.update(piece)
+
+    async def publish(self, description: dict[str, str]) -> Published:
+        """Return the image, which becomes durable with the record."""
+        pieces, self._pieces = self._pieces, []
+        image, seal = build_image(pieces[0] if len(pieces) == 1 else b"".join(pieces), description)
+        locations = dict.fromkeys(self._voters, Location(Where.FILE, seal))
+        return Published(self._digest.digest(), locations, {}, image)
+
+    async def discard(self) -> None:
+        """Do nothing: no device has the payload without its record."""
+
+    def abandon(self) -> None:
+        """Release the memory."""
+        self._release(self._size_bytes)
+        self._pieces, self._size_bytes = [], 0

@@ -1,0 +1,125 @@
+"""Schedules the background work on a device's packs: deferred fragments, compaction, conversion.
+
+It follows counters in the writer's memory, so an idle device is never read.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+from functools import partial
+from typing import Final
+
+import trio
+
+from atoll.log import get_logger
+from atoll.ticking import rest
+from atoll.world import DiskError
+from storage.device.pack_index import read_totals
+from storage.model.index import Index, IndexFullError
+from storage.model.seal import DamagedError
+from storage.writer.compaction import BUSY_LEVEL, QUIET_LEVEL, URGENT_LEVEL
+from storage.writer.conversion import convert_some, is_converted
+from storage.writer.service import DiskService
+from storage.writer.writer import Writer
+
+INTERVAL_S: Final = 0.5
+QUIET_S: Final = 3.0
+"""Compaction during a mass deletion would copy what is about to be deleted."""
+RETRY_S: Final = 60.0
+PAUSES: Final = 3
+BUSY_PAUSES: Final = 6
+"""A pause lasts `PAUSES` times as long as the step before it, plus these if clients write."""
+log = get_logger()
+
+
+class PackUpkeep:
+    """The background work of one disk process.
+
+    Args:
+        is_active: returns whether the cluster uses packs.
+    """
+
+    def __init__(
+        self, index: Index, writer: Writer, service: DiskService, is_active: Callable[[], bool]
+    ) -> None:
+        self._index = index
+        self._writer = writer
+        self._service = service
+        self._is_active = is_active
+        self._removals = 0
+        self._quiet_at = -math.inf
+        self._retry_at = math.inf
+        self._is_blocked = False
+
+    def status(self) -> dict[str, int]:
+        """Return figures for `atoll status`."""
+        with self._index.snapshot() as snapshot:
+            totals, is_done = read_totals(snapshot), is_converted(snapshot)
+        return {
+            "pack_bytes": totals.size_bytes,
+            "pack_garbage_bytes": totals.garbage_bytes,
+            "packs_deleted": self._writer.compaction.deleted,
+            "compacted_bytes": self._writer.compaction.moved_bytes,
+            "is_converted": is_done,
+        }
+
+    async def run(self) -> None:
+        """Work until cancelled."""
+        writer, appender = self._writer, self._writer.appender
+        handled: tuple[int, int, int] | None = None
+        commits = writer.commits
+        while True:
+            appender.is_active = appender.is_active or self._is_active()
+            if trio.current_time() >= self._retry_at:
+                handled, self._retry_at = None, math.inf
+                await self._service.between_batches(writer.retry_upkeep)
+            if appender.sizes and commits == writer.commits:  # no write has done it for us
+                await self._service.between_batches(writer.flush)
+            state = writer.removals, writer.queuings, self._level()
+            if appender.is_active and state != handled:
+                handled = state
+                await self._work()
+            commits = writer.commits if appender.sizes else -1
+            await rest(INTERVAL_S)
+
+    def _level(self) -> int:
+        now = trio.current_time()
+        if self._removals != self._writer.removals:
+            self._removals, self._quiet_at = self._writer.removals, now + QUIET_S
+        if self._writer.is_short_of_space:
+            return URGENT_LEVEL
+        return QUIET_LEVEL if now >= self._quiet_at else BUSY_LEVEL
+
+    async def _work(self) -> None:
+        service, self._is_blocked = self._service, False
+        while True:
+            began, groups, level = trio.current_time(), service.groups, self._level()
+            if not await service.between_batches(partial(self._step, level)):
+                break
+            if level != URGENT_LEVEL:
+                spent_s = trio.current_time() - began
+                await trio.sleep(min(PAUSES * spent_s, QUIET_S))
+                if service.groups != groups:
+                    await trio.sleep(min(BUSY_PAUSES * spent_s, QUIET_S))
+        if self._is_blocked or self._writer.compaction.skipped:
+            self._retry_at = min(self._retry_at, trio.current_time() + RETRY_S)
+
+    def _step(self, level: int) -> bool:
+        """Return whether there was work that could be done. Blocks."""
+        try:
+            return self._writer.compaction.step(level) | self._convert()
+        except (DamagedError, DiskError, IndexFullError) as error:
+            log.warning("compaction or conversion of packs is postponed", reason=str(error))
+            self._is_blocked = True
+            return False
+
+    def _convert(self) -> bool:
+        with self._index.snapshot() as snapshot:
+            if is_converted(snapshot):
+                return False
+        if self._writer.is_short_of_space:  # the index returns its space only later
+            self._is_blocked = True
+            return False
+        self._writer.transact(convert_some)
+        return True
