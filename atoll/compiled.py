@@ -58,6 +58,7 @@ MODULES = (
     "storage.device.tails",
     "storage.device.transaction",
     "storage.model.account",
+    "storage.model.attachments",
     "storage.model.container",
     "storage.model.dates",
     "storage.model.due",

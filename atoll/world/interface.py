@@ -134,6 +134,9 @@ class BlockFile(File, Protocol):
             DiskError: the disk failed; an unknown part was written.
         """
 
+    def start_write_back(self) -> None:
+        """Begin to write to the disk, without the sync of `flush_soon`. It promises nothing."""
+
     def free(self, offset: int, size_bytes: int) -> None:
         """Give room back to the disk; the bytes there are zeroes from now on.
 

@@ -260,6 +260,9 @@ class MemoryBlockFile(MemoryFile):
             raise
         self._blocks.settle(failed=False)
 
+    def start_write_back(self) -> None:
+        """Do nothing: memory needs no write-back."""
+
     def free(self, offset: int, size_bytes: int) -> None:
         """Give whole pages back, and have zeroes there."""
         self._disk.before("free", self._path)

@@ -176,6 +176,10 @@ class RealBlockFile(RealFile):
         except OSError as error:
             raise disk_error("write", self._path, error) from error
 
+    def start_write_back(self) -> None:
+        """See sync_file_range(2). An error is reported by the next sync."""
+        _libc.sync_file_range(self._fd, 0, 0, _SYNC_FILE_RANGE_WRITE)
+
     def free(self, offset: int, size_bytes: int) -> None:
         """Punch a hole."""
         mode = _PUNCH_HOLE | _KEEP_SIZE

@@ -34,6 +34,7 @@ class PackAppender:
 
     Attributes:
         is_active: whether the cluster feature is active, so that the device may pack any payload.
+        is_lone: whether the batch has one group, so that no entry is expected to follow.
         pack: the ID of the pack that takes the next entry; empty if that will be a new one.
         sizes: the sizes of packs that have grown since the last commit.
         deferred: durable entries of fragments that the next transaction must index.
@@ -58,6 +59,7 @@ class PackAppender:
         self.size_bytes_max = size_bytes_max
         self.indexed_bytes_max = indexed_bytes_max
         self.is_active = False
+        self.is_lone = False
         self.pack = b""
         self.sizes: dict[bytes, int] = {}
         self.deferred: list[Entry] = []
@@ -88,24 +90,36 @@ class PackAppender:
             file.sync()
 
     def append(
-        self, name: bytes, image: Buffer, size_bytes: int, seal: bytes, note: bytes = b""
+        self,
+        name: bytes,
+        image: Buffer,
+        size_bytes: int,
+        seal: bytes,
+        note: bytes = b"",
+        trailer: bytes = b"",
     ) -> Entry:
-        """Write an entry. It is durable after `sync`, unless a call fails before then."""
+        """Write an entry. It is durable after `sync`, unless a call fails before then.
+
+        Args:
+            trailer: the rest of the image, if that comes in two pieces.
+        """
         if self._end >= self.size_bytes_max or (self._is_synced and self._is_lost()):
             self.sync()
             self.close()
         file = self._file or self._create()
         header_bytes = FIXED_HEADER_BYTES + len(name) + len(note)
-        offset, image_bytes = self._end + header_bytes, len(memoryview(image))
+        offset, image_bytes = self._end + header_bytes, len(memoryview(image)) + len(trailer)
         place = Place(self.pack, offset, image_bytes, header_bytes, size_bytes, seal)
         entry = Entry(name, note, place)
         self._end = self.sizes[self.pack] = place.end
         self._is_synced = False
         try:
-            _write(file, entry, image)
+            _write(file, entry, image, trailer)
         except DiskError:
             self.close()  # an unknown part was written
             raise
+        if self.is_lone and not note:
+            file.start_write_back()  # the disk works while the index is updated
         return entry
 
     def _is_lost(self) -> bool:
@@ -139,6 +153,7 @@ class PackAppender:
 
     def committed(self) -> None:
         """Note that the index has everything that was appended."""
+        self.is_lone = False
         self.sizes.clear()
         self.deferred.clear()
 
@@ -177,5 +192,6 @@ def pack_size_bytes(disk_bytes: int, size_bytes_max: int) -> int:
     return min(size_bytes_max, max(PACK_BYTES_MIN, disk_bytes // PACKS_PER_DISK_MIN))
 
 
-def _write(file: BlockFile, entry: Entry, image: Buffer) -> None:
-    file.write_at([encode_header(entry), image], entry.place.offset - entry.place.header_bytes)
+def _write(file: BlockFile, entry: Entry, image: Buffer, trailer: bytes = b"") -> None:
+    start = entry.place.offset - entry.place.header_bytes
+    file.write_at([encode_header(entry), image, trailer], start)

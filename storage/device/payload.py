@@ -393,9 +393,15 @@ def _pack_path(folder: Path, pack: bytes) -> Path:
 
 def build_image(payload: Buffer, description: dict[str, str]) -> tuple[bytes, bytes]:
     """Return the image of a payload that is in memory, and its seal."""
+    trailer, seal = build_trailer(payload, description)
+    return b"".join((payload, trailer)), seal
+
+
+def build_trailer(payload: Buffer, description: dict[str, str]) -> tuple[bytes, bytes]:
+    """Return what follows a payload in its image, and the seal."""
     view = memoryview(payload)
     trailer = _trailer(_block_table(view), len(view), description)
-    return b"".join((view, trailer)), trailer[-_SEAL_SIZE_BYTES:]
+    return trailer, trailer[-_SEAL_SIZE_BYTES:]
 
 
 def payload_size(image: Buffer) -> int:
@@ -427,7 +433,6 @@ def _block_table(payload: memoryview) -> bytes:
 
 
 def _trailer(table: bytes, size_bytes: int, description: dict[str, Any]) -> bytes:
-    """Return all that follows the payload in an image."""
     about: bytes = msgpack.packb(description)
     checked = table + about + _TAIL.pack(_MAGIC, size_bytes, len(about), _VERSION)
     return checked + xxhash.xxh3_128_digest(checked)

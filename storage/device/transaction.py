@@ -17,7 +17,7 @@ from typing_extensions import Buffer
 from storage.device.pack_appender import PackAppender
 from storage.device.pack_format import PACKED_BYTES_MAX
 from storage.device.pack_index import PackUpdates, find_place
-from storage.device.payload import PayloadFolder, build_image
+from storage.device.payload import PayloadFolder, build_trailer
 from storage.model.due import DueKind, due_key
 from storage.model.index import Batch, Snapshot, lookup
 from storage.model.mutation import Outcome
@@ -271,15 +271,20 @@ class Transaction:
         """Return whether an inline payload is too large for the index."""
         return self._appender.is_active and size_bytes > self._appender.indexed_bytes_max
 
-    def pack_inline(self, name: bytes, payload: bytes, description: dict[str, str]) -> None:
+    def pack_inline(
+        self, name: bytes, payload: bytes | memoryview, description: dict[str, str]
+    ) -> None:
         """Append an inline payload to a pack."""
-        image, image_seal = build_image(payload, description)
-        self.put_image(name, image, len(payload), image_seal)
+        trailer, image_seal = build_trailer(payload, description)
+        self.put_image(name, payload, len(payload), image_seal, trailer)
         self.batch.delete("inline", name)
 
-    def put_image(self, name: bytes, image: Buffer, size_bytes: int, image_seal: bytes) -> None:
+    def put_image(
+        self, name: bytes, image: Buffer, size_bytes: int, image_seal: bytes, trailer: bytes = b""
+    ) -> None:
         """Append a payload's image to a pack."""
-        self.packs.add(name, self._appender.append(name, image, size_bytes, image_seal).place)
+        entry = self._appender.append(name, image, size_bytes, image_seal, b"", trailer)
+        self.packs.add(name, entry.place)
 
     def pack_later(self, name: bytes, size_bytes: int, file_seal: bytes) -> None:
         """Queue a file for conversion, if it is a copy or fragment of a small payload."""

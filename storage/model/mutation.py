@@ -54,7 +54,7 @@ class PutObject(NamedTuple):
     policy: int
     name_hash: bytes
     record: ObjectRecord
-    payload: bytes = b""
+    payload: bytes | memoryview = b""
     expected: bytes | None = None
     null_id: bytes | None = None
     leaves: bytes | None = None
@@ -245,15 +245,17 @@ class PackFragment(NamedTuple):
     """Append a fragment to a pack, and record it. It needs the feature `packs`.
 
     Attributes:
-        image: the bytes that its file would have.
+        image: the bytes that its file would have, except for `trailer`.
         is_data: false if it may use the space that ordinary data leaves free.
         may_defer: whether another commit follows soon, which can index it without a further sync.
+        trailer: the end of the image, which saves copying a fragment just to extend it.
     """
 
     fragment: Fragment
-    image: bytes
+    image: bytes | memoryview
     is_data: bool = True
     may_defer: bool = False
+    trailer: bytes = b""
 
 
 class DropFragments(NamedTuple):
@@ -536,7 +538,7 @@ def pack_group(number: int, group: list[Mutation]) -> bytes:
     return packed
 
 
-def unpack_group(data: bytes) -> tuple[int, list[Mutation]]:
+def unpack_group(data: bytes | memoryview) -> tuple[int, list[Mutation]]:
     """Return a group from the wire."""
     number, group = msgpack.unpackb(data, use_list=False)  # pairs of metadata are tuples
     return number, [_mutation(fields) for fields in group]
@@ -561,7 +563,7 @@ def pack_outcomes(number: int, outcomes: list[Outcome]) -> bytes:
     return packed
 
 
-def unpack_outcomes(data: bytes) -> tuple[int, list[Outcome]]:
+def unpack_outcomes(data: bytes | memoryview) -> tuple[int, list[Outcome]]:
     """Return the answer to a group from the wire."""
     number, outcomes = msgpack.unpackb(data)
     return number, [Outcome(*fields) for fields in outcomes]

@@ -101,7 +101,7 @@ def take_away(
 
 
 def keep_payload(
-    txn: Transaction, record: ObjectRecord, payload: bytes, prefix: bytes = b""
+    txn: Transaction, record: ObjectRecord, payload: bytes | memoryview, prefix: bytes = b""
 ) -> None:
     """Store the payload or image that came with a record, or make sure that its file is durable."""
     name, (where, seal) = record.payload_id, record.location
@@ -109,7 +109,7 @@ def keep_payload(
         if txn.belongs_in_pack(len(payload)):
             txn.pack_inline(name, payload, describe_payload(prefix, record))
         else:
-            txn.put_payload(name, payload)
+            txn.put_payload(name, bytes(payload))
     elif where == Where.FILE:
         if payload:
             txn.put_image(name, payload, record.stored_size_bytes, seal)

@@ -58,7 +58,8 @@ def put_packed(txn: Transaction, ask: PackFragment) -> Decision:
     fragment = ask.fragment
 
     def effect() -> None:
-        txn.put_image(fragment.file_name, ask.image, fragment.layout.archive_bytes, fragment.seal)
+        size_bytes = fragment.layout.archive_bytes
+        txn.put_image(fragment.file_name, ask.image, size_bytes, fragment.seal, ask.trailer)
         add_entry(txn, fragment)
 
     return Decision(ACCEPTED, effect)

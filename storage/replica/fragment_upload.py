@@ -7,7 +7,7 @@ from pathlib import Path
 from typing_extensions import Buffer
 
 from atoll.world import DiskFullError
-from storage.device.payload import build_image
+from storage.device.payload import build_trailer
 from storage.device.space import may_use_reserve
 from storage.model.fragments import Fragment
 from storage.model.mutation import PackFragment, PutFragment, Status
@@ -26,9 +26,11 @@ async def pack_fragment(
     may_defer: bool = False,
 ) -> None:
     """Append a fragment to a pack; see `publish_fragment` and `PackFragment`."""
-    image, seal = build_image(archive, _describe(fragment, description))
+    trailer, seal = build_trailer(archive, _describe(fragment, description))
     is_data = not may_use_reserve(description.get("account", ""), description.get("container", ""))
-    ask = PackFragment(fragment._replace(seal=seal), image, is_data, may_defer)
+    ask = PackFragment(
+        fragment._replace(seal=seal), memoryview(archive), is_data, may_defer, trailer
+    )
     await _commit(device, ask, deadline_s)
 
 

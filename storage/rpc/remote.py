@@ -11,6 +11,7 @@ import trio
 from typing_extensions import Buffer
 
 from storage.device.payload import PayloadDamagedError
+from storage.model.attachments import detach
 from storage.model.blocks import BLOCK_SIZE_BYTES
 from storage.model.features import UPLOAD_MODES
 from storage.model.fragments import Fragment
@@ -203,7 +204,7 @@ class RemoteReplica:
         connection = self._peer.ready
         if connection is None:
             return None
-        arguments, data = self._commit_arguments(deadline_s, True), pack_group(0, list(group))
+        arguments, data = self._encode(group, deadline_s, True)
         try:
             call = connection.start("commit", arguments, trio.current_time() + deadline_s, data)
         except errors.RpcError:
@@ -214,7 +215,7 @@ class RemoteReplica:
     async def _commit(
         self, group: Sequence[Mutation], deadline_s: float, *, is_vote: bool
     ) -> list[Outcome]:
-        arguments, data = self._commit_arguments(deadline_s, is_vote), pack_group(0, list(group))
+        arguments, data = self._encode(group, deadline_s, is_vote)
         try:
             is_bulk = any(isinstance(one, PackFragment) for one in group)
             via = await self._peer.bulk(deadline_s) if is_bulk else self._peer
@@ -225,8 +226,15 @@ class RemoteReplica:
             return result
         raise result
 
-    def _commit_arguments(self, deadline_s: float, is_vote: bool) -> tuple[Any, ...]:
-        return self._number, self._device_id, self._epochs.asking, deadline_s, is_vote
+    def _encode(
+        self, group: Sequence[Mutation], deadline_s: float, is_vote: bool
+    ) -> tuple[tuple[Any, ...], bytes | memoryview]:
+        """Return the arguments and data of a commit. An image is the data, if there is one."""
+        arguments = self._number, self._device_id, self._epochs.asking, deadline_s, is_vote
+        bare, image = detach(group)
+        if image:
+            return (*arguments, pack_group(0, bare)), image
+        return arguments, pack_group(0, bare)
 
     def _deliver(self, on_result: OnResult, call: Call) -> None:
         error = call.error

@@ -8,6 +8,7 @@ from typing import Any, NamedTuple, NoReturn
 
 from atoll.world import DiskError, DiskFullError
 from storage.device.payload import PayloadDamagedError
+from storage.model.attachments import attach
 from storage.model.blocks import BLOCK_SIZE_BYTES
 from storage.model.errors import StoreError
 from storage.model.fragments import Fragment
@@ -241,8 +242,8 @@ class ReplicaService:
     # groups of mutations
 
     async def _commit(self, session: Session, arguments: tuple[Any, ...], data: Data) -> Reply:
-        number, device_id, epoch, deadline_s, is_vote = arguments
-        replica, group = self.voter(number, device_id, epoch), _group(data)
+        number, device_id, epoch, deadline_s, is_vote = arguments[:5]
+        replica, group = self.voter(number, device_id, epoch), _group(arguments, data)
         try:
             apply = replica.commit if is_vote else replica.take
             with self.epochs.serving(epoch):
@@ -254,11 +255,11 @@ class ReplicaService:
     def _start_commit(
         self, arguments: tuple[Any, ...], data: Data, respond: Respond
     ) -> GiveUp | None:
-        number, device_id, epoch, deadline_s, is_vote = arguments
+        number, device_id, epoch, deadline_s, is_vote = arguments[:5]
         if not is_vote:
             return None
         replica, vote = self.voter(number, device_id, epoch), _Vote(self.epochs, epoch, respond)
-        give_up = replica.start_commit(_group(data), deadline_s, vote.deliver)
+        give_up = replica.start_commit(_group(arguments, data), deadline_s, vote.deliver)
         if give_up is None:
             return None
         self.epochs.begin_serving(epoch)
@@ -287,9 +288,11 @@ class _Vote:
         give_up()
 
 
-def _group(data: Data) -> list[Mutation]:
+def _group(arguments: tuple[Any, ...], data: Data) -> list[Mutation]:
     try:
-        return unpack_group(bytes(data))[1]
+        if packed := arguments[5:]:
+            return attach(unpack_group(packed[0])[1], data)
+        return unpack_group(data)[1]
     except (ValueError, TypeError, IndexError) as error:
         raise errors.CallRefusedError(f"no group of mutations: {error}") from error
 

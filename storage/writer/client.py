@@ -11,8 +11,9 @@ import trio
 
 from atoll.ticking import rest
 from atoll.world import Stream, World
+from storage.model.attachments import detach
 from storage.model.mutation import Mutation, Outcome, pack_group, unpack_outcomes
-from storage.writer.frame import FrameDecoder, FrameError, frame
+from storage.writer.frame import FrameDecoder, FrameError, frame, frame_before
 from storage.writer.outgoing import Outgoing
 
 RECONNECT_DELAY_S_MIN: Final = 0.02
@@ -177,8 +178,10 @@ class DiskClient:
         self, group: Sequence[Mutation], deadline: float, on_result: OnResult, is_alone: bool
     ) -> int:
         self._number += 1
-        data = frame(pack_group(self._number, list(group)))
-        self._outgoing.post(data, is_last=is_alone and not self._calls)
+        bare, image = detach(group)
+        body = pack_group(self._number, bare)
+        data = frame_before(body, len(image)) if image else frame(body)
+        self._outgoing.post(data, image, is_last=is_alone and not self._calls)
         self._calls[self._number] = deadline, on_result
         return self._number
 

@@ -21,7 +21,7 @@ class Outgoing:
     """
 
     def __init__(self) -> None:
-        self._frames: list[bytes] = []
+        self._frames: list[bytes | memoryview] = []
         self._size_bytes = 0
         self._has_frames = trio.Event()
         self._idle: SocketStream | None = None
@@ -31,22 +31,37 @@ class Outgoing:
         """The size of the frames that wait for the next write."""
         return self._size_bytes
 
-    def post(self, data: bytes, *, is_last: bool) -> None:
+    def post(self, data: bytes, attachment: bytes | memoryview = b"", *, is_last: bool) -> None:
         """Have a frame sent, after all earlier ones; at once if no other is expected."""
         self._frames.append(data)
-        self._size_bytes += len(data)
+        if attachment:
+            self._frames.append(attachment)
+        self._size_bytes += len(data) + len(attachment)
         if self._idle is not None and (is_last or self._size_bytes >= SHARED_BYTES_MAX):
-            data = self._take()
-            rest = data[self._idle.send_some(data) :]
-            if not rest:
+            self._send_some(self._idle)
+            if not self._frames:
                 return
-            self._idle, self._frames = None, [rest]
-        if len(self._frames) == 1:
-            self._has_frames.set()
+            self._idle = None
+        self._has_frames.set()
 
-    def _take(self) -> bytes:
-        frames, self._frames, self._size_bytes = self._frames, [], 0
-        return b"".join(frames)
+    def _send_some(self, stream: SocketStream) -> None:
+        """Send what the socket takes now, without copying it."""
+        frames, sent_bytes = self._frames, stream.send_parts(self._frames)
+        self._size_bytes -= sent_bytes
+        count = 0
+        while count < len(frames) and sent_bytes >= len(frames[count]):
+            sent_bytes -= len(frames[count])
+            count += 1
+        del frames[:count]
+        if sent_bytes:
+            frames[0] = memoryview(frames[0])[sent_bytes:]
+
+    def _take(self, count: int) -> bytes | memoryview:
+        frames = self._frames[:count]
+        del self._frames[:count]
+        data = frames[0] if count == 1 else b"".join(frames)
+        self._size_bytes -= len(data)
+        return data
 
     async def run(self, stream: Stream) -> None:
         """Send until cancelled; raises ConnectionError."""
@@ -57,5 +72,8 @@ class Outgoing:
             self._idle = real
             await self._has_frames.wait()
             self._has_frames, self._idle = trio.Event(), None
-            if self._frames:
-                await stream.send(self._take())
+            while self._frames:
+                if real is not None:
+                    self._send_some(real)
+                if self._frames:  # waits for the socket, or raises its error
+                    await stream.send(self._take(len(self._frames) if real is None else 1))

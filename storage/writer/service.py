@@ -14,8 +14,9 @@ from typing import TypeVar
 import trio
 
 from atoll.world import Listener, Stream, World
+from storage.model.attachments import attach
 from storage.model.mutation import GROUP_SIZE_BYTES_MAX, Mutation, pack_outcomes, unpack_group
-from storage.writer.frame import FrameDecoder, FrameError, frame
+from storage.writer.frame import FrameDecoder, FrameError, frame, split_frame
 from storage.writer.outgoing import Outgoing
 from storage.writer.writer import Writer
 
@@ -125,7 +126,9 @@ class DiskService:
         while data := await stream.receive():
             for body in decoder.feed(data):
                 try:
-                    number, group = unpack_group(body)
+                    packed, image = split_frame(body)
+                    number, group = unpack_group(packed)
+                    group = attach(group, image) if image else group
                 except (ValueError, TypeError, IndexError) as error:
                     raise FrameError(f"no group of mutations: {error}") from error
                 self._waiting.append(_Waiting(answers, number, group, len(body)))

@@ -29,6 +29,7 @@ from storage.device.payload import PayloadFolder
 from storage.device.space import HEADROOM_RATIO_MAX, RESERVE_FILE, may_use_reserve
 from storage.device.transaction import Decision, Transaction
 from storage.model.account import read_account
+from storage.model.attachments import image_of
 from storage.model.container import read_container
 from storage.model.due import DueKind
 from storage.model.fragments import Fragment
@@ -72,7 +73,7 @@ from storage.model.mutation import (
     WithdrawObject,
     WithdrawRow,
 )
-from storage.model.object import State, Where
+from storage.model.object import State
 from storage.model.reserved import SYSTEM_ACCOUNT, is_uploads
 from storage.model.seal import DamagedError, pack
 from storage.model.shards import is_shard
@@ -208,12 +209,6 @@ def _adds_data(mutation: Mutation) -> bool:
     return isinstance(mutation, CopyRows)
 
 
-def _has_image(mutation: Mutation) -> bool:
-    if isinstance(mutation, PutObject):
-        return mutation.record.location.where == Where.FILE and bool(mutation.payload)
-    return isinstance(mutation, PackFragment)
-
-
 def _has_bytes(mutation: Mutation) -> bool:
     if isinstance(mutation, PutObject):
         return bool(mutation.payload)
@@ -337,7 +332,7 @@ class Writer:
         elif room_bytes < self._floor_bytes:
             verdicts = {n: full for n, group in enumerate(groups) if any(map(_adds_data, group))}
         if 8 * room_bytes < self._reserve_bytes:
-            verdicts |= {n: full for n, group in enumerate(groups) if any(map(_has_image, group))}
+            verdicts |= {n: full for n, group in enumerate(groups) if any(map(image_of, group))}
         may_replace = bool(verdicts) and not is_index_full and 2 * room_bytes >= self._reserve_bytes
         while True:
             try:
@@ -408,6 +403,7 @@ class Writer:
             self.removals += txn.packs.has_removed
             self.queuings += txn.packs.has_queued
 
+        self.appender.is_lone = len(groups) == 1
         self._commit(apply_all)
         return answers
 
@@ -417,7 +413,9 @@ class Writer:
         for ask in fragments:
             fragment, note = ask.fragment, msgpack.packb(ask.fragment)
             name, size_bytes = fragment.file_name, fragment.layout.archive_bytes
-            entries.append(self.appender.append(name, ask.image, size_bytes, fragment.seal, note))
+            entries.append(
+                self.appender.append(name, ask.image, size_bytes, fragment.seal, note, ask.trailer)
+            )
         self.appender.sync()
         self.appender.deferred += entries
 

@@ -23,6 +23,8 @@ PIECE_SIZE_BYTES_MIN = 64 * 1024
 PIECE_SIZE_BYTES_MAX = 4 * 1024 * 1024
 """Each piece costs messages and thread switches on every node, whatever its size."""
 FIRST_PIECE_BYTES_MAX = 1024 * 1024
+UNSPLIT_BYTES_MAX = 384 * 1024
+"""For a lone upload of up to this size, tasks and a thread would cost more time than they save."""
 _NOTHING: Final = memoryview(b"")
 
 
@@ -110,6 +112,17 @@ class Intakes:
         if len(first) <= inline_size_bytes_max:
             hash_together([(hashes, first)])
             return Intake(len(first), hashes.md5.hexdigest(), blake3(first).digest(), bytes(first))
+        is_small = len(first) <= min(UNSPLIT_BYTES_MAX, self._settings.object_size_bytes_max)
+        if (
+            is_small
+            and len(first) == first_bytes
+            and self._active == 1
+            and not await pieces.has_more()
+        ):
+            await spread.write(first)
+            hash_together([(hashes, first)])
+            spread.end()
+            return Intake(len(first), hashes.md5.hexdigest())
         to_write, unwritten = trio.open_memory_channel[memoryview](0)
         failures: list[Exception] = []  # to raise it as it is, not in a group
         async with trio.open_nursery() as nursery:
@@ -168,7 +181,7 @@ class _Pieces:
         """Return the next piece. Only the last one is shorter; after it, they are empty."""
         size_bytes = size_bytes_min + -size_bytes_min % BLOCK_SIZE_BYTES
         piece, filled = _NOTHING, 0
-        while filled < size_bytes and await self._has_more():
+        while filled < size_bytes and await self.has_more():
             piece = piece or allocate(size_bytes)
             count = min(len(self._rest), size_bytes - filled)
             piece[filled : filled + count] = self._rest[:count]
@@ -176,7 +189,8 @@ class _Pieces:
             filled += count
         return piece[:filled]
 
-    async def _has_more(self) -> bool:
+    async def has_more(self) -> bool:
+        """Wait for more bytes or the end; return whether there are more."""
         if not self._rest and not self._has_ended:
             self._rest = memoryview(await self._body.receive())
             self._has_ended = not self._rest
