@@ -114,6 +114,9 @@ class File(Protocol):
             DiskError: the disk failed.
         """
 
+    def pin(self, offset: int, size_bytes: int) -> None:
+        """Announce to all processes that a range is in use until this file is closed."""
+
     def size(self) -> int:
         """Return the size in bytes."""
 
@@ -145,6 +148,9 @@ class BlockFile(File, Protocol):
         Raises:
             DiskError: the disk failed.
         """
+
+    def is_pinned(self, offset: int, size_bytes: int) -> bool:
+        """Return whether a reader has pinned any byte of a range."""
 
     def held_bytes(self) -> int:
         """Return how much room the file takes on the disk."""

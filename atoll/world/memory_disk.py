@@ -24,6 +24,7 @@ class _Content:
 
     written: bytearray = field(default_factory=bytearray)
     synced: bytes | None = None
+    pins: dict[MemoryFile, list[range]] = field(default_factory=dict, kw_only=True)
 
     @property
     def room_bytes(self) -> int:
@@ -216,6 +217,10 @@ class MemoryFile:
         view[: len(data)] = data
         return len(data)
 
+    def pin(self, offset: int, size_bytes: int) -> None:
+        """Note that a range is in use."""
+        self._content.pins.setdefault(self, []).append(range(offset, offset + size_bytes))
+
     def size(self) -> int:
         """Return the size in bytes."""
         return len(self._content.written)
@@ -224,6 +229,7 @@ class MemoryFile:
         """Note that the file is closed."""
         self._disk.open_files -= self._is_open
         self._is_open = False
+        self._content.pins.pop(self, None)
 
 
 class MemoryBlockFile(MemoryFile):
@@ -270,6 +276,11 @@ class MemoryBlockFile(MemoryFile):
         first, last = -(-offset // _PAGE_BYTES), (offset + size_bytes) // _PAGE_BYTES
         self._blocks.held -= set(range(first, last))
         self._disk.files.forget_size()
+
+    def is_pinned(self, offset: int, size_bytes: int) -> bool:
+        """Return whether an open file has pinned any byte of a range."""
+        pins = (pin for some in self._blocks.pins.values() for pin in some)
+        return any(pin.start < offset + size_bytes and offset < pin.stop for pin in pins)
 
     def held_bytes(self) -> int:
         """Return the size of the pages that it holds."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ctypes
 import errno
+import fcntl
 import os
 import random
 import resource
@@ -35,6 +36,7 @@ from atoll.world.proxies import Proxies
 from atoll.world.threads import TrioThreads
 from atoll.world.unix_address import unix_address
 
+_FLOCK = struct.Struct("hhqqi0q")
 RECEIVE_SIZE_BYTES = 256 * 1024
 LISTEN_BACKLOG = 512
 LOCK_WAIT_MS_MAX = 60_000
@@ -143,6 +145,17 @@ class RealFile:
             raise disk_error("read", self._path, error) from error
         return done
 
+    def pin(self, offset: int, size_bytes: int) -> None:
+        """Take a read lock. Nobody takes write locks, so it is always granted."""
+        self._lock(fcntl.F_OFD_SETLK, fcntl.F_RDLCK, offset, size_bytes)
+
+    def _lock(self, command: int, kind: int, offset: int, size_bytes: int) -> int:
+        request = _FLOCK.pack(kind, os.SEEK_SET, offset, size_bytes, 0)
+        try:
+            return int(_FLOCK.unpack(fcntl.fcntl(self._fd, command, request))[0])
+        except OSError as error:
+            raise disk_error("lock", self._path, error) from error
+
     def size(self) -> int:
         """Return the size in bytes."""
         return os.fstat(self._fd).st_size
@@ -187,6 +200,10 @@ class RealBlockFile(RealFile):
             number = ctypes.get_errno()
             if number != errno.EOPNOTSUPP:
                 raise disk_error("free", self._path, OSError(number, os.strerror(number)))
+
+    def is_pinned(self, offset: int, size_bytes: int) -> bool:
+        """Return whether a write lock would be refused."""
+        return self._lock(fcntl.F_OFD_GETLK, fcntl.F_WRLCK, offset, size_bytes) != fcntl.F_UNLCK
 
     def held_bytes(self) -> int:
         """Return the room that the file system counts."""

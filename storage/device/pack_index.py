@@ -4,7 +4,7 @@ The entries are in the table `facts`, so that an index of an earlier release ope
 
     "pn" ‖ name             the place of a payload
     "pe" ‖ pack ‖ offset    the name of a live entry
-    "ps" ‖ pack             the size and the live bytes of a pack
+    "ps" ‖ pack             the size, live bytes and holes of a pack
     "pg" ‖ level ‖ pack     nothing; orders the packs by their live share
     "pt"                    the totals of all packs
     "pq" ‖ name             a payload that waits for `storage.writer.conversion`
@@ -36,19 +36,25 @@ LEVEL_MAX: Final = 32
 
 
 class PackState(NamedTuple):
-    """The size of a pack, and how much of it is in use."""
+    """The size of a pack, how much of it is in use, and how much was returned as holes."""
 
     size_bytes: int = 0
     live_bytes: int = 0
+    hole_bytes: int = 0
+
+    @property
+    def held_bytes(self) -> int:
+        """The space that it takes."""
+        return self.size_bytes - self.hole_bytes
 
     @property
     def level(self) -> int:
         """The live share in parts of `LEVEL_MAX`, rounded up: only an unused pack has 0."""
-        return -(-max(0, self.live_bytes) * LEVEL_MAX // max(1, self.size_bytes, self.live_bytes))
+        return -(-max(0, self.live_bytes) * LEVEL_MAX // max(1, self.held_bytes, self.live_bytes))
 
 
 class Totals(NamedTuple):
-    """The sums over all packs, and the greatest ID that a pack ever had."""
+    """The sums over all packs, without holes, and the greatest ID that a pack ever had."""
 
     size_bytes: int = 0
     live_bytes: int = 0
@@ -150,6 +156,10 @@ class PackUpdates:
         """Record that a pack has at least this size."""
         self._change(pack, size_bytes, 0)
 
+    def set_holes(self, pack: bytes, hole_bytes: int) -> None:
+        """Record the total size of a pack's holes."""
+        self._states[pack] = self._state(pack)._replace(hole_bytes=hole_bytes)
+
     def forget(self, pack: bytes) -> None:
         """Remove a pack whose file was deleted."""
         self._states[pack] = PackState()
@@ -171,7 +181,7 @@ class PackUpdates:
         size_bytes, live_bytes, newest = read_totals(self._batch)
         for pack, new in self._states.items():
             old = read_state(self._batch, pack)
-            size_bytes += new.size_bytes - old.size_bytes
+            size_bytes += new.held_bytes - old.held_bytes
             live_bytes += new.live_bytes - old.live_bytes
             if pack in self._forgotten:
                 self._batch.delete(TABLE, _level_key(pack, old))
@@ -184,8 +194,12 @@ class PackUpdates:
         self._put(_TOTALS, (size_bytes, live_bytes, max([newest, *self._states])))
 
     def _change(self, pack: bytes, size_bytes_min: int, added_bytes: int) -> None:
-        size_bytes, live_bytes = self._states.get(pack) or read_state(self._batch, pack)
-        self._states[pack] = PackState(max(size_bytes, size_bytes_min), live_bytes + added_bytes)
+        size_bytes, live_bytes, hole_bytes = self._state(pack)
+        size_bytes = max(size_bytes, size_bytes_min)
+        self._states[pack] = PackState(size_bytes, live_bytes + added_bytes, hole_bytes)
+
+    def _state(self, pack: bytes) -> PackState:
+        return self._states.get(pack) or read_state(self._batch, pack)
 
     def _put(self, key: bytes, fields: object) -> None:
         self._batch.put(TABLE, key, seal.pack(key, fields))

@@ -145,6 +145,23 @@ class PayloadFolder:
                 if place == tried:
                     raise
 
+    def _pin(self, name: bytes) -> tuple[File, Place | None]:
+        """Open the file of a payload. Its bytes stay until that is closed, even if deleted."""
+        now = self.place(name)
+        while True:
+            file, place = self._follow(name, now)
+            if place is None:
+                return file, None
+            try:
+                file.pin(place.offset, place.image_bytes)
+                now = self.place(name)  # if it is still live, compaction will see the pin
+            except BaseException:
+                file.close()
+                raise
+            if now == place:
+                return file, place
+            file.close()
+
     def has(self, write_id: bytes) -> bool:
         """Tell whether a payload's file or pack exists, in whatever state."""
         try:
@@ -169,7 +186,7 @@ class PayloadFolder:
             DiskError: the disk failed; the payload may be intact.
             PayloadDamagedError: its block table or tail is damaged.
         """
-        file, place = self._follow(write_id, self.place(write_id))
+        file, place = self._pin(write_id)
         return _reader(file, self._path_at(write_id, place), size_bytes, seal, place)
 
     def prefetch(self, name: bytes, size_bytes: int, seal: bytes) -> None:
@@ -182,12 +199,19 @@ class PayloadFolder:
                 self.read_image(place)
 
     def read_image(self, place: Place) -> memoryview:
-        """Return the unverified image at a place, or as much of it as the pack has."""
+        """Return the unverified image at a place, or as much of it as the pack has.
+
+        If the entry is no longer live, it may have been replaced by zeros.
+        """
         return _read_image(self.disk.open(self.pack_path(place.pack)), place)
 
     def read_packed(self, name: bytes, last_place: Place) -> bytes:
         """Return a whole packed payload, verified. It raises what `open` does."""
-        file, place = self._follow(name, last_place)
+        with suppress(FileNotFoundError):
+            image = self.read_image(last_place)
+            if is_intact(image, last_place.seal):
+                return bytes(image[: last_place.size_bytes])
+        file, place = self._pin(name)  # it may have been moved or deleted
         if place is None:
             file.close()
             raise FileNotFoundError(name.hex())

@@ -1,9 +1,9 @@
-"""Frees the space of deleted entries: copies the live ones out of a pack, and deletes it."""
+"""Frees the space of deleted entries, with holes or by copying the live ones to another pack."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import closing, suppress
 from functools import partial
 from itertools import islice
 from typing import Final, NamedTuple
@@ -19,6 +19,7 @@ from storage.device.payload import PayloadDamagedError, PayloadFolder, is_intact
 from storage.device.transaction import Transaction
 from storage.model.index import Index, Snapshot
 from storage.model.seal import DamagedError
+from storage.writer.pack_holes import punch_holes
 
 BUSY_LEVEL: Final = 16
 QUIET_LEVEL: Final = 29
@@ -26,6 +27,7 @@ URGENT_LEVEL: Final = 31
 """Packs are compacted up to these values of `PackState.level`: from 50, 9 and 3 % of garbage."""
 STEP_BYTES: Final = 4 * 1024 * 1024
 STEP_ENTRIES: Final = 512
+STEP_PACKS: Final = 8
 """Writes wait for a step, so these limits bound their delay."""
 _MOVED: Final = Branch("packs: compaction moved live entries")
 _DELETED: Final = Branch("packs: an unused pack was deleted")
@@ -67,6 +69,7 @@ class Compaction:
         self._transact = transact
         self._make_room = make_room
         self.skipped: set[bytes] = set()
+        self._copying = b""
         self.moved_bytes = 0
         self.deleted = 0
 
@@ -78,33 +81,58 @@ class Compaction:
         filling = appender.pack if level_max <= BUSY_LEVEL else b""
         with self._index.snapshot() as snapshot:
             sparse = walk_sparse_packs(snapshot, level_max)
-            pack = next((one for one in sparse if one not in self.skipped and one != filling), b"")
-            if not pack:
-                return False
+            usable = (one for one in sparse if one not in self.skipped and one != filling)
+            packs = list(islice(usable, STEP_PACKS))
+            holes = self._punch(snapshot, packs)
+        if holes:
+            self._transact(lambda txn: [txn.packs.set_holes(*one) for one in holes])
+        elif packs:
+            self._copy(packs[0])
+        return bool(packs)
+
+    def _punch(self, snapshot: Snapshot, packs: list[bytes]) -> list[tuple[bytes, int]]:
+        """Punch holes until a pack needs copying; return the packs and the size of their holes."""
+        holes: list[tuple[bytes, int]] = []
+        freed_bytes = 0
+        with suppress(DamagedError, DiskError, FileNotFoundError):  # `_copy` tries, and reports it
+            for pack in packs:
+                if pack == self._appender.pack:
+                    self._appender.close()
+                if pack == self._copying:
+                    break
+                hole_bytes = punch_holes(snapshot, self._payloads, pack)
+                if hole_bytes:
+                    holes.append((pack, hole_bytes))
+                    freed_bytes += hole_bytes - read_state(snapshot, pack).hole_bytes
+                if not hole_bytes or freed_bytes >= STEP_BYTES:
+                    break
+        return holes
+
+    def _copy(self, pack: bytes) -> None:
+        """Move some entries of a closed pack, or delete it if it has none."""
+        with self._index.snapshot() as snapshot:
             try:
                 live_bytes = read_state(snapshot, pack).live_bytes
                 entries = self._read(snapshot, pack)
             except (DamagedError, DiskError, FileNotFoundError, PayloadDamagedError) as error:
-                return self._skip(pack, str(error))
-        if pack == appender.pack:
-            appender.close()
+                self._skip(pack, str(error))
+                return
         if entries:
             if not self._make_room(live_bytes):
                 raise DiskFullError("compact", self._payloads.pack_path(pack), "no space left")
             self._transact(partial(self._move, entries))
             self.moved_bytes += sum(one.place.entry_bytes for one in entries)
+            self._copying = pack
             _MOVED.reached()
         elif live_bytes:
-            return self._skip(pack, "the index lacks some of its entries")
+            self._skip(pack, "the index lacks some of its entries")
         else:
             self._delete(pack)
-        return True
 
-    def _skip(self, pack: bytes, reason: str) -> bool:
+    def _skip(self, pack: bytes, reason: str) -> None:
         path = self._payloads.pack_path(pack)
         log.warning("pack cannot be compacted", path=str(path), reason=reason)
         self.skipped.add(pack)
-        return True
 
     def _read(self, snapshot: Snapshot, pack: bytes) -> list[_Live]:
         """Return the first live entries of a pack."""

@@ -84,8 +84,9 @@ from storage.writer.compaction import URGENT_LEVEL, Compaction
 SHORT_WRITE_ROOM_BYTES = 1024 * 1024
 DEFERRED_MAX = 256
 SHORT_OF_SPACE_RATIO = 0.04
-URGENT_STEPS_MAX = 8
-"""How many steps of compaction a batch waits for on a full disk."""
+URGENT_STEPS_MAX = 128
+URGENT_MS_MAX = 2000
+"""How long a batch waits for compaction on a full disk."""
 
 
 def _clear_outbox(txn: Transaction, ask: ClearOutbox) -> Decision:
@@ -363,9 +364,11 @@ class Writer:
         room_bytes = self._room_bytes()
         wanted_bytes = self._floor_bytes + 3 * self.appender.size_bytes_max
         if room_bytes < wanted_bytes and not all(map(frees_space, groups)):
+            until_ms = self._now_ms() + URGENT_MS_MAX
             with suppress(DamagedError, DiskError, IndexFullError):  # the upkeep reports them
                 for _ in range(URGENT_STEPS_MAX):
-                    if room_bytes >= wanted_bytes or not self.compaction.step(URGENT_LEVEL):
+                    is_over = room_bytes >= wanted_bytes or self._now_ms() > until_ms
+                    if is_over or not self.compaction.step(URGENT_LEVEL):
                         break
                     room_bytes = self._room_bytes()
         return room_bytes

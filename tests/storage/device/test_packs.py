@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 import trio
 
-from atoll.world import DiskError
+from atoll.world import DiskError, real_world
+from atoll.world.memory_disk import MemoryBlockFile
 from atoll.world.simulated import MemoryDisk, simulated_world
 from storage.device.memory_index import MemoryIndex
 from storage.device.pack_appender import PackAppender
@@ -298,6 +299,52 @@ def test_a_full_disk_takes_writes_again_after_deletions(is_overfull):
     assert (ROOT / RESERVE_FILE in device.disk.files) != is_overfull
     assert all(device.accepts(put(stored + n)) for n in range(stored // 3))
     assert all(map(device.has, range(1, stored, 2)))
+
+
+@pytest.mark.parametrize("has_holes", [False, True])
+def test_holes_free_large_gaps_and_spare_readers(has_holes, monkeypatch):
+    if not has_holes:
+        monkeypatch.setattr(MemoryBlockFile, "free", lambda *_: None)
+    device = Device()
+    device.writer.appender.size_bytes_max = 1 << 20
+    assert device.accepts(*map(put, range(400)))
+    deleted, before = [*range(3, 100), *range(101, 117)], device.disk.free_bytes(ROOT)
+    stale = device.payloads.place(stamp(50))
+    with device.open(109) as reader:
+        assert device.accepts(*map(delete, deleted))
+        device.settle()
+        assert reader.fetch(0, 1) == body(109)
+    assert bool(device.writer.compaction.moved_bytes) != has_holes
+    assert device.disk.free_bytes(ROOT) - before > 90 * SIZE
+    with pytest.raises(FileNotFoundError):
+        device.payloads.read_packed(stamp(50), stale)
+    device.cut_power()
+    assert all(device.has(n) for n in range(400) if n not in deleted)
+    device.check_accounts(400 - len(deleted))
+
+
+def test_an_entry_that_is_deleted_before_it_is_pinned_is_missing():
+    device = Device()
+    assert device.accepts(put(0))
+
+    def delete_before_the_open(*_):
+        device.start()
+        assert device.accepts(delete(0))
+
+    device.disk.before = delete_before_the_open
+    with pytest.raises(FileNotFoundError):
+        device.open(0)
+
+
+def test_a_real_pin_covers_its_range_until_the_file_is_closed(tmp_path):
+    disk, path = real_world().disk, tmp_path / "pack"
+    path.write_bytes(bytes(100))
+    with closing(disk.open_blocks(path)) as writer:
+        with closing(disk.open(path)) as reader:
+            reader.pin(10, 10)
+            disk.open(path).close()
+            assert [at for at in range(30) if writer.is_pinned(at, 2)] == list(range(9, 20))
+        assert not writer.is_pinned(0, 100)
 
 
 async def test_the_upkeep_starts_with_the_feature_and_leaves_an_idle_disk_alone(autojump_clock):
