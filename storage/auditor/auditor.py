@@ -27,6 +27,8 @@ from storage.auditor.collection_audit import audit_collections
 from storage.auditor.range_audit import next_used, read_range
 from storage.device.folder import DeviceFolder
 from storage.device.ledger import PROOFS, UNSOUND, encode_proofs, read_proofs
+from storage.device.pack_index import find_place
+from storage.device.packed_snapshot import PackedSnapshot
 from storage.device.payload import PayloadDamagedError, PayloadReader
 from storage.duties.duty import Duty
 from storage.duties.failures import isolate
@@ -106,6 +108,7 @@ class Auditor:
         self._world = world
         self._index = index
         self._folder = folder
+        folder.payloads.index = index
         self._replica = replica
         self._duty = duty
         self._unsaved: dict[bytes, list[int]] = {}
@@ -275,7 +278,8 @@ class Auditor:
     def _verify_inline(self, prefix: bytes, record: ObjectRecord, report: AuditReport) -> None:
         """Check a payload in the index; if it is missing, the index has lost an entry."""
         with self._index.snapshot() as snapshot:
-            if lookup(snapshot, "inline", record.payload_id) is not None:
+            name, view = record.payload_id, PackedSnapshot(snapshot, self._folder.payloads)
+            if lookup(view, "inline", name) is not None or find_place(snapshot, name):
                 return
             if find_write(snapshot, prefix, record.write_id) == record:
                 report.failures.append(f"inline: payload {record.payload_id.hex()} is missing")

@@ -66,7 +66,9 @@ def _read_packed(snapshot: PackedSnapshot, name: bytes) -> bytes | None:
     place = find_place(snapshot.index, name)
     try:
         return None if place is None else snapshot.payloads.read_packed(name, place)
-    except FileNotFoundError:
-        return None
+    except FileNotFoundError as error:
+        if snapshot.payloads.place(name) is None:
+            return None  # deleted since the snapshot began
+        raise DamagedError("inline", name, "its pack is missing") from error
     except (PayloadDamagedError, UnreadableError) as error:
         raise DamagedError("inline", name, str(error)) from error

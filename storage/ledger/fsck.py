@@ -19,6 +19,7 @@ from typing import NamedTuple, TypeVar, TypeVarTuple
 from blake3 import blake3
 
 from atoll.world import DiskError
+from storage.device.packed_snapshot import PackedSnapshot
 from storage.device.payload import PayloadDamagedError, PayloadFolder
 from storage.ledger.copy_count import RingStock, Stock
 from storage.ledger.remote_devices import Elsewhere
@@ -316,7 +317,8 @@ class Fsck:
             return device in self._others and where != Where.DAMAGED
         if where == Where.INLINE:
             with self._devices[device].index.snapshot() as snapshot:
-                value = snapshot.get("inline", record.payload_id)
+                view = PackedSnapshot(snapshot, self._devices[device].payloads)
+                value = view.get("inline", record.payload_id)
                 damaged = None if value is not None and is_sealed(record.payload_id, value) else 0
         elif where == Where.FILE:
             size_bytes, seal = record.stored_size_bytes, record.location.seal

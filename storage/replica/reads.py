@@ -394,7 +394,7 @@ A device that waits to be filled returns no digests.
 RANGE_DIGESTS = Read("range_digests", range_digests, (plain, plain), plain, is_vote=False)
 """The digest of each range that has records."""
 
-RANGE_STATES = Read(
+RANGE_STATES: Read[States, bytes, bytes] = Read(
     "range_states",
     range_states,
     (plain, plain),

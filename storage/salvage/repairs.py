@@ -11,6 +11,7 @@ from itertools import groupby
 from storage.device import tails
 from storage.device.journal import Change
 from storage.device.ledger import TABLE as LEDGER
+from storage.device.pack_index import find_place
 from storage.device.payload import PayloadFolder
 from storage.model.account import read_account
 from storage.model.container import ContainerRecord, read_container
@@ -133,10 +134,12 @@ def check_objects(
 
 
 def _lacks_payload(view: Snapshot, payloads: PayloadFolder, record: ObjectRecord) -> bool:
+    if find_place(view, record.payload_id) is not None:
+        return False
     if record.location.where == Where.INLINE:
         return view.get(tails.TABLE, record.payload_id) is None
     if record.location.where == Where.FILE:
-        return not payloads.has(record.payload_id)
+        return not payloads.has_file(record.payload_id)
     return record.location.where == Where.DAMAGED
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator
 from itertools import groupby
 
+from storage.device.pack_index import walk_entries, walk_packs
 from storage.model.account import DIGEST_KEY as ACCOUNTS
 from storage.model.account import read_account
 from storage.model.container import DIGEST_KEY as CONTAINERS
@@ -142,6 +143,8 @@ def _check_payloads(
     machine: Machine, device: int, snapshot: Snapshot, where: str, may_rot: bool
 ) -> None:
     payloads = machine.folder(device).payloads
+    payloads.index = machine.indexes[device]
+    packed = {name for pack, _ in walk_packs(snapshot) for name, _ in walk_entries(snapshot, pack)}
     inline, files, waiting = set(), set(), set()
     for _, record in _objects(snapshot):
         if record.state != State.DATA:
@@ -156,9 +159,11 @@ def _check_payloads(
     for policy in (REPLICATED, CODED):
         for fragment in scan_fragments(snapshot, policy, b"", b""):
             files.add(payloads.path(fragment.file_name))
-    kept = {key for key, _ in snapshot.scan("inline", b"")}
+    kept = {key for key, _ in snapshot.scan("inline", b"")} | (packed & inline)
     expect(kept == inline, f"{where}: inline payloads {kept ^ inline} without records")
     found = {path for path in machine.disk.files if payloads.root in path.parents}
+    found = {path for path in found if path.parent != payloads.packs}
+    found.update(map(payloads.path, packed - inline))
     expect(files <= found, f"{where}: files {files - found} are gone")
     expect(found <= files | waiting, f"{where}: files {found - files - waiting} without records")
     aside = [path for path in machine.disk.files if payloads.quarantine in path.parents]

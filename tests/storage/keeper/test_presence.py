@@ -8,6 +8,7 @@ from storage.auditor.presence import Presence
 from storage.duties.duty import free_duty
 from tests.storage.keeper.test_ledger import LARGE, SMALL, agreed, ledger_of, made, put
 from tests.storage.memory_store import MemoryStore, memory_store
+from tests.storage.stored_payloads import images
 
 
 def presence_of(env: MemoryStore, number: int) -> Presence:
@@ -29,9 +30,10 @@ async def test_a_file_that_is_gone_is_missed(
         assert sum([await one.run_once() for one in rounds.values()]) == 0
         device = env.devices[1]
         paths = [path for path in env.disk.files if device.payloads.root in path.parents]
+        stored = images(device.payloads)
         for path in paths:
             env.disk.unlink(path)
         assert (await ledger_of(env).read()).short == 0
-        assert await rounds[1].run_once() == len(paths) > 0
+        assert await rounds[1].run_once() == len(stored) > 0
         assert (await agreed(env)).short > 0
         assert await rounds[1].run_once() == 0
