@@ -140,6 +140,18 @@ DEVICE_FULL = Metric(
     "1 while a device refuses new data, because its disk or its index is full.",
     ("device",),
 )
+AUDIT_AGE = Metric(
+    "atoll_device_audit_age_seconds",
+    "gauge",
+    "Longest time for which any part of a device has not been verified.",
+    ("device",),
+)
+AUDIT_OVERDUE = Metric(
+    "atoll_device_audit_overdue",
+    "gauge",
+    "1 while a part of a device has not been verified for 1.5 times `storage.audit_interval_s`.",
+    ("device",),
+)
 DEVICE_SHARDS = Metric(
     "atoll_device_shards", "gauge", "Shards of large containers on a device.", ("device",)
 )
@@ -211,6 +223,8 @@ METRICS = (
     DEVICE_NEARLY_FULL,
     DEVICE_FULL,
     DEVICE_SHARDS,
+    AUDIT_AGE,
+    AUDIT_OVERDUE,
     KEEPER_PAUSED,
     KEEPER_PROGRESS,
     KEEPER_REMAINING,

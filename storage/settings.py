@@ -59,9 +59,10 @@ class StorageSettings:
         10.0, "Pause between the searches for containers to split or merge.", low=0.05, high=86400
     )
     keeper_bytes_per_s_max: int = setting(
-        256 * 2**20,
-        "Bandwidth limit for all background work of a node.",
-        low=4096,
+        0,
+        "Bandwidth limit for all background work of a node; 0 allows 64 MiB/s for each of its "
+        "devices, and at least 256 MiB/s.",
+        low=0,
         high=2**40,
     )
     keeper_operations_per_s_max: int = setting(
@@ -78,7 +79,10 @@ class StorageSettings:
         high=19,
     )
     audit_interval_s: float = setting(
-        86400.0, "Every payload and record is verified once in this time.", low=1, high=365 * 86400
+        30 * 86400.0,
+        "Every payload and record is verified once in this time.",
+        low=1,
+        high=365 * 86400,
     )
     audit_bytes_per_s_max: int = setting(
         32 * 2**20,
@@ -91,7 +95,7 @@ class StorageSettings:
     )
     reconstruction_interval_s: float = setting(
         3600.0,
-        "Pause between scans of all erasure-coded objects for missing fragments. Fragments that a "
+        "Pause between comparisons of the checksums of records and fragments. Fragments that a "
         "device reports as missing are rebuilt at once.",
         low=1,
         high=30 * 86400,
@@ -136,3 +140,7 @@ class StorageSettings:
         low=0,
         high=3650 * 86400,
     )
+
+    def keeper_bytes_per_s(self, devices: int) -> int:
+        """Return the bandwidth for the background work of a node with so many devices."""
+        return self.keeper_bytes_per_s_max or max(devices, 4) * 64 * 2**20

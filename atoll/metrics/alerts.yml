@@ -122,6 +122,14 @@ groups:
           summary: "Background work on {{ $labels.instance }} is paused."
           runbook: docs/how-to/troubleshoot.md#atollkeeperpaused
 
+      - alert: AtollAuditOverdue
+        expr: atoll_device_audit_overdue == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The audit of device {{ $labels.device }} on {{ $labels.instance }} is overdue."
+          runbook: docs/how-to/troubleshoot.md#atollauditoverdue
+
       - alert: AtollRepairHeld
         expr: atoll_repair_held == 1
         for: 30m

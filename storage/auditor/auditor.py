@@ -18,18 +18,19 @@ from __future__ import annotations
 import math
 from bisect import bisect_left
 from dataclasses import dataclass, field
-from itertools import groupby, islice
+from itertools import islice
 
 import trio
 
 from atoll.world import DiskError, UnreadableError, World, wall_s
 from storage.auditor.collection_audit import audit_collections
+from storage.auditor.dates import KINDS, SEALED_TABLES, TABLES, oldest_first, read_dates
 from storage.auditor.range_audit import next_used, read_range
 from storage.device.folder import DeviceFolder
-from storage.device.ledger import PROOFS, UNSOUND, encode_proofs, read_proofs
+from storage.device.ledger import PROOFS, UNSOUND, encode_proofs
 from storage.device.pack_index import find_place
 from storage.device.packed_snapshot import PackedSnapshot
-from storage.device.payload import PayloadDamagedError, PayloadReader
+from storage.device.payload import LOOK_BLOCKS, PayloadDamagedError, PayloadReader
 from storage.duties.duty import Duty
 from storage.duties.failures import isolate
 from storage.model.blocks import BLOCK_SIZE_BYTES
@@ -46,20 +47,14 @@ from storage.model.object import (
     Where,
 )
 from storage.model.seal import DamagedError, is_sealed
-from storage.model.sums import RANGES
-from storage.model.sums import TABLE as SUMS
 from storage.model.versions import find_write
 from storage.replica.interface import Replica
 from storage.writer.client import COMMIT_DEADLINE_S, CommitUnknownError, DeviceUnavailableError
 
 ENTRIES_A_SNAPSHOT = 2000
-PIECE_SIZE_BYTES = 4 * BLOCK_SIZE_BYTES
+PIECE_SIZE_BYTES = LOOK_BLOCKS * BLOCK_SIZE_BYTES
 SAVE_INTERVAL_S = 5.0
 """A restart repeats at most this much of an audit, and the range that it interrupted."""
-SEALED_TABLES = ("due", "outbox", "events", "fragment_debts", "ledger", "promises")
-_KINDS = {kind.ring: kind for kind in Collections}
-_TABLES = b"tables"
-_POLICY_SUM_SIZES = (4, 5)  # key sizes in bytes, for the sums of records and of fragments
 
 
 @dataclass(slots=True)
@@ -106,6 +101,7 @@ class Auditor:
         duty: Duty,
     ) -> None:
         self._world = world
+        self._threads = world.threads.limited(1)  # many devices must not use up the shared pool
         self._index = index
         self._folder = folder
         folder.payloads.index = index
@@ -128,8 +124,8 @@ class Auditor:
         """
         report = AuditReport()
         try:
-            proven = self._read_dates()
-            due = _oldest_first(proven, since_s)
+            proven = read_dates(self._index, self._now_s())
+            due = oldest_first(proven, since_s)
             self._duty.progress.begin(sum(len(numbers) for _, numbers in due))
             for ring, numbers in due:
                 await self._audit_ring(ring, numbers, proven[ring], report)
@@ -172,39 +168,20 @@ class Auditor:
     def is_due(self, since_s: float) -> bool:
         """Tell whether anything has to be audited; see `run_once`."""
         try:
-            return any(min(dates) < since_s for dates in self._read_dates().values())
+            return any(
+                min(dates) < since_s for dates in read_dates(self._index, self._now_s()).values()
+            )
         except IndexFailedError:
             return True  # the audit notices it, too, and fails the device
 
     def _now_s(self) -> int:
         return int(wall_s(self._world.clock))
 
-    def _read_dates(self) -> dict[bytes, list[int]]:
-        """Return when each range of each ring was verified, and each table that has no ranges.
-
-        The policies come from the keys of the sums, which remain even if all objects are lost.
-        """
-        with self._index.snapshot() as snapshot:
-            keys = [key for key, _ in snapshot.scan(SUMS, b"")]
-            policies = {key[:POLICY_SIZE_BYTES] for key in keys if len(key) in _POLICY_SUM_SIZES}
-            rings = dict.fromkeys((*sorted(policies), *_KINDS), RANGES)
-            proven = {}
-            for ring, count in (rings | {_TABLES: len(SEALED_TABLES)}).items():
-                try:
-                    proven[ring] = read_proofs(snapshot, ring, count)
-                except DamagedError:
-                    proven[ring] = [0] * count  # the audit writes them again
-            now_s = self._now_s()  # a date in the future was written while the clock was wrong
-            for dates in proven.values():
-                if max(dates) > now_s:
-                    dates[:] = [at_s if at_s <= now_s else 0 for at_s in dates]
-            return proven
-
     def _next_used(self, ring: bytes, number: int) -> int:
         """Return the first range, from `number` on, that may have something to audit."""
-        if ring == _TABLES:
+        if ring == TABLES:
             return number
-        tables = [_KINDS[ring].table] if ring in _KINDS else [TABLE, FRAGMENTS_TABLE]
+        tables = [KINDS[ring].table] if ring in KINDS else [TABLE, FRAGMENTS_TABLE]
         with self._index.snapshot() as snapshot:
             return next_used(snapshot, ring, tables, number)
 
@@ -218,10 +195,10 @@ class Auditor:
 
     async def _verify_range(self, ring: bytes, number: int, report: AuditReport) -> bool:
         try:
-            if ring == _TABLES:
+            if ring == TABLES:
                 return await self._audit_seals(SEALED_TABLES[number], report)
-            if ring in _KINDS:
-                return await self._audit_collections(_KINDS[ring], number, report)
+            if ring in KINDS:
+                return await self._audit_collections(KINDS[ring], number, report)
             return await self._audit_objects(int.from_bytes(ring), number, report)
         except DamagedError:  # it was damaged while it was being read
             report.entries_damaged += 1
@@ -239,10 +216,12 @@ class Auditor:
             return False
         await self._duty.spend(0, len(found.records) + len(found.fragments))
         is_settled = not found.damaged
-        for prefix, record in found.records:
+        # File systems allocate the files of a folder together, in the order of their creation.
+        path = self._folder.payloads.path
+        for prefix, record in sorted(found.records, key=lambda one: path(one[1].payload_id)):
             if record.state == State.DATA:
                 is_settled &= await self._audit_payload(prefix, record, report)
-        for fragment in found.fragments:
+        for fragment in sorted(found.fragments, key=lambda one: path(one.file_name)):
             is_settled &= await self._audit_fragment(fragment, report)
         return is_settled
 
@@ -306,7 +285,7 @@ class Auditor:
         Raises:
             DiskError: the disk failed without reporting that data is lost.
         """
-        threads, at = self._world.threads, 0
+        threads, at = self._threads, 0
         try:
             reader = await threads.run(self._folder.payloads.open, name, size_bytes, seal)
             try:
@@ -359,18 +338,6 @@ def _fill(dates: list[int], numbers: list[int], at_s: int) -> None:
     else:
         for number in numbers:
             dates[number] = at_s
-
-
-def _oldest_first(proven: dict[bytes, list[int]], since_s: float) -> list[tuple[bytes, list[int]]]:
-    """Return the ranges that were last verified before a time, in groups of one ring and age."""
-    groups: dict[tuple[int, bytes], list[int]] = {}
-    for ring, dates in proven.items():
-        end = 0
-        for at_s, run in groupby(dates):
-            start, end = end, end + len(list(run))
-            if at_s < since_s:
-                groups.setdefault((at_s, ring), []).extend(range(start, end))
-    return [(ring, numbers) for (_, ring), numbers in sorted(groups.items())]
 
 
 def _whole_blocks(size_bytes: int) -> int:

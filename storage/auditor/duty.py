@@ -12,6 +12,7 @@ from atoll.log import get_logger
 from atoll.ticking import rest
 from atoll.world import World, wall_s
 from storage.auditor.auditor import Auditor
+from storage.auditor.dates import POLL_INTERVAL_S
 from storage.auditor.presence import Presence
 from storage.device.probe import Probe
 from storage.duties.duty import Duty
@@ -20,10 +21,10 @@ from storage.node.local_devices import LocalDevice
 from storage.node.node import Node
 from storage.settings import StorageSettings
 
-LOOK_INTERVAL_S = 60.0
 PRESENCE_INTERVAL_S = 20.0
 PART_OF_INTERVAL = 24
 """After an audit, a device rests for the interval divided by this, whatever the audit found."""
+REST_S_MAX = 3600.0
 PROBES_MAX = 4
 """Each is a process, and all devices of a node tend to be due at the same time."""
 log = get_logger()
@@ -58,6 +59,8 @@ class AuditDuty:
         self._world = world
         self._node = node
         self._interval_s = settings.audit_interval_s
+        self._rest_s = min(self._interval_s / PART_OF_INTERVAL, REST_S_MAX)
+        self._has_damage = trio.Event()
         self._count = count
         self._duty = duty
         self._probe = probe
@@ -68,19 +71,23 @@ class AuditDuty:
 
     async def run(self) -> None:
         """Audit devices, and check for missing payload files in between, for ever."""
-        set_round_interval(max(self._interval_s / PART_OF_INTERVAL, LOOK_INTERVAL_S))
+        set_round_interval(max(self._rest_s, POLL_INTERVAL_S))
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._look_for_payloads)
             while True:
-                await rest(min(self._interval_s, LOOK_INTERVAL_S))
+                await rest(min(self._interval_s, POLL_INTERVAL_S))
                 for number, device in self._node.devices.items():
                     if device.replica.failed is None and self._is_rested(number):
                         self._running.add(number)
                         nursery.start_soon(self._try_audit, number, device)
 
+    def suspect_damage(self) -> None:
+        """Sample the payloads soon: where one had to be repaired, others may be missing."""
+        self._has_damage.set()
+
     def _is_rested(self, number: int) -> bool:
         age_s = self._world.clock.monotonic_s() - self._begun_s.get(number, -math.inf)
-        return number not in self._running and age_s > self._interval_s / PART_OF_INTERVAL
+        return number not in self._running and age_s > self._rest_s
 
     async def _try_audit(self, number: int, device: LocalDevice) -> None:
         try:
@@ -116,7 +123,7 @@ class AuditDuty:
         (log.error if found else log.info)("audited", device=number, **asdict(report))
 
     async def _look_for_payloads(self) -> None:
-        """Notice missing payload files long before the audit would read them."""
+        """Search for missing payloads at the start, and after damage was found."""
         devices = list(self._node.devices.items())
         rounds = {
             number: Presence(
@@ -125,8 +132,12 @@ class AuditDuty:
             for number, device in devices
         }
         while True:
+            self._has_damage = trio.Event()
             for number, device in devices:
                 if device.replica.failed is None:
                     with isolate(f"the payload files of device {number}"):
                         self._count("payloads_gone", await rounds[number].run_once())
+                        if rounds[number].is_searching:
+                            self.suspect_damage()
             await rest(PRESENCE_INTERVAL_S)
+            await self._has_damage.wait()

@@ -1,7 +1,8 @@
-"""Checks regularly that payload files exist, without reading them.
+"""Checks that payloads exist, without reading them.
 
-The audit reads each payload only once in a long interval. This check is much faster to notice a
-file that somebody removed, or a file system that came back without some of its files.
+The audit reads each payload only once in a long interval. This check is much faster to notice that
+somebody removed many files, or that a file system came back without them. Entries are ordered by
+hash, so any page is a random sample; the search continues only while it finds missing payloads.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ from storage.replica.interface import Replica
 from storage.writer.client import COMMIT_DEADLINE_S, CommitUnknownError, DeviceUnavailableError
 
 ENTRIES_A_ROUND = 20_000
-ENTRIES_A_SNAPSHOT = 1000
+ENTRIES_A_SNAPSHOT = 250
 
 
 class _Named(NamedTuple):
@@ -43,6 +44,9 @@ class Presence:
         world: threads.
         replica: the same device, for writing.
         duty: is charged for the work.
+
+    Attributes:
+        is_searching: whether the last round found missing payloads, so that another should follow.
     """
 
     def __init__(
@@ -53,10 +57,13 @@ class Presence:
         self._payloads = payloads
         self._replica = replica
         self._duty = duty
-        self._table, self._start = TABLE, b""
+        self._starts = {TABLE: b"", FRAGMENTS: b""}
+        self.is_searching = False
 
     async def run_once(self) -> int:
         """Check the next entries; return how many payloads are missing.
+
+        It ends after a sample of records and of fragments if none is.
 
         On cancel: the next round continues.
 
@@ -64,20 +71,22 @@ class Presence:
             IndexFailedError: the index cannot be read.
         """
         gone = 0
-        for _ in range(0, ENTRIES_A_ROUND, ENTRIES_A_SNAPSHOT):
-            with self._index.snapshot() as snapshot:
-                page = list(islice(snapshot.scan(self._table, self._start), ENTRIES_A_SNAPSHOT))
-                named = list(_files(self._table, page))
-                is_end = len(page) < ENTRIES_A_SNAPSHOT
-                self._start = b"" if is_end else page[-1][0] + b"\0"
-            await self._duty.spend(0, len(page))
-            for one in await self._world.threads.run(self._missing, named):
-                gone += await self._report(one)
-            if is_end:
-                self._table = FRAGMENTS if self._table == TABLE else TABLE
-                if self._table == TABLE:
+        for table in (TABLE, FRAGMENTS):
+            for _ in range(0, ENTRIES_A_ROUND, ENTRIES_A_SNAPSHOT):
+                gone += await self._check_page(table)
+                if not (gone or self.is_searching) or not self._starts[table]:
                     break
+        self.is_searching = gone > 0
         return gone
+
+    async def _check_page(self, table: str) -> int:
+        with self._index.snapshot() as snapshot:
+            page = list(islice(snapshot.scan(table, self._starts[table]), ENTRIES_A_SNAPSHOT))
+            named = list(_files(table, page))
+            self._starts[table] = b"" if len(page) < ENTRIES_A_SNAPSHOT else page[-1][0] + b"\0"
+        await self._duty.spend(0, len(page))
+        missing = await self._world.threads.run(self._missing, named)
+        return sum([await self._report(one) for one in missing])
 
     def _missing(self, named: list[_Named]) -> list[_Named]:
         return [one for one in named if not self._payloads.has(one.file_name)]

@@ -75,7 +75,7 @@ async def estimate(running: Running, plan: Plan) -> Preview:
     """Return how much data a plan moves, and how long that takes."""
     moved = await incoming_bytes(running.node, plan)
     settings = running.config[StorageSettings]
-    filling_s = max(moved.values(), default=0) / settings.keeper_bytes_per_s_max
+    filling_s = max(moved.values(), default=0) / settings.keeper_bytes_per_s(1)
     seconds = filling_s + settings.write_deadline_s + STEPS_S
     return Preview(moved.total(), seconds, plan.copies_min)
 

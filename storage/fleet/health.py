@@ -89,6 +89,8 @@ def check_fleet(fleet: Mapping[str, Any], clock_drift_s_max: float) -> Iterator[
             yield _warning("clock", f"the clock of {name} is off by {offset_s:+.1f} s")
         if paused := [duty for duty, facts in node.get("duties", {}).items() if facts["paused"]]:
             yield _warning("paused", f"{name} has paused duties: {', '.join(paused)}")
+        if overdue := ", ".join(map(str, node.get("audits_overdue", ()))):
+            yield _warning("audit_overdue", f"{name} has devices whose audit is overdue: {overdue}")
         for failure in node.get("duty_failures", ()):
             yield _duty_failure(name, failure)
     for device in fleet["devices"]:

@@ -107,6 +107,7 @@ def _node(address: str, report: Report | None, clock_ahead_s: float | None) -> d
         "clock_ahead_s": None if clock_ahead_s is None else round(clock_ahead_s, 3),
         "epoch": min((one["status"].get("rings", 0) for one in _living(report)), default=0),
         "duties": keeper_status(report).get("duties", {}),
+        "audits_overdue": keeper_status(report).get("audits_overdue", []),
         "duty_failures": keeper_status(report).get("duty_failures", []),
         "troubles": [
             f"{one['name']}: {one['reason'] or one['phase']}"

@@ -14,6 +14,7 @@ from atoll.log import get_logger
 from atoll.node_tls import keep_renewed
 from atoll.roles import RoleContext
 from atoll.ticking import rest
+from storage.auditor.dates import AuditAges
 from storage.auditor.duty import AuditDuty
 from storage.data_folder import StorageFolder
 from storage.device.probe import Probe, fail_deadly, probe
@@ -39,7 +40,13 @@ from storage.model.features import NAMES
 from storage.node.node import KEEPER_SLOT, Node, open_node
 from storage.node.report import ask_supervisor
 from storage.processes.feature_duty import follow_record
-from storage.processes.keeper_metrics import report_duties, report_node, report_repair, report_stock
+from storage.processes.keeper_metrics import (
+    report_audits,
+    report_duties,
+    report_node,
+    report_repair,
+    report_stock,
+)
 from storage.proxy.multipart.multipart import Multipart, MultipartSettings
 from storage.proxy.payloads.fanout import FAILURES
 from storage.reaper.due import settle_due
@@ -122,6 +129,7 @@ async def _work(context: RoleContext, changed: trio.Event) -> None:
         essential: dict[str, Work] = {
             "pauses": keeper.duties.watch,
             "ledger": keeper.tell_durability,
+            "audit-ages": keeper.audit_ages.run,
             "quotas": node.store.quotas.run,
             "rings": keeper.move_rings,
             "certificate": partial(
@@ -165,7 +173,7 @@ class Keeper:
         self._node = node
         self._budget = Budget(
             context.world.clock,
-            self._settings.keeper_bytes_per_s_max,
+            self._settings.keeper_bytes_per_s(len(node.devices)),
             self._settings.keeper_operations_per_s_max,
         )
         self._unpaid = 0
@@ -179,6 +187,10 @@ class Keeper:
         self._actions = context.metrics.counter(KEEPER_ACTIONS)
         self._facts: dict[str, object] = {}
         self._durability: Mapping[str, object] = {}
+        self._audit: AuditDuty | None = None
+        self.audit_ages = AuditAges(
+            self._world.clock, node.devices, self._settings.audit_interval_s
+        )
         self._replication: ReplicationDuty | None = None
         self._reconstruction: ReconstructionDuty | None = None
         self._ask = ask_supervisor(context.world, DataFolder(context.data))
@@ -200,6 +212,7 @@ class Keeper:
         """Return what the duties have done, for `atoll status`."""
         actions = {labels[0]: count for labels, count in self._actions.items()}
         report_node(self._metrics, self._node)
+        report_audits(self._metrics, self.audit_ages)
         report_duties(self._metrics, self.duties)
         report_repair(self._metrics, self._node, self._healer.state, self.registrar.roster)
         rings: dict[str, object] = {"rings": self._node.epochs.oldest, "features": sorted(NAMES)}
@@ -217,6 +230,8 @@ class Keeper:
             rings["weights_obstacle"] = self.reweighting.obstacle
         if problems := self.offsite.report(self._metrics):
             rings["backup_problems"] = problems
+        if overdue := self.audit_ages.overdue:
+            rings["audits_overdue"] = overdue
         if failures := self.duties.failures():
             rings["duty_failures"] = failures
         waiting = {} if self._delivery is None else self._delivery.status()
@@ -313,8 +328,8 @@ class Keeper:
         """The sweeper: delete parts that no upload or object needs."""
         indexes = {number: device.index for number, device in self._node.devices.items()}
         age_s_min = 2 * self._settings.request_deadline_s
-        node = self._node
-        sweeper = PartSweeper(self._world, node.store, node.placement, indexes, age_s_min)
+        node, idle_s = self._node, self._settings.audit_interval_s
+        sweeper = PartSweeper(self._world, node.store, node.placement, indexes, age_s_min, idle_s)
 
         async def once() -> None:
             self._count("parts_swept", await sweeper.run_once())
@@ -500,7 +515,7 @@ class Keeper:
 
     async def audit(self) -> None:
         """The auditor: read everything on the devices once per interval."""
-        duty = AuditDuty(
+        duty = self._audit = AuditDuty(
             self._world,
             self._node,
             self._settings,
@@ -515,6 +530,8 @@ class Keeper:
         """Count completed operations; the next round of any duty charges them to the budget."""
         if count:
             self._actions[(action,)] += count
+            if action in ("payloads_mended", "fragments_made") and self._audit is not None:
+                self._audit.suspect_damage()
             if not action.endswith("_bytes"):
                 self._unpaid += count
 

@@ -6,6 +6,7 @@ from typing import Any
 
 from atoll.metrics import Metrics
 from storage import metrics as table
+from storage.auditor.dates import AuditAges
 from storage.duties.duty import Duties
 from storage.fleet.healer import RepairState
 from storage.fleet.healing import Guard
@@ -34,6 +35,13 @@ def report_repair(metrics: Metrics, node: Node, state: RepairState | None, roste
     held = state.hold.guard if state.hold else None
     metrics.gauge(table.REPAIR_HELD).set_all({(one.value,): int(one is held) for one in Guard})
     metrics.gauge(table.NODES_IN_MAINTENANCE)[()] = len(roster.maintenance)
+
+
+def report_audits(metrics: Metrics, audits: AuditAges) -> None:
+    """Set the gauges of how long ago each device was verified."""
+    ages_s, overdue = audits.ages_s, audits.overdue
+    metrics.gauge(table.AUDIT_AGE).set_all({(str(one),): ages_s[one] for one in ages_s})
+    metrics.gauge(table.AUDIT_OVERDUE).set_all({(str(one),): int(one in overdue) for one in ages_s})
 
 
 def report_duties(metrics: Metrics, duties: Duties) -> None:

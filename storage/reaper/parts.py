@@ -3,7 +3,8 @@
 Uploads and replaced composite objects normally remove their parts themselves, at once or through
 the table `due`. A crash can prevent that. The sweeper finds what is left then: parts without an
 upload or a composite object, tier objects without a record, and everything that a deleted bucket
-left. A round is bounded, and the next one continues where it ended.
+left. A round is bounded, and the next one continues where it ended. On an idle device, it
+only checks that the buckets still exist.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from contextlib import suppress
 from typing import Final
 
 from atoll.world import World, wall_ms
+from storage.device.scan_gate import ScanGate
 from storage.duties.failures import isolate, isolate_object
 from storage.model.container import TABLE, ContainerRecord, read_container
 from storage.model.errors import ContainerMissingError, ContainerNotEmptyError
@@ -43,6 +45,7 @@ class PartSweeper:
         placement: the rings.
         indexes: the indexes of the devices of this node, by number.
         age_s_min: younger uploads are left alone, because their requests may still be running.
+        idle_interval_s: the time between two sweeps of an idle device.
     """
 
     def __init__(
@@ -52,12 +55,19 @@ class PartSweeper:
         placement: Placement,
         indexes: Mapping[int, Index],
         age_s_min: float,
+        idle_interval_s: float = 0.0,
     ) -> None:
         self._world = world
         self._store = store
         self._placement = placement
         self._indexes = indexes
         self._age_ms_min = int(1000 * age_s_min)
+        self._tier_age_s_min = max(age_s_min, 3 * COMMIT_S_MAX)
+        self._gates = {
+            number: ScanGate(index, world.clock, self._tier_age_s_min, idle_interval_s)
+            for number, index in indexes.items()
+        }
+        self._is_idle = self._has_failed = False
         self._reclaimer = PartReclaimer(store)
         self._parts = Parts(store)
         self._uploads = Uploads(store)
@@ -78,10 +88,14 @@ class PartSweeper:
         self._container = None  # if this one fails, the next call continues with another
         with isolate(f"container {container.account}/{container.name}"):
             return await self._sweep(container)
+        self._has_failed = True
         return 0
 
     async def _sweep(self, container: ContainerRecord) -> int:
         if container.name.startswith(TIERS):
+            owner = container.account, bucket_of_payloads(container.name)
+            if self._is_idle and await self._store.container(*owner) is not None:
+                return 0
             removed, is_done = await self._sweep_tier(container)
             self._container = None if is_done else container
             return removed
@@ -90,6 +104,8 @@ class PartSweeper:
         bucket = await self._store.container(container.account, name)
         if bucket is None:
             return await self._reclaimer.forget_bucket(container.account, name)
+        if self._is_idle:
+            return 0
         sweep = self._sweep_parts if kind == _PARTS else self._sweep_uploads
         removed, is_done = await sweep(container, bucket)
         self._container = None if is_done else container
@@ -104,12 +120,13 @@ class PartSweeper:
             if name is None:
                 return removed, True
             self._marker = name
-            with isolate_object(container, name):
+            with isolate_object(container, name) as attempt:
                 key, upload_id = upload_of(name)
                 if self._is_old(upload_id):
                     removed += await self._reclaimer.reclaim(
                         bucket.account, bucket.name, key, upload_id
                     )
+            self._has_failed |= attempt.has_failed
         return removed, False
 
     async def _sweep_uploads(
@@ -121,8 +138,9 @@ class PartSweeper:
         removed = 0
         for entry in entries:
             self._marker = entry.name
-            with isolate_object(container, entry.name):
+            with isolate_object(container, entry.name) as attempt:
                 removed += await self._uploads.discard_foreign(container, bucket, entry.name)
+            self._has_failed |= attempt.has_failed
         return removed, len(entries) < UPLOADS_PER_ROUND
 
     async def _sweep_tier(self, container: ContainerRecord) -> tuple[int, bool]:
@@ -132,14 +150,15 @@ class PartSweeper:
             return 0, True  # a crash left its record on a minority, or it was deleted
         query = Query(TIER_OBJECTS_PER_ROUND, self._marker)
         entries = await self._store.list_objects(container, query)
-        until_ms = wall_ms(self._world.clock) - max(self._age_ms_min, 3000 * COMMIT_S_MAX)
+        until_ms = wall_ms(self._world.clock) - 1000 * self._tier_age_s_min
         removed = 0
         for name, row in entries:
             self._marker = name
             if row is not None and milliseconds(row.timestamp) <= until_ms:
-                with isolate_object(container, name):
+                with isolate_object(container, name) as attempt:
                     target = parse_tier_object(bucket, container.policy, name)
                     removed += await self._store.tiers.reclaim(account, target)
+                self._has_failed |= attempt.has_failed
         if not entries and await self._store.container(account, bucket) is None:
             with suppress(ContainerMissingError, ContainerNotEmptyError):
                 await self._store.delete_container(account, container.name)
@@ -160,7 +179,12 @@ class PartSweeper:
         if self._device >= len(numbers):
             self._device, self._key = 0, b""
         number = numbers[self._device]
+        if self._has_failed:
+            self._has_failed = False
+            self._gates[number].repeat()
         try:
+            if not self._key:
+                self._is_idle = not self._gates[number].try_start()
             found = self._scan(number)
         except IndexFailedError:
             found = None  # the audit fails the device

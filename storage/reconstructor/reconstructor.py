@@ -3,35 +3,47 @@
 It settles *debts* first. A device notes a debt for each write that was acknowledged with fragments
 missing, for each fragment that was found damaged, and for each write whose record it dropped. A
 *sweep* then finds what nobody noted. It compares the records of each policy with the fragments on
-their devices, and the fragments of each device with the records. Both stay within the budget of all
-background work.
+their devices, and the fragments of each device with the records. It skips the ranges whose sums
+match. Both work on all devices at once, within the budget of all background work.
 """
 
 from __future__ import annotations
 
+import math
+from bisect import bisect_left
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from itertools import groupby
 from typing import TypeVar
+
+import trio
 
 from atoll.world import Clock
 from storage.device.comparison import range_of
 from storage.duties.failures import isolate
 from storage.duties.progress import Progress
+from storage.duties.worker_pool import work_off
 from storage.model.fragments import Fragment, FragmentDebt
 from storage.model.mutation import ClearFragmentDebt
 from storage.model.object import POLICY_SIZE_BYTES, ObjectRecord
 from storage.model.policies import Policy
-from storage.model.sums import RANGES
+from storage.model.sums import RANGES, entries_of
 from storage.placement.voters import Placement
+from storage.proxy.agreement.key_locks import KeyLocks
 from storage.proxy.agreement.voters import Voters
 from storage.proxy.erasure.repair import Finding, Repairs, debt_of
+from storage.reconstructor.balance import Balance
 from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError
 from storage.writer.client import COMMIT_DEADLINE_S, CommitUnknownError, DeviceUnavailableError
 
 PAGE = 512
 DEBTS_A_ROUND = 64
+REPAIRS_PER_DEVICE = 4
+REPAIRS_MAX = 32
+"""For the whole node. Each holds one segment in memory, and a file of each of its fragments."""
 _SETTLED = (Finding.WHOLE, Finding.DROPPED)
 _Coded = tuple[bytes, ObjectRecord]
 T = TypeVar("T")
@@ -99,39 +111,45 @@ class Reconstructor:
         self._away_s_min = away_s_min
         self._silent_since_s: dict[int, float] = {}
         self._places: dict[int, bytes] = {}
+        self._slots = trio.CapacityLimiter(REPAIRS_MAX)
+        self._writes = KeyLocks(math.inf)  # several devices have debts for the same write
+        self._without_strays: dict[tuple[int, int], tuple[bytes, set[int]]] = {}
 
     async def settle_debts(self) -> ReconstructionReport:
         """Settle the next debts of each device. On cancel: a later call continues."""
         report = ReconstructionReport()
         before = self._repairs.made
-        for number, replica in self._replicas.items():
-            try:
-                debts = await replica.read(
-                    reads.FRAGMENT_DEBTS, self._places.get(number, b""), DEBTS_A_ROUND
-                )
-            except ReplicaFailedError:
-                continue
-            is_end = len(debts) < DEBTS_A_ROUND
-            self._places[number] = b"" if is_end else debts[-1].key + b"\0"
-            settled = []
-            for debt in debts:
-                finding = await self._settle(debt)
-                report.count(finding)
-                if finding in _SETTLED:
-                    settled.append(ClearFragmentDebt(debt.key, debt.stamp))
-            if settled:
-                try:
-                    for clear in settled:  # one by one: a renewed debt keeps only itself
-                        await replica.commit([clear], COMMIT_DEADLINE_S)
-                    report.settled += len(settled)
-                except (DeviceUnavailableError, CommitUnknownError):
-                    continue  # the next round finds these debts settled
+        pages = [(number, await self._next_debts(number)) for number in self._replicas]
+
+        async def settle(number: int, debt: FragmentDebt) -> None:
+            finding = await self._settle(debt)
+            report.count(finding)
+            if finding in _SETTLED:
+                clear = ClearFragmentDebt(debt.key, debt.stamp)
+                with suppress(DeviceUnavailableError, CommitUnknownError):  # the next round retries
+                    await self._replicas[number].commit([clear], COMMIT_DEADLINE_S)
+                    report.settled += 1
+
+        async def settle_page(page: tuple[int, list[FragmentDebt]]) -> None:
+            await work_off(page[1], partial(settle, page[0]), REPAIRS_PER_DEVICE)
+
+        await work_off([page for page in pages if page[1]], settle_page, len(pages))
         report.made = self._repairs.made - before
         return report
 
+    async def _next_debts(self, number: int) -> list[FragmentDebt]:
+        start = self._places.get(number, b"")
+        try:
+            debts = await self._replicas[number].read(reads.FRAGMENT_DEBTS, start, DEBTS_A_ROUND)
+        except ReplicaFailedError:
+            return []
+        self._places[number] = b"" if len(debts) < DEBTS_A_ROUND else debts[-1].key + b"\0"
+        return debts
+
     async def _settle(self, debt: FragmentDebt) -> Finding:
         with isolate(f"fragments {debt.key.hex()}"):
-            return await self._repairs.settle(debt)
+            async with self._writes.of(debt.key), self._slots:
+                return await self._repairs.settle(debt)
         return Finding.UNSETTLED
 
     async def sweep(self) -> ReconstructionReport:
@@ -140,17 +158,38 @@ class Reconstructor:
         before = self._repairs.made
         self._listen()
         policies = self._placement.erasure_policies
-        self._progress.begin(len(policies) * len(self._replicas) * RANGES)
-        for policy in policies:
-            for number, replica in self._replicas.items():
-                try:
-                    await self._sweep_records(policy, number, replica, report)
-                    await self._sweep_fragments(policy, number, replica, report)
-                except ReplicaFailedError:
-                    continue
-        self._progress.end()
+        with self._progress.counting(len(policies) * len(self._replicas) * RANGES):
+            for policy in policies:
+                balance = Balance(self._placement, self._voters.replicas, policy.number)
+                sweep = partial(self._sweep_device, policy, balance, report)
+                await work_off(self._replicas, sweep, len(self._replicas))
         report.made = self._repairs.made - before
         return report
+
+    async def _sweep_device(
+        self, policy: Policy, balance: Balance, report: ReconstructionReport, number: int
+    ) -> None:
+        balanced, suspects = set[int](), list[int]()
+        try:
+            seal, states = await balance.read_states(self._replicas[number])
+        except ReplicaFailedError:  # if only a sum is damaged, the entries can still be compared
+            seal, states, suspects = b"", [], list(balance.ranges)
+        for state in states:
+            if (state.coded or state.held) and await balance.is_balanced(number, state):
+                balanced.add(state.number)
+                if self._answers_for(policy, number, balance.first_key(state.number)):
+                    report.payloads += entries_of(state.coded)
+            elif state.coded:
+                suspects.append(state.number)
+        with suppress(ReplicaFailedError):
+            await self._sweep_records(policy, balance, number, suspects, report)
+            # A damaged fragment is in no sum, so ranges that look empty are searched as well.
+            if self._without_strays.get((policy.number, number)) != (seal, balanced):
+                seen = 0
+                for start, stop in balance.gaps(balanced):
+                    seen += await self._sweep_fragments(policy, number, start, stop, report)
+                if seal and not seen:
+                    self._without_strays[policy.number, number] = seal, balanced
 
     def _listen(self) -> None:
         """Record which devices are silent, and since when."""
@@ -171,21 +210,35 @@ class Reconstructor:
     # Compare records with fragments.
 
     async def _sweep_records(
-        self, policy: Policy, number: int, replica: Replica, report: ReconstructionReport
+        self,
+        policy: Policy,
+        balance: Balance,
+        number: int,
+        ranges: list[int],
+        report: ReconstructionReport,
     ) -> None:
-        """Check the fragments of all records that a device is responsible for."""
-        start, done = b"", 0
-        while True:
-            page = await replica.read(reads.CODED_PAGE, policy.number, start, PAGE)
+        """Restore the fragments of the records in some ranges that a device is responsible for."""
+        start, done, selected = b"", 0, set(ranges)
+        while done < RANGES and (position := bisect_left(ranges, balance.range_of(start))) < len(
+            ranges
+        ):
+            start = max(start, balance.first_key(ranges[position]))
+            page = await self._replicas[number].read(reads.CODED_PAGE, policy.number, start, PAGE)
+            mine = [
+                (prefix, record)
+                for prefix, record in page.records
+                if balance.range_of(prefix) in selected
+                and self._answers_for(policy, number, prefix)
+            ]
+            short: list[_Coded] = []
+            for own, group in _by_partition(self._placement, policy, mine):
+                short += await self._find_short(policy, own, group)
+            report.payloads += len(mine) - len(short)
+            await work_off(short, partial(self._repair, report), REPAIRS_PER_DEVICE)
             reached = range_of(page.next[POLICY_SIZE_BYTES:]) if page.next else RANGES
             self._progress.advance(reached - done)
-            done = reached
-            mine = [one for one in page.records if self._answers_for(policy, number, one[0])]
-            for own, group in _by_partition(self._placement, policy, mine):
-                await self._compare(policy, own, group, report)
-            if not page.next:
-                return
-            start = page.next
+            start, done = page.next, reached
+        self._progress.advance(RANGES - done)
 
     def _answers_for(self, policy: Policy, number: int, prefix: bytes) -> bool:
         """Tell whether a device is the first reachable voter of a name."""
@@ -193,14 +246,10 @@ class Reconstructor:
         answering = [one for one in voters if self._voters.replicas[one].is_reachable]
         return answering[:1] == [number]
 
-    async def _compare(
-        self,
-        policy: Policy,
-        own: tuple[int, ...],
-        group: list[_Coded],
-        report: ReconstructionReport,
-    ) -> None:
-        """Check that the devices of a partition have all fragments of some records."""
+    async def _find_short(
+        self, policy: Policy, own: tuple[int, ...], group: list[_Coded]
+    ) -> list[_Coded]:
+        """Return the records of which the devices of their partition lack a fragment."""
         first, last = group[0][0], group[-1][0]
         held: set[tuple[int, bytes, int]] = set()
         for device in own:
@@ -210,15 +259,18 @@ class Reconstructor:
                         held.add((device, fragment.prefix + fragment.write_id, fragment.number))
             except ReplicaFailedError:
                 continue
-        for prefix, record in group:
-            key = prefix + record.payload_id
-            if all((device, key, number) in held for number, device in enumerate(own)):
-                report.payloads += 1
-                continue
-            finding = Finding.SHORT
-            with isolate(f"object {record.account}/{record.container}/{record.name}"):
+        return [
+            (prefix, record)
+            for prefix, record in group
+            if any((one, prefix + record.payload_id, n) not in held for n, one in enumerate(own))
+        ]
+
+    async def _repair(self, report: ReconstructionReport, entry: _Coded) -> None:
+        (prefix, record), finding = entry, Finding.SHORT
+        with isolate(f"object {record.account}/{record.container}/{record.name}"):
+            async with self._writes.of(prefix + record.payload_id), self._slots:
                 finding = await self._repairs.repair(prefix, record, gone=self._gone())
-            report.count(finding)
+        report.count(finding)
 
     async def _fragments(
         self, policy: Policy, device: int, start: bytes, stop: bytes
@@ -235,23 +287,30 @@ class Reconstructor:
     # Compare fragments with records.
 
     async def _sweep_fragments(
-        self, policy: Policy, number: int, replica: Replica, report: ReconstructionReport
-    ) -> None:
-        """Settle those fragments of a device that no record refers to, or that belong elsewhere."""
-        start = b""
+        self, policy: Policy, number: int, start: bytes, stop: bytes, report: ReconstructionReport
+    ) -> int:
+        """Settle unreferenced and misplaced fragments between two keys; return how many it read."""
+
+        async def settle(stray: tuple[Fragment, bool]) -> None:
+            fragment, is_own = stray
+            finding = await self._settle(debt_of(fragment, number))
+            report.count(finding)
+            report.misplaced += finding is Finding.UNSETTLED and not is_own
+
+        replica, seen = self._replicas[number], 0
         while True:
-            page = await replica.read(reads.FRAGMENT_PAGE, policy.number, start, b"", PAGE)
+            page = await replica.read(reads.FRAGMENT_PAGE, policy.number, start, stop, PAGE)
+            strays = []
             for own, group in _by_partition(self._placement, policy, _keyed(page)):
                 named = await self._named(policy, group)
                 for prefix, fragment in group:
                     is_own = own[fragment.number] == number
-                    if is_own and prefix + fragment.write_id in named:
-                        continue
-                    finding = await self._settle(debt_of(fragment, number))
-                    report.count(finding)
-                    report.misplaced += finding is Finding.UNSETTLED and not is_own
+                    if not is_own or prefix + fragment.write_id not in named:
+                        strays.append((fragment, is_own))
+            await work_off(strays, settle, REPAIRS_PER_DEVICE)
+            seen += len(page)
             if len(page) < PAGE:
-                return
+                return seen
             start = page[-1].key + b"\0"
 
     async def _named(self, policy: Policy, group: list[tuple[bytes, Fragment]]) -> set[bytes]:

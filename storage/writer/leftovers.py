@@ -6,7 +6,7 @@ this, in the same thread that stores records. So no record for the file can appe
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 from atoll.branch import Branch
 from atoll.world import DiskError, World, wall_ms
@@ -17,12 +17,12 @@ from storage.model.seal import DamagedError
 from storage.model.timestamp import TIMESTAMP_SIZE_BYTES, milliseconds
 from storage.model.versions import find_write
 
-FOLDERS_A_ROUND = 8
+FOLDERS = 256
 _SWEPT = Branch("payload: a file that no record names was removed")
 
 
 class Leftovers:
-    """Checks the payload folders of one device, a few in each round.
+    """Checks the payload folders of one device; see also `storage.writer.leftover_sweep`.
 
     Args:
         world: clock.
@@ -45,31 +45,34 @@ class Leftovers:
         self._payloads = payloads
         self._world = world
         self._remove = remove or payloads.remove
-        self._age_ms_min = age_s_min * 1000
-        self._folder = 0
+        self.age_ms_min = age_s_min * 1000
         self.removed = 0
 
-    def run_once(self, folders: int = FOLDERS_A_ROUND) -> int:
-        """Check the next folders; return how many files were removed. Blocks."""
-        removed = 0
-        for _ in range(folders):
-            folder = self._payloads.root / f"{self._folder:02x}"
-            self._folder = (self._folder + 1) % 256
-            for name in self._payloads.disk.entries(folder):
-                removed += self._settle(name)
+    def run_once(self, folders: int = FOLDERS) -> int:
+        """Check the first so many folders; return how many files were removed. Blocks."""
+        return sum(self.check(self.candidates(number)) for number in range(folders))
+
+    def candidates(self, folder: int, since_ms: int = 0) -> list[bytes]:
+        """Return the names in a folder that are old enough, but not older than `since_ms`."""
+        until_ms, names = wall_ms(self._world.clock) - self.age_ms_min, []
+        for entry in self._payloads.disk.entries(self._payloads.root / f"{folder:02x}"):
+            try:
+                name = bytes.fromhex(entry)
+            except ValueError:
+                continue  # not one of our files: an operator may have put it there
+            is_payload = len(name) in (TIMESTAMP_SIZE_BYTES, FILE_NAME_SIZE_BYTES)
+            if is_payload and since_ms <= milliseconds(name) <= until_ms:
+                names.append(name)
+        return names
+
+    def check(self, names: Iterable[bytes]) -> int:
+        """Remove those of the files that nothing refers to; return how many. Blocks."""
+        removed = sum(map(self._settle, names))
         self.removed += removed
         return removed
 
-    def _settle(self, name: str) -> bool:
-        try:
-            file_name = bytes.fromhex(name)
-        except ValueError:
-            return False  # not one of our files: an operator may have put it there
-        now_ms = wall_ms(self._world.clock)
-        if len(file_name) not in (TIMESTAMP_SIZE_BYTES, FILE_NAME_SIZE_BYTES):
-            return False
-        if now_ms - milliseconds(file_name) < self._age_ms_min:
-            return False
+    def _settle(self, file_name: bytes) -> bool:
+        name = file_name.hex()
         try:
             about = read_description(self._payloads.disk, self._payloads.path(file_name))
             prefix = bytes.fromhex(about["place"])

@@ -35,6 +35,7 @@ from storage.metrics import (
 from storage.model.features import PACKS
 from storage.model.index import Index, IndexCorruptedError, IndexFailedError, OpenIndex
 from storage.settings import StorageSettings
+from storage.writer.leftover_sweep import LeftoverSweep
 from storage.writer.leftovers import Leftovers
 from storage.writer.pack_upkeep import PackUpkeep
 from storage.writer.recount import upgrade_sums
@@ -132,6 +133,7 @@ async def _serve(context: RoleContext, folder: DeviceFolder, index: Index, devic
     is_active = partial(LocalRecord(world, context.data).is_active, PACKS)
     upkeep = PackUpkeep(index, writer, service, is_active)
     leftovers = Leftovers(index, folder.payloads, world, 2 * settings.request_deadline_s)
+    sweep = LeftoverSweep(world, folder.root, index, leftovers, settings.audit_interval_s)
 
     number = (str(context.index),)
     owed, quarantined = map(context.metrics.gauge, (OUTBOX_ENTRIES, QUARANTINED))
@@ -165,8 +167,8 @@ async def _serve(context: RoleContext, folder: DeviceFolder, index: Index, devic
         context.ready()
         async with trio.open_nursery() as nursery:
             nursery.start_soon(_watch_folder, folder, device_id)
-            nursery.start_soon(_keep_house, writer, index, leftovers, context)
             nursery.start_soon(upkeep.run)
+            nursery.start_soon(_keep_house, writer, index, sweep, context)
             await service.serve(listener, context.stopping)
             nursery.cancel_scope.cancel()
         writer.flush()
@@ -203,7 +205,7 @@ async def _watch_folder(folder: DeviceFolder, device_id: str) -> None:
 
 
 async def _keep_house(
-    writer: Writer, index: Index, leftovers: Leftovers, context: RoleContext
+    writer: Writer, index: Index, sweep: LeftoverSweep, context: RoleContext
 ) -> None:
     threads = context.world.threads
     # In one go the disk gives the index far sooner than page by page, as readers would ask for it.
@@ -212,5 +214,5 @@ async def _keep_house(
     while True:
         await threads.run(writer.restore_reserve)
         index.reader_check()
-        await threads.run(leftovers.run_once)
+        await threads.run(sweep.run_once)
         await rest(HOUSEKEEPING_INTERVAL_S)

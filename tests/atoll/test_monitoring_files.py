@@ -31,6 +31,7 @@ CONDITIONS = {
     "AtollDeviceFull": {"atoll_device_full": (0, 1)},
     "AtollDeviceNearlyFull": {"atoll_device_nearly_full": (0, 1)},
     "AtollDutyFailing": {"atoll_control_duty_failures": (2, 3)},
+    "AtollAuditOverdue": {"atoll_device_audit_overdue": (0, 1)},
     "AtollKeeperPaused": {"atoll_keeper_paused": (0, 1)},
     "AtollLastCopy": {
         'atoll_objects_by_redundancy{failures="1"}': (5, 5),

@@ -202,3 +202,16 @@ def test_the_alert_of_offsite_backups(cloud, tmp_path):
         assert prometheus.firing() <= OF_THIS_MACHINE
         cloud.atoll("volume", "offsite", "schedule", "disk", "far", "--last", "1")
         prometheus.wait_until_firing("AtollOffsiteBackupMissing")
+
+
+@needs_prometheus
+@pytest.mark.long
+@pytest.mark.sandbox
+def test_alert_of_an_overdue_audit(cloud, tmp_path):
+    cloud.start("--workers", "1", "--set", "storage.audit_interval_s=3")
+    with watching([cloud], tmp_path / "prometheus") as prometheus:
+        cloud.atoll("keeper", "pause", "auditor")
+        prometheus.wait_until_firing("AtollAuditOverdue")
+        assert "whose audit is overdue: 0" in cloud.atoll("health").stdout
+        cloud.atoll("keeper", "resume")
+        prometheus.wait_until_clear("AtollAuditOverdue")

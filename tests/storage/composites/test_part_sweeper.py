@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -170,3 +171,22 @@ async def test_a_dead_account_leaves_nothing(env: Env) -> None:
     for name in hidden_of(BUCKET):
         container = await env.store.container(ACCOUNT, name)
         assert container is None or not await env.store.list_objects(container, Query())
+
+
+async def test_the_parts_on_an_idle_device_are_not_swept_again(env: Env, monkeypatch) -> None:
+    indexes = {number: device.index for number, device in env.memory.devices.items()}
+    sweeper = PartSweeper(env.memory.world, env.store, env.placement, indexes, AGE_S, 10 * AGE_S)
+    next_upload = AsyncMock(wraps=sweeper._parts.next_upload)
+    monkeypatch.setattr(sweeper._parts, "next_upload", next_upload)
+
+    async def reads_parts_after(seconds: float) -> bool:
+        later(env, seconds)
+        next_upload.reset_mock()
+        for _ in range(4 * len(indexes) + 8):
+            await sweeper.run_once()
+        return next_upload.called
+
+    for key in "ab":
+        await complete(env, key)
+        swept = [await reads_parts_after(ages * AGE_S) for ages in (0, 2, 2, 10, 2)]
+        assert swept == [True, True, False, True, False]

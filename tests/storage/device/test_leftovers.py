@@ -19,6 +19,7 @@ from storage.model.mutation import Mutation
 from storage.model.object import Location, ObjectRecord, Where, object_prefix
 from storage.model.seal import unpack
 from storage.model.versions import decode_entry
+from storage.writer import leftover_sweep
 from storage.writer.leftovers import Leftovers
 from storage.writer.writer import Writer
 from tests.storage.storage_samples import EPOCH_MS, Samples, at
@@ -204,3 +205,26 @@ def test_a_disk_that_fails_leaves_all_as_it_is(where: str) -> None:
     except DiskError:
         assert where == "list"
     assert path in bench.disk.files
+
+
+def test_a_file_is_read_once_per_interval_also_across_restarts(monkeypatch) -> None:
+    monkeypatch.setattr(leftover_sweep, "FILES_PER_ROUND", 2)
+    bench, interval_s = Bench(), 100 * AGE_S_MIN
+    groups, paths = zip(*map(bench.publish, "abcde"), strict=True)
+    bench.apply(*groups[1:])
+
+    def opened_at(age_s):
+        bench.later(age_s)
+        sweep = leftover_sweep.LeftoverSweep(
+            bench.world, ROOT, bench.index, bench.leftovers, interval_s
+        )
+        steps = []
+        bench.disk.before = lambda *step: steps.append(step)
+        for _ in range(100):
+            sweep.run_once()
+        return tuple(path for operation, path in steps if operation == "open")
+
+    assert opened_at(AGE_S_MIN / 2) == ()
+    assert opened_at(2 * AGE_S_MIN) == paths
+    assert opened_at(3 * AGE_S_MIN) == ()
+    assert opened_at(2 * interval_s) == paths[1:]

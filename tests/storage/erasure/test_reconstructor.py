@@ -5,12 +5,13 @@ from __future__ import annotations
 import itertools
 
 import pytest
+import trio
 
 from atoll.world.simulated import SimulatedClock
 from storage.device.payload import PayloadDamagedError
 from storage.model.errors import UnavailableError
 from storage.model.fragments import map_of
-from storage.model.mutation import MarkFragmentDamaged, Status
+from storage.model.mutation import DropFragments, MarkFragmentDamaged, Status
 from storage.model.object import ObjectRecord
 from storage.proxy.engine import Versioning
 from storage.replica import reads
@@ -118,10 +119,9 @@ async def test_a_sweep_finds_what_nobody_noted() -> None:
         for n, record in enumerate(records[::3]):
             number = n % 6
             device = store.memory.devices[store.devices(record.name)[number]]
-            with device.index.batch() as batch:  # the device lost both file and entry
-                key = store.prefix(record.name) + record.write_id + bytes([number])
-                assert batch.delete("fragments", key)
-            store.lose(device.number, record.write_id, number)
+            prefix = store.prefix(record.name)  # the device lacks both payload and entry
+            drop = DropFragments(int.from_bytes(prefix[:2]), prefix[2:], record.write_id, number)
+            await device.replica.commit([drop], 5)
         keeper = Keeper(store)
         report = await keeper.sweep()
         assert (report.short, report.made, report.dropped) == (0, 7, 0)
@@ -276,3 +276,19 @@ async def test_a_body_that_breaks_off_leaves_nothing() -> None:
         with pytest.raises(Exception, match="broke"):
             await store.memory.store.put_object(store.container, "o", PLAIN, body)
         assert not store.files()
+
+
+@pytest.mark.parametrize("work", [Keeper.settle, Keeper.sweep])
+async def test_fragments_are_rebuilt_concurrently_and_only_once(work, autojump_clock) -> None:
+    async with coded("ec:2+1", devices=6) as store:
+        for name in map(str, range(24)):
+            record, device = await store.put(name, some_bytes(300_000)), store.devices(name)[0]
+            store.lose(device, record.write_id, 0)
+            await _verify(store, record, device, 0)
+        keeper, started_s = Keeper(store), trio.current_time()
+        keeper.purse.spend = lambda _: trio.sleep(1)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(work, keeper)
+            nursery.start_soon(work, keeper)
+        assert keeper.repairs.made == 24
+        assert trio.current_time() - started_s <= 3

@@ -1,17 +1,20 @@
 """The keeper's schedule of audits."""
 
 import errno
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 import trio
 
+from atoll.world.simulated import simulated_world
 from storage.auditor.auditor import Auditor
+from storage.auditor.dates import AuditAges
 from storage.auditor.duty import AuditDuty
 from storage.device import probe as probes
 from storage.device.folder import DeviceFolder
 from storage.duties.budget import Budget
-from storage.duties.duty import Duty, free_duty
+from storage.duties.duty import Duties, Duty, free_duty
 from storage.settings import StorageSettings
 from tests.storage.keeper.test_ledger import LARGE, SMALL, made, put
 from tests.storage.memory_store import memory_store
@@ -106,3 +109,36 @@ async def test_a_range_that_fails_is_reported_and_the_others_are_audited(filled,
     assert [failure["item"][:15] for failure in failures] == [
         f"device {number}, range" for number in range(3)
     ]
+
+
+async def test_the_default_limits_allow_a_pass_over_24_large_disks_in_a_week(autojump_clock):
+    world, settings, piece_bytes = simulated_world(0), StorageSettings(), 10**11
+    limits = settings.keeper_bytes_per_s(24), settings.keeper_operations_per_s_max
+    budget = Budget(world.clock, *limits)
+    duties = Duties(world, Path("/paused.json"), budget, settings.audit_bytes_per_s_max)
+
+    async def read_disk():
+        with duties["auditor"].part() as duty:
+            for _ in range(20 * 10**12 // piece_bytes):
+                await duty.spend(piece_bytes, 2 * piece_bytes // 2**20)
+
+    async with trio.open_nursery() as nursery:
+        for _ in range(24):
+            nursery.start_soon(read_disk)
+    assert trio.current_time() < 7 * 86400 < settings.audit_interval_s / 4
+
+
+async def test_an_audit_is_overdue_until_it_has_run_and_restarts_do_not_hide_that(autojump_clock):
+    async def overdue_after(seconds):
+        ages = AuditAges(env.world.clock, env.devices, interval_s=600)
+        with trio.move_on_after(seconds):
+            await ages.run()
+        return ages.overdue
+
+    async with memory_store(devices=1, replicas=1) as env:
+        await put(env, await made(env), "o", LARGE)
+        assert await overdue_after(800) == []
+        assert await overdue_after(1100) == [0]
+        await slow_audits(env, 15)
+        assert await overdue_after(800) == []
+        assert await overdue_after(300) == [0]
