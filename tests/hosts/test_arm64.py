@@ -5,14 +5,18 @@ import subprocess
 
 import pytest
 
-from native.build import COMPILER_FLAGS, ffibuilder
+from native.build import COMPILER_FLAGS, LIBRARIES, ffibuilder
 from tests.hosts.fresh_system import DEADLINE_S, base_system, copy_sources
 from tests.native.test_volume_core import CHECK
 from tests.schedule import ROOT
 
 pytestmark = [pytest.mark.long, pytest.mark.process, pytest.mark.root]
 
-COMPILER = "aarch64-linux-gnu-gcc -Werror -Inative/src native/src/*.c"
+
+def compiler(system):
+    headers = f"-idirafter {system}/usr/include -idirafter {system}/usr/include/aarch64-linux-gnu"
+    linked = " ".join(f"{system}/usr/lib/aarch64-linux-gnu/lib{name}.so" for name in LIBRARIES)
+    return f"aarch64-linux-gnu-gcc -Werror -Inative/src {headers} native/src/*.c {linked}"
 
 
 def shell(script, folder):
@@ -35,8 +39,8 @@ def test_the_native_tests_pass(tmp_path):
         $uv pip install --quiet --target site --python {ROOT}/.venv/bin/python -c constraints.txt \
             --python-version 3.11 --python-platform aarch64-manylinux_2_28 --only-binary :all: \
             -r pyproject.toml pytest pytest-trio hypothesis
-        {COMPILER} {shlex.join(COMPILER_FLAGS)} -shared -fPIC kernels.c -o native/_kernels.abi3.so \
-            -I{system}/usr/include/python3.11 -idirafter {system}/usr/include
+        {compiler(system)} {shlex.join(COMPILER_FLAGS)} -shared -fPIC kernels.c \
+            -o native/_kernels.abi3.so -I{system}/usr/include/python3.11
         ./python -c 'import platform; assert platform.machine() == "aarch64"'
         ./python -m pytest -q --confcutdir tests/native -p tests.tiers -p tests.sampling \
             -m 'not long' -k 'not test_maps_are_what_was_written' tests/native
@@ -49,4 +53,5 @@ def test_the_volume_core_passes_its_check(tmp_path):
     system = base_system("arm64")
     flags = "-std=gnu11 -O2 -fsanitize=undefined -fno-sanitize-recover=all"
     program = tmp_path / "check"
-    shell(f"{COMPILER} {flags} {CHECK} -o {program}; qemu-aarch64 -L {system} {program} 20", ROOT)
+    shell(f"{compiler(system)} {flags} {CHECK} -o {program}", ROOT)
+    shell(f"qemu-aarch64 -L {system} {program} 20", ROOT)

@@ -52,7 +52,7 @@ def from_wheel(system):
     pipx = f"{sudo} env PIP_CERT=$PIP_CERT PIPX_HOME=/opt/pipx PIPX_BIN_DIR=/usr/local/bin pipx"
     system.run(f"""
         {sudo} apt-get -qq update
-        {sudo} apt-get -qq install --no-install-recommends pipx gcc python3-dev
+        {sudo} apt-get -qq install --no-install-recommends pipx gcc python3-dev libssl-dev
         python3 -m venv builder && builder/bin/pip -q wheel --no-deps {SOURCE}
         {pipx} install ./atoll-*.whl
         find {SOURCE} -mindepth 1 -maxdepth 1 ! -name tests -exec rm -r {{}} +

@@ -12,6 +12,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "fuzz.h"
 #include "kernels.h"
 #include "volume.h"
 
@@ -26,29 +27,10 @@ enum {
     ENTRIES = 64
 };
 
-static uint64_t seed, run_number, checked;
-
-static uint64_t draw(uint64_t below)
-{
-    uint64_t z = seed += 0x9e3779b97f4a7c15u;
-    z = (z ^ z >> 30) * 0xbf58476d1ce4e5b9u;
-    z = (z ^ z >> 27) * 0x94d049bb133111ebu;
-    z ^= z >> 31;
-    return below ? z % below : z;
-}
-
 /* A number near a power of two, where overflows are. */
 static uint64_t edge(void)
 {
     return ((uint64_t)1 << draw(64)) + (draw(5) - 2) * (draw(2) ? 1 : BLOCK);
-}
-
-static void need(int condition, const char *what)
-{
-    if (condition)
-        return;
-    fprintf(stderr, "seed %llu: %s\n", (unsigned long long)run_number, what);
-    exit(1);
 }
 
 struct request {
@@ -185,6 +167,12 @@ static void fuzz_nbd(void)
         .log = fileno(log), .segment = SEGMENT, .blocks = draw(2) ? 3000 : 1 + (uint32_t)draw(200),
         .key = draw(0), .watermark = watermark, .received = malloc(BUFFER_BYTES),
         .out = malloc(BUFFER_BYTES), .may_sync = !draw(16), .counters = &counters};
+    struct volume_limits limits = {.buckets = {{(double)edge(), (double)draw(3), 0, 1, 1, (int)draw(2)}}};
+    int mirror[2]; /* answers with a few arbitrary bytes */
+    need(!socketpair(AF_UNIX, SOCK_STREAM, 0, mirror) && write(mirror[0], &seed, draw(9)) >= 0, "no mirror");
+    struct connection *line = connection_new(mirror[1]);
+    s->front.limits = draw(4) ? NULL : &limits;
+    s->front.line.connection = draw(2) ? line : NULL;
     for (int is_over = 0; !is_over; s->front.flush_count = 0) {
         int is_damaged = !draw(6);
         add_batch(s, (uint16_t)draw(2));
@@ -202,6 +190,9 @@ static void fuzz_nbd(void)
     free(s->front.out);
     connection_free(s->front.client);
     fclose(log);
+    connection_free(line);
+    close(mirror[0]);
+    close(mirror[1]);
     close(sockets[0]);
     close(sockets[1]);
 }

@@ -30,4 +30,4 @@ for suite in bookworm trixie sid; do
     bootstrap $suite $suite --variant=apt --include=ca-certificates,passwd,systemd,sudo,make,git
 done
 bootstrap arm64 bookworm --variant=extract --architectures=arm64 \
-    --include=python3.11,libpython3.11-dev,libstdc++6,libubsan1
+    --include=python3.11,libpython3.11-dev,libssl-dev,libstdc++6,libubsan1
