@@ -16,6 +16,7 @@ from typing_extensions import Buffer
 from atoll.certificates import pem_file
 from atoll.invariant import invariant
 from atoll.world.real import SocketStream
+from atoll.world.tls import RECORD_BYTES_MAX
 from native._kernels import ffi, lib
 
 RECEIVE_BYTES: Final = 256 * 1024
@@ -124,6 +125,17 @@ class NativeStream:
                 raise self.error()
             data += more
         return data
+
+    async def fill(self, buffer: memoryview) -> None:
+        """Fill a buffer. It only waits when bytes are missing. On cancel: a part may be lost."""
+        view: Any = ffi.from_buffer(_BYTES, buffer, True)
+        at = 0
+        while missing := len(view) - at:
+            if (count := lib.connection_receive(self.pointer, view + at, missing)) < 0:
+                raise self.error()
+            at += count
+            if not count:  # OpenSSL may hold most of a record already
+                await self._socket.wait_for_bytes(max(1, missing - 2 * RECORD_BYTES_MAX))
 
     def error(self) -> ConnectionError:
         """Return the exception for a native call that found the connection closed or failed."""

@@ -446,11 +446,16 @@ class SocketStream:
             try:
                 return self._sock.recv_into(buffer)
             except BlockingIOError:
-                self._set_low_water(len(buffer))
-            try:
-                await trio.lowlevel.wait_readable(self._sock)
-            finally:
-                self.stop_batching()
+                pass
+            await self.wait_for_bytes(len(buffer))
+
+    async def wait_for_bytes(self, size_bytes: int) -> None:
+        """Wait until so many bytes have arrived, or the stream's end. It may return earlier."""
+        self._set_low_water(size_bytes)
+        try:
+            await trio.lowlevel.wait_readable(self._sock)
+        finally:
+            self.stop_batching()
 
     def stop_batching(self) -> None:
         """Let a waiting `receive_into` return as soon as there are any bytes."""

@@ -17,7 +17,8 @@ static size_t put_append(int level, struct volume_front *front)
 {
     struct volume_entry entries[VOLUME_SYNC_ENTRIES];
     uint64_t places[VOLUME_SYNC_ENTRIES];
-    struct volume_append head = {.index = front->line.sent, .count = front->index - front->line.sent};
+    struct volume_append head = {.index = front->line.sent,
+                                 .count = (uint16_t)(front->index - front->line.sent)};
     uint8_t *table = front->out + sizeof head;
     if (!head.count || head.count > VOLUME_SYNC_ENTRIES ||
         !read_all(front->log, table, head.count * VOLUME_ENTRY_BYTES,

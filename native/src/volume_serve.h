@@ -31,7 +31,9 @@ enum volume_outcome {
  */
 struct volume_append {
     uint32_t check;         /* CRC-32C of the rest of the append */
-    uint32_t index, count;  /* of the entries */
+    uint32_t index;         /* of the first entry */
+    uint16_t count;         /* of the entries */
+    uint16_t skips_sync;    /* if so, it is neither synced nor answered */
     uint32_t block, blocks;
 };
 

@@ -18,6 +18,7 @@ from typing import Final
 import trio
 from typing_extensions import Buffer
 
+from atoll.buffers import allocate
 from atoll.world import BlockFile, DiskError, DiskFullError, World
 from native.volume import (
     BLOCK_BYTES,
@@ -82,10 +83,10 @@ class Writable:
         self.check()
         self.index += len(memoryview(entries)) // ENTRY_BYTES
 
-    def read(self, offset: int, size_bytes: int) -> bytearray:
-        """Return bytes that were written a moment ago."""
+    def read(self, offset: int, size_bytes: int) -> memoryview:
+        """Return bytes that were written a moment ago. The caller verifies them."""
         self.check()
-        data = bytearray(size_bytes)
+        data = allocate(size_bytes)
         try:
             self.file.read_into(data, offset)
         except DiskError as error:

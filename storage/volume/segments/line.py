@@ -1,90 +1,113 @@
-"""A line: a channel that carries nothing but the appends to one mirror, each with a sync.
+"""A line: a channel that carries nothing but the appends to one mirror.
 
-A call between two event loops takes longer than a quick disk's sync. On a line, native code asks
-the mirror, syncs the home copy meanwhile, and answers the client (`native/src/volume_flush.c`).
+A call between two event loops takes longer than a fast disk's sync. On a line, native code sends
+the append, syncs the home copy meanwhile, and answers the client (`native/src/volume_flush.c`).
+Appends that need no sync are not acknowledged, so large writes wait for no round trip.
 
-Appends follow as `struct volume_append` describes them, one at a time.
+An append is a `struct volume_append`, its entries, and their blocks.
 """
 
 from __future__ import annotations
 
 import struct
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Final
 
 import trio
 
-from atoll.world import Stream
+from atoll.buffers import allocate
 from native.connection import NativeStream
 from native.crc import crc32c
-from native.volume import BLOCK_BYTES, ENTRY_BYTES, INLINE_SYNC_ENTRIES, LineState
+from native.volume import BLOCK_BYTES, ENTRY_BYTES, LineState
 from storage.volume.errors import FailedError, UnreachableError
 from storage.volume.segments.files import Writable
+from storage.volume.segments.layout import PIECE_BLOCKS
 
 ANSWER_S: Final = 20.0
 LIFE_S_MAX: Final = 3600.0
 """Longer than a segment is open."""
 PATIENCE_S: Final = 0.005
 """For so long native code waits for a mirror, and with it the event loop."""
-HEAD: Final = struct.Struct("<4sIIII")
-_CHECK_BYTES: Final = 4
+HEAD: Final = struct.Struct("<IIHHII")
+JOINED_BYTES_MAX: Final = 64 * 1024
+_CHECK: Final = struct.Struct("<I")
 
 
 class Line:
-    """The owner's end. Its methods raise UnreachableError."""
+    """The owner's end. Its methods raise UnreachableError. On cancel: it is unusable."""
 
     def __init__(self, stream: NativeStream) -> None:
         self.stream = stream
         self.state = LineState(stream, 0, 0, round(PATIENCE_S * 1e6))
 
     @property
-    def is_owed(self) -> bool:
-        """Whether native code has stopped waiting for an answer."""
+    def is_pending(self) -> bool:
+        """Whether native code has stopped waiting for an acknowledgement."""
         return self.state.synced < self.state.sent
 
-    async def settle(self) -> None:
-        """Wait for the answer that is owed."""
-        await self._exchange(b"", self.state.check.to_bytes(_CHECK_BYTES, "little"), ANSWER_S)
+    async def append(
+        self, index: int, entries: bytes, block: int, data: memoryview, *, syncs: bool
+    ) -> None:
+        """Send entries and their blocks. With `syncs`, wait until all so far are durable."""
+        count, blocks = len(entries) // ENTRY_BYTES, len(data) // BLOCK_BYTES
+        head = HEAD.pack(0, index, count, not syncs, block, blocks)[_CHECK.size :] + entries
+        check = crc32c(data, crc32c(head))
+        head = _CHECK.pack(check) + head
+        with _deadline():
+            if len(data) <= JOINED_BYTES_MAX:
+                await self.stream.send(head + data)
+            else:
+                await self.stream.send(head)
+                await self.stream.send(data)
+            await (self._expect(check) if syncs else trio.lowlevel.checkpoint())
+
+    async def wait_pending(self) -> None:
+        """Wait for the acknowledgement of native code's last append."""
+        with _deadline():
+            await self._expect(self.state.check)
         self.state.synced = self.state.sent
 
-    async def _exchange(self, said: bytes, expected: bytes, deadline_s: float) -> None:
-        try:
-            with trio.fail_after(deadline_s):
-                await self.stream.send(said)
-                answer = await _receive(self.stream, len(expected))
-        except (OSError, trio.TooSlowError) as error:
-            raise UnreachableError(f"a mirror does not answer: {error!r}") from error
-        if answer != expected:
-            raise UnreachableError(f"a mirror refuses: {answer[:200].decode(errors='replace')}")
+    async def _expect(self, check: int) -> None:
+        answer = await self.stream.receive(200)
+        answer += await self.stream.receive_exactly(_CHECK.size - len(answer))
+        if answer != _CHECK.pack(check):
+            raise UnreachableError(f"a mirror refuses: {answer.decode(errors='replace')}")
 
 
-async def serve_line(stream: Stream, copy: Writable) -> None:
-    """Take appends until the line ends. A refusal is sent as text, and ends it."""
+@contextmanager
+def _deadline() -> Iterator[None]:
+    try:
+        with trio.fail_after(ANSWER_S):
+            yield
+    except (OSError, trio.TooSlowError) as error:
+        raise UnreachableError(f"a mirror does not answer: {error!r}") from error
+
+
+async def serve_line(stream: NativeStream, copy: Writable) -> None:
+    """Serve the mirror's end; raises OSError when it is closed. A refusal is sent as text."""
+    head = memoryview(bytearray(HEAD.size))
     with trio.move_on_after(LIFE_S_MAX):
         try:
             while True:
-                await stream.send(await _append(stream, copy))
+                await stream.readable()
+                await stream.fill(head)
+                if await _append(stream, copy, head):
+                    await copy.sync(is_urgent=True)
+                    await stream.send(head[: _CHECK.size])
         except FailedError as error:
             await stream.send(str(error).encode())
 
 
-async def _append(stream: Stream, copy: Writable) -> bytes:
-    """Do one append; return its answer."""
-    data = await _receive(stream, HEAD.size)
-    check, index, count, block, blocks = HEAD.unpack_from(data)
-    if not blocks <= count <= INLINE_SYNC_ENTRIES:
+async def _append(stream: NativeStream, copy: Writable, head: memoryview) -> bool:
+    """Receive and write the rest of an append; return whether it needs a sync."""
+    check, index, count, skips_sync, block, blocks = HEAD.unpack(head)
+    if not blocks <= count <= PIECE_BLOCKS:
         raise FailedError(f"an append has {count} entries and {blocks} blocks")
-    edge = HEAD.size + count * ENTRY_BYTES
-    view = memoryview(await _receive(stream, edge + blocks * BLOCK_BYTES, data))
-    if crc32c(view[_CHECK_BYTES:]) != int.from_bytes(check, "little"):
+    table_bytes = count * ENTRY_BYTES
+    body = allocate(table_bytes + blocks * BLOCK_BYTES, table_bytes)
+    await stream.fill(body)
+    if crc32c(body, crc32c(head[_CHECK.size :])) != check:
         raise FailedError("an append failed its check")
-    copy.write(index, view[HEAD.size : edge], block, [view[edge:]])
-    await copy.sync(is_urgent=True)
-    return bytes(check)
-
-
-async def _receive(stream: Stream, size_bytes: int, data: bytes = b"") -> bytes:
-    while len(data) < size_bytes:
-        if not (more := await stream.receive()):
-            raise ConnectionResetError("the line was closed")
-        data += more
-    return data
+    copy.write(index, body[:table_bytes], block, [body[table_bytes:]])
+    return not skips_sync

@@ -41,7 +41,7 @@ RETRY_S: Final = 0.25
 TRAIL_S: Final = 0.01
 """A mirror that a quorum has overtaken rests so long: it then syncs many flushes at once."""
 LINE_SYNCS_MIN: Final = 8
-"""After so many, a mirror gets a line."""
+"""A mirror gets a line after so many, or when it is a whole piece behind."""
 LATE_REST_S: Final = 0.05
 """A line that has held up the event loop in vain is not used for so long."""
 
@@ -59,6 +59,7 @@ class _Follower:
     is_listed: bool = False
     syncs: int = 0
     line: Line | None = None
+    has_dialled: bool = False
     is_busy: bool = False
     rests_until: float = 0
 
@@ -151,8 +152,9 @@ class OpenSegment:
             return False, None
         now_s = trio.current_time()
         for one in sorted(self._followers, key=lambda one: -one.sent):
-            line, is_free = one.line, not one.is_busy and one.rests_until <= now_s
-            if line and is_free and one.is_listed and not (line.is_owed or line.state.is_broken):
+            line = one.line
+            is_free = not one.is_busy and one.synced == one.sent and one.rests_until <= now_s
+            if line and is_free and one.is_listed and not (line.is_pending or line.state.is_broken):
                 line.state.sent = line.state.synced = one.sent
                 self._lent = one
                 return True, line.state
@@ -333,8 +335,8 @@ class OpenSegment:
             )
         )
         mirror.is_busy = True
-        if mirror.line and mirror.line.is_owed:
-            await mirror.line.settle()
+        if mirror.line and mirror.line.is_pending:
+            await mirror.line.wait_pending()
             mirror.rests_until, syncs = trio.current_time() + LATE_REST_S, True
         else:
             syncs = await self._append(mirror)
@@ -343,21 +345,25 @@ class OpenSegment:
             mirror.synced, is_overtaken = mirror.sent, self.synced >= mirror.sent
             mirror.syncs += 1
             self._count_synced()
-            if mirror.syncs == LINE_SYNCS_MIN and self._quorum == 2 and not self.is_ended:
-                mirror.line = await self._copies.open_line(mirror.copy)
-            elif is_overtaken and not self.is_ended and self.count - mirror.sent < PIECE_BLOCKS:
+            if is_overtaken and not self.is_ended and self.count - mirror.sent < PIECE_BLOCKS:
                 await trio.sleep(TRAIL_S)
 
     async def _append(self, mirror: _Follower) -> bool:
-        """Send a mirror the next piece by a call; tell whether it has synced."""
+        """Send a mirror the next piece; return whether it has synced."""
+        is_active = mirror.syncs >= LINE_SYNCS_MIN or self.count - mirror.sent >= PIECE_BLOCKS
+        if is_active and not mirror.has_dialled:
+            mirror.line, mirror.has_dialled = await self._copies.open_line(mirror.copy), True
         first, last = mirror.sent, min(self.count, mirror.sent + PIECE_BLOCKS)
         # One that is behind syncs, too, or steady flushes would never find it at the end.
         syncs = mirror.synced < self._wanted and (self._wanted <= last or not self.is_ended)
-        await self._copies.append(mirror.copy, first, *self._read(first, last), syncs=syncs)
+        if mirror.line and not mirror.line.state.is_broken:
+            await mirror.line.append(first, *self._read(first, last), syncs=syncs)
+        else:
+            await self._copies.append(mirror.copy, first, *self._read(first, last), syncs=syncs)
         mirror.sent = last
         return syncs
 
-    def _read(self, first: int, last: int) -> tuple[bytes, int, bytearray]:
+    def _read(self, first: int, last: int) -> tuple[bytes, int, memoryview]:
         """Return verified entries of the home copy, their first block, and their data."""
         layout = self._copies.layout
         table = self.home.read(layout.entry_offset(first), (last - first) * ENTRY_BYTES)

@@ -12,8 +12,8 @@ import trio
 from atoll.world import real_world
 from atoll.world.real import SocketStream
 from native.connection import NativeStream
-from native.crc import crc32c
 from native.volume import BLOCK_BYTES, ENTRY_BYTES, Files, Front, LineState, PageMap, Place, Tail
+from storage.volume import channels
 from storage.volume.errors import UnreachableError
 from storage.volume.nbd.client import open_export
 from storage.volume.nbd.server import serve
@@ -21,46 +21,49 @@ from storage.volume.nbd.wire import REQUEST, REQUEST_MAGIC, Command, Flag, simpl
 from storage.volume.segments import disk_work, line, replication
 from storage.volume.segments.files import SegmentFiles
 from storage.volume.segments.layout import Layout
-from tests.storage.volume.volume_rig import block, nodes
+from tests.storage.volume.volume_rig import A, block, nodes
 
 pytestmark = pytest.mark.slow
 WORLD = real_world()
-LAYOUT = Layout(blocks=2048, log_segments=8)
+LAYOUT = Layout(blocks=2048, short_blocks=2048, log_segments=8)
 
 
 class Tap:
-    """The mirrors' end of a line; it does a fault to the third append of all."""
+    """The mirrors' end of a line; it does a fault to the first native or unacknowledged append."""
 
     def __init__(self, stream, fault, seen):
         self.stream, self.fault, self.seen = stream, fault, seen
-        self.aclose, self.is_hit = stream.aclose, False
+        self.readable, self.is_hit = stream.readable, False
 
-    async def receive(self):
-        data = await self.stream.receive()
-        self.seen["appends"] += len(data) > BLOCK_BYTES
-        self.is_hit = len(data) > BLOCK_BYTES and self.seen["appends"] == 3
-        if not self.is_hit:
-            return data
-        if self.fault == "silence":
+    async def fill(self, data):
+        await self.stream.fill(data)
+        if len(data) == line.HEAD.size:
+            check, _, _, skips_sync, _, _ = line.HEAD.unpack(data)
+            self.is_target = bool(skips_sync or self.seen["native", check])
+            return
+        self.seen["appends"] += self.is_target
+        self.is_hit = self.is_target and self.seen["appends"] == 1
+        if self.is_hit and self.fault == "silence":
             await trio.sleep_forever()
-        return {"flip": data[:-1] + bytes([data[-1] ^ 1]), "cut": b""}.get(self.fault, data)
+        if self.is_hit and self.fault == "cut":
+            raise ConnectionResetError
+        if self.is_hit and self.fault == "flip":
+            data[-1] ^= 1
 
     async def send(self, data):
-        self.seen[data] += 1
+        self.seen[bytes(data)] += 1
         await self.stream.send(b"oops" if self.is_hit and self.fault == "wrong" else data)
 
 
 @asynccontextmanager
 async def three_copies(folder, fault, seen):
     async def accept(listener, process):
-        channels = process.volumes.copies.channels
-        serve_line = channels.services["line"]
-        channels.services["line"] = lambda stream, *copy: serve_line(
-            Tap(stream, fault, seen), *copy
-        )
+        server = process.volumes.copies.channels
+        serve_line = server.services["line"]
+        server.services["line"] = lambda stream, *copy: serve_line(Tap(stream, fault, seen), *copy)
         try:
             while True:
-                process.nursery.start_soon(channels.serve, await listener.accept(), None)
+                process.nursery.start_soon(server.serve, await listener.accept(), None)
         finally:
             await listener.aclose()
 
@@ -71,6 +74,7 @@ async def three_copies(folder, fault, seen):
             await node.restart()
             listener = await WORLD.network.listen(f"{root}/lines")
             node.process.nursery.start_soon(accept, listener, node.process)
+        await node.volumes.resize(A, 2**21)
         listener = await WORLD.network.listen(f"{folder}/nbd")
         node.process.nursery.start_soon(serve, listener, node.process.exports)
         yield f"nbd+unix:///{await node.attach()}?socket={folder}/nbd"
@@ -80,23 +84,32 @@ async def three_copies(folder, fault, seen):
 
 
 @pytest.mark.parametrize("fault", ["none", "flip", "cut", "wrong", "silence"])
-async def test_a_flush_waits_for_a_second_copy(tmp_path, monkeypatch, fault):
+@pytest.mark.parametrize("blocks", [1, 300])
+async def test_a_flush_waits_for_a_second_copy(tmp_path, monkeypatch, fault, blocks):
     """All nodes share this event loop, so each answer on a line comes after native code gave up."""
     monkeypatch.setattr(disk_work, "QUICK_SYNC_S", 60)
     monkeypatch.setattr(replication, "LATE_REST_S", 0)
+    monkeypatch.setattr(channels, "HANDSHAKE_S", 60)
     seen, number = Counter(), 0
+
+    def take_back(segment, syncs, real=replication.OpenSegment.take_back):
+        if segment._lent:
+            seen["native", segment._lent.line.state.check] += 1
+        real(segment, syncs)
+
+    monkeypatch.setattr(replication.OpenSegment, "take_back", take_back)
 
     def has(path):
         with path.open("rb") as file:
-            file.seek(LAYOUT.block_offset(number - 1))
+            file.seek(LAYOUT.block_offset(number * blocks - 1))
             return file.read(BLOCK_BYTES) == block(number)
 
     async with (
         three_copies(tmp_path, fault, seen) as uri,
         open_export(WORLD.network, uri) as client,
     ):
-        while seen["appends"] < 6:
-            await client.write(0, block(number := number + 1))
+        while seen["appends"] < 4:
+            await client.write(0, block(number := number + 1, blocks))
             await client.flush()
             assert len({one.parent for one in tmp_path.glob("*/open/*") if has(one)}) >= 2
     assert seen[b"an append failed its check"] == (fault == "flip")
@@ -117,11 +130,8 @@ async def test_a_line_needs_a_copy_that_can_be_synced(tmp_path, reason):
                 null := os.open(os.devnull, os.O_RDWR), files.writable("copy").file.descriptor()
             )
             os.close(null)
-        body = line.HEAD.pack(b"", 0, 1, 0, 0)[4:] + bytes(ENTRY_BYTES)
-        first.state.check = crc32c(body)
-        await first.stream.send(first.state.check.to_bytes(4, "little") + body)
         with pytest.raises(UnreachableError, match=reason):
-            await first.settle()
+            await first.append(0, bytes(ENTRY_BYTES), 0, memoryview(b""), syncs=True)
         for one in (near, far):
             await one.aclose()
 
