@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from native.blocks import LocationTable as Files
 from native.volume_log import (
     BLOCK_BYTES,
     BLOCKS_MAX,
@@ -23,7 +24,6 @@ from native.volume_log import (
     write_mark,
 )
 from native.volume_map import Gap, Marks, PageMap
-from native.volume_read import Files
 from native.volume_serve import (
     INLINE_SYNC_ENTRIES,
     SERVE_BYTES,

@@ -15,13 +15,13 @@ from typing_extensions import Buffer
 
 from atoll.invariant import invariant
 from native._kernels import ffi, lib
+from native.blocks import LocationTable, ReadQueue
 from native.connection import NativeStream, plain_connection
 from native.dispatch import LEVEL
 from native.volume_counters import Counters
 from native.volume_limits import Buckets
 from native.volume_log import BLOCK_BYTES, LAG_MAX, Place
 from native.volume_map import PageMap
-from native.volume_read import Files
 
 SERVE_BYTES: Final = lib.VOLUME_SERVE_BYTES
 INLINE_SYNC_ENTRIES: Final = lib.VOLUME_SYNC_ENTRIES
@@ -126,6 +126,20 @@ class Front:
         """Whether `take_flushes` would return any."""
         return bool(self._front.flush_count)
 
+    def queue_reads(self, reads: ReadQueue | None) -> None:
+        """Have reads that miss the cache go to a queue. The caller answers those left there."""
+        self._front.reads = reads.pointer if reads else ffi.NULL
+
+    def answer_reads(self) -> bytes:
+        """Return the answers to small reads that have finished since `serve`."""
+        lib.volume_answer_reads(self._front)
+        return self.take_answers()
+
+    def take_largest_miss(self) -> tuple[int, int]:
+        """Return address and block count of the largest such read since the last call."""
+        count, self._front.missed_count = self._front.missed_count, 0
+        return self._front.missed_address, count
+
     def limit(self, buckets: Buckets | None, now_s: float) -> None:
         """Set the limits for the next `serve`, and the time on their clock."""
         self._limits = self._front.limits = buckets.synchronize(now_s) if buckets else ffi.NULL
@@ -134,7 +148,7 @@ class Front:
         self,
         page_map: PageMap,
         size_bytes: int,
-        files: Files,
+        files: LocationTable,
         tail: Tail | None,
         budget_us: int,
     ) -> tuple[Outcome, int]:
@@ -152,10 +166,12 @@ class Front:
         self.run(budget_us)
         return self.finish()
 
-    def begin(self, page_map: PageMap, size_bytes: int, files: Files, tail: Tail | None) -> None:
+    def begin(
+        self, page_map: PageMap, size_bytes: int, files: LocationTable, tail: Tail | None
+    ) -> None:
         """The first step of `serve`. Nobody else may use the map or the log until `finish`."""
         front = self._front
-        front.map, front.size_bytes, front.files = page_map.pointer, size_bytes, files.table
+        front.map, front.size_bytes, front.files = page_map.pointer, size_bytes, files.pointer
         front.log, front.may_sync = -1, bool(tail and tail.may_sync)
         if tail:
             front.log, front.key, front.data_offset = tail.descriptor, tail.key, tail.data_offset

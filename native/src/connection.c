@@ -48,6 +48,18 @@ void connection_detach(struct connection *connection)
     connection->socket = fail(connection, "the connection is closed");
 }
 
+struct connection *connection_move(struct connection *connection, int duplicate)
+{
+    struct connection *moved = malloc(sizeof *moved);
+    if (moved) {
+        *moved = *connection;
+        moved->socket = duplicate;
+        *connection = (struct connection){0};
+        connection_detach(connection);
+    }
+    return moved;
+}
+
 void connection_free(struct connection *connection)
 {
     SSL_free(connection->tls);

@@ -29,6 +29,9 @@ void connection_detach(struct connection *connection);
 void connection_free(struct connection *connection);
 int connection_socket(const struct connection *connection);
 
+/* Returns a connection that takes over from this one, on a duplicate of its socket; or NULL. */
+struct connection *connection_move(struct connection *connection, int duplicate);
+
 /* Why a call returned -1; NULL at the end of the stream. */
 const char *connection_error(const struct connection *connection);
 

@@ -4,6 +4,9 @@
 
 #include "connection.h"
 
+/* The default suites of TLS 1.3, with the fastest first. */
+#define SUITES "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
+
 enum { SECURITY_LEVEL = 2 }; /* as in Python: no SHA-1, and no RSA key below 2,048 bits */
 
 const char *tls_take_error(void)
@@ -24,6 +27,7 @@ static int configure(SSL_CTX *context, const char *certificate, const char *key,
     if (authority)
         SSL_CTX_set_verify(context, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
     return SSL_CTX_set_min_proto_version(context, authority ? TLS1_3_VERSION : TLS1_2_VERSION) &&
+           SSL_CTX_set_ciphersuites(context, SUITES) &&
            SSL_CTX_set_cipher_list(context, "ECDHE+AESGCM:ECDHE+CHACHA20:ECDHE+AES:!SHA1:!AESCCM") &&
            SSL_CTX_set_num_tickets(context, 0) &&
            SSL_CTX_use_certificate_chain_file(context, certificate) == 1 &&

@@ -10,7 +10,7 @@
 #include "connection.h"
 #include "volume_log.h"
 #include "volume_map.h"
-#include "volume_read.h"
+#include "block.h"
 #include "volume_limits.h"
 #include "volume_counters.h"
 #include "volume_serve.h"

@@ -1,28 +1,41 @@
-/* Reads blocks from the page cache. */
+/* The reads of volume_serve. Those that the page cache cannot answer finish later, in any order. */
 #ifndef ATOLL_VOLUME_READ_H
 #define ATOLL_VOLUME_READ_H
 
-#include "volume_map.h"
+#include "volume_serve.h"
 
-enum { VOLUME_FILES = 4096 }; /* a file's index is its segment's number modulo this */
+enum { READS_MAX = 256 }; /* of one client that are not answered yet */
 
-struct volume_file {
-    uint32_t segment; /* 0: none */
-    int descriptor;
-    uint64_t offset;       /* of slot 0 */
-    const uint16_t *slots; /* of each block, 0 if it is gone; NULL if each is in its own */
-    uint64_t hits;         /* reads that the system's cache has answered */
+/* Reads that missed the cache. They start after their batch, which the caller repeats if it fails. */
+struct read_group {
+    size_t count, blocks;
+    struct {
+        struct block_tag tag;
+        size_t count;
+    } reads[READS_MAX];
 };
 
-/*
- * Reads the blocks that the system has in memory, unverified, and has the disk begin with the rest.
- * Returns how many are left, and their indexes in `missed`. Without that, it stops at the first.
- */
-size_t volume_gather(struct volume_file *files, const uint64_t *places, size_t count, uint8_t *data,
-                     uint64_t *missed);
-
 /* Reads and verifies up to VOLUME_SERVE_BYTES. Returns 0 unless all are cached and intact. */
-int volume_fetch(int level, const struct volume_map *map, struct volume_file *files,
-                 uint64_t address, size_t count, uint8_t *data);
+int volume_read_cached(int level, const struct volume_front *front, uint64_t address, size_t count,
+                       uint8_t *data);
+
+/* Returns 0 if the client has too many reads in flight. */
+int read_group_add(const struct volume_front *front, struct read_group *group, uint64_t cookie,
+                   uint64_t offset, size_t count);
+
+/* Starts a group, and receives what devices have sent. Returns 0, or -1 if there is no memory. */
+int volume_reads_exchange(struct volume_front *front, const struct read_group *group);
+
+/* Returns a list of finished reads that fit in `out`. Large and failed ones are left to the caller. */
+struct block_read *volume_reads_take(struct volume_front *front);
+
+/* Whether the client waits for reads that have missed the cache. */
+int volume_has_reads(const struct volume_front *front);
+
+/* Waits a moment for the client or a device. Returns 0 if the caller should go on instead. */
+int volume_reads_wait(struct volume_front *front);
+
+/* Signals the caller now or later for the reads that volume_serve leaves behind. */
+void volume_reads_leave(struct volume_front *front);
 
 #endif

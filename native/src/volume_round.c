@@ -43,6 +43,11 @@ int volume_has_time(int64_t stop_us)
     return time_us < stop_us && !current->is_over;
 }
 
+int volume_interrupt(void)
+{
+    return current ? current->interrupt : -1;
+}
+
 static uint64_t total_bytes(const struct volume_front *front)
 {
     const struct volume_totals *totals = front->counters->totals;

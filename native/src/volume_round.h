@@ -16,4 +16,7 @@ void volume_round(int level, struct volume_front **fronts, uint64_t *served_byte
 /* Whether volume_serve may continue. In a round it may at least once, so that nobody starves. */
 int volume_has_time(int64_t stop_us);
 
+/* The `interrupt` of this thread's round, or -1. */
+int volume_interrupt(void);
+
 #endif

@@ -1,6 +1,6 @@
 /*
  * Reads and writes of one NBD client, as fast as they come. Only what is simple is done here: whole
- * blocks that are in the system's cache, and writes that the open segment has room for; and small
+ * blocks whose locations are known, and writes that the open segment has room for; and small
  * flushes, if the caller allows. All else is left to Python, where the protocol and the volume are
  * written out in full.
  */
@@ -10,6 +10,7 @@
 
 #include "clock.h"
 #include "volume_flush.h"
+#include "volume_read.h"
 #include "volume_round.h"
 #include "volume_write.h"
 
@@ -41,6 +42,7 @@ struct request {
 struct batch {
     struct write_group group;
     struct request writes[GROUP_WRITES];
+    struct read_group misses;
     size_t reads, read_bytes;
 };
 
@@ -82,21 +84,35 @@ static void add_flush(struct volume_front *front, uint64_t cookie)
     front->flushes[front->flush_count++] = cookie;
 }
 
-/* Puts the answer to a read into `out`. Returns 0 if the caller has to do the read. */
+/* Puts the answer to a read into `out`, or notes a miss. Returns 0 if the caller has to do the read. */
 static int take_read(int level, struct volume_front *front, struct batch *batch,
                      const struct request *request)
 {
     size_t before = front->out_length, length = be32toh(request->length);
+    uint64_t offset = be64toh(request->offset), count = length / VOLUME_BLOCK_BYTES;
     put_data_head(front, request);
-    if (!volume_fetch(level, front->map, front->files, be64toh(request->offset) / VOLUME_BLOCK_BYTES,
-                      length / VOLUME_BLOCK_BYTES, front->out + front->out_length)) {
+    if (!volume_read_cached(level, front, offset / VOLUME_BLOCK_BYTES, count, front->out + front->out_length)) {
         front->out_length = before;
-        return 0;
+        return read_group_add(front, &batch->misses, be64toh(request->cookie), offset, count);
     }
     front->out_length += length;
     batch->reads++;
     batch->read_bytes += length;
     return 1;
+}
+
+void volume_answer_reads(struct volume_front *front)
+{
+    for (struct block_read *read = volume_reads_take(front), *next; read; read = next) {
+        uint32_t length = (uint32_t)read->count * VOLUME_BLOCK_BYTES;
+        struct request request = {.cookie = htobe64(read->tag.cookie),
+                                  .offset = htobe64(read->tag.offset), .length = htobe32(length)};
+        put_data_head(front, &request);
+        put(front, read->data, length);
+        volume_count(front->counters, VOLUME_OP_READ, 1, length, now_us() - read->tag.start_us);
+        next = read->next;
+        block_read_free(read);
+    }
 }
 
 static int take_write(int level, const struct volume_front *front, struct batch *batch,
@@ -160,6 +176,7 @@ static int burst(int level, struct volume_front *front)
     size_t at = 0, flush_count = front->flush_count;
     int outcome = VOLUME_IDLE;
     batch.group.count = batch.group.blocks = batch.reads = batch.read_bytes = 0;
+    batch.misses.count = batch.misses.blocks = 0;
     while (front->received_length - at >= REQUEST_BYTES && batch.group.count < GROUP_WRITES) {
         struct request request;
         memcpy(&request, front->received + at, sizeof request);
@@ -190,6 +207,9 @@ static int burst(int level, struct volume_front *front)
         front->flush_count = flush_count;
         return VOLUME_FAILED;
     }
+    if (volume_reads_exchange(front, &batch.misses))
+        return VOLUME_GONE;
+    volume_answer_reads(front);
     front->received_length -= at;
     memmove(front->received, front->received + at, front->received_length);
     return outcome;
@@ -225,6 +245,8 @@ static int receive(struct volume_front *front, int64_t stop_us)
         }
         if (!volume_has_time(stop_us))
             return 0;
+        if (volume_has_reads(front))
+            return volume_reads_wait(front);
         int is_ready = 0;
         while (front->is_brisk && !is_ready && volume_has_time(sleep_us))
             is_ready = connection_wait(front->client, 0, 0);
@@ -249,7 +271,7 @@ static int flush(int level, struct volume_front *front)
     return send_answers(front);
 }
 
-int volume_serve(int level, struct volume_front *front, int budget_us)
+static int serve(int level, struct volume_front *front, int budget_us)
 {
     int64_t begin_us = now_us(), stop_us = begin_us + budget_us;
     if (!front->received_us)
@@ -277,4 +299,11 @@ int volume_serve(int level, struct volume_front *front, int budget_us)
             return outcome;
         stop_us = begin_us + SYNC_BUDGETS * budget_us;
     }
+}
+
+int volume_serve(int level, struct volume_front *front, int budget_us)
+{
+    int outcome = serve(level, front, budget_us);
+    volume_reads_leave(front);
+    return outcome;
 }

@@ -5,10 +5,11 @@
 #ifndef ATOLL_VOLUME_SERVE_H
 #define ATOLL_VOLUME_SERVE_H
 
+#include "block.h"
 #include "connection.h"
 #include "volume_counters.h"
 #include "volume_limits.h"
-#include "volume_read.h"
+#include "volume_map.h"
 
 enum {
     VOLUME_FLUSHES = 256,          /* of one call */
@@ -48,7 +49,9 @@ struct volume_line {
 /* What volume_serve may use. The caller sets all of it before each call, but for the buffers. */
 struct volume_front {
     struct volume_map *map;
-    struct volume_file *files;
+    struct block_table *files;
+    struct block_queue *reads; /* those that missed the cache; if NULL, they are left to the caller */
+    uint64_t missed_address, missed_count; /* the blocks of the largest of them */
     uint64_t size_bytes;   /* of the volume */
     uint64_t data_offset;  /* of the first block in the segment that takes writes */
     struct connection *client;
@@ -76,5 +79,8 @@ struct volume_front {
 };
 
 int volume_serve(int level, struct volume_front *front, int budget_us);
+
+/* Puts the answers to finished reads into `out`, up to the first that is large or has failed. */
+void volume_answer_reads(struct volume_front *front);
 
 #endif

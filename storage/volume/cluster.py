@@ -30,6 +30,13 @@ class Listed(NamedTuple):
     size_bytes: int
 
 
+class Holders(NamedTuple):
+    """The name of a payload or fragment on its devices, and those that may have it."""
+
+    name: bytes
+    sites: Sequence[Site]
+
+
 class Found(Protocol):
     """One version of an object."""
 
@@ -41,9 +48,11 @@ class Found(Protocol):
     def size_bytes(self) -> int:
         """How many there are."""
 
-    @property
-    def paths(self) -> Sequence[Path]:
-        """Files of this node that may begin with its bytes. Their reader has to verify them."""
+    def stripes(self) -> tuple[int, Sequence[Holders]]:
+        """Return the size of its pieces, and its data fragments; a replica counts as the only one.
+
+        There are none if no files have its bytes as they are. Their reader has to verify them.
+        """
 
     async def read(self, start: int, stop: int) -> bytearray:
         """Return verified bytes.
@@ -152,6 +161,9 @@ class Cluster(Protocol):
 
     def file_system(self, device: int) -> str:
         """Return a name that those devices of the cluster share which share their room. Blocks."""
+
+    async def locate(self, device: int, name: bytes) -> tuple[str, int] | None:
+        """Return the file, below a local device's folder, and offset where a payload should be."""
 
     def homes(self) -> Sequence[Site]:
         """Return the sites of this node that take new segments, in the order to try them."""

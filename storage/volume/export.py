@@ -42,8 +42,8 @@ class Export(Protocol):
     def is_read_only(self) -> bool:
         """Whether only `read` and `extents` can be called."""
 
-    async def read(self, offset: int, size_bytes: int) -> memoryview:
-        """Return some bytes."""
+    async def read(self, offset: int, size_bytes: int, *, is_charged: bool = False) -> memoryview:
+        """Return some bytes; `is_charged` if native code has applied the limits already."""
 
     def read_now(self, offset: int, size_bytes: int) -> memoryview | None:
         """Return the same if memory has it, or None. Whoever wants to know more calls `read`."""
@@ -137,7 +137,7 @@ class FrozenExport:
             self._map.shrink()
         return self._map
 
-    async def read(self, offset: int, size_bytes: int) -> memoryview:
+    async def read(self, offset: int, size_bytes: int, *, is_charged: bool = False) -> memoryview:
         """Return some bytes."""
         return await self._bytes.read(self._bounded_map(), offset, size_bytes)
 

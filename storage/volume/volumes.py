@@ -92,7 +92,7 @@ class Volumes:
         self.cluster = cluster
         self.catalog = Catalog(cluster.registers, world.random)
         self.copies = Copies(world, cluster, layout, reserve_bytes)
-        self.readers = Readers(self.copies, self.catalog)
+        self.readers = Readers(self.copies, self.catalog, nursery)
         self.cleaner = Cleaner(self.readers)
         self.owner = Owner(self.readers, self.cleaner, nursery)
         self.deleted: set[Ref] = set()

@@ -1,4 +1,4 @@
-"""Fuzzes the C code of the NBD server, the volume log and connections, under ASan and UBSan."""
+"""Fuzzes the C code of NBD, block reads, the volume log and connections, under ASan and UBSan."""
 
 import os
 import subprocess
@@ -27,7 +27,10 @@ def fuzzer(tmp_path_factory):
     return build(tmp_path_factory.mktemp("fuzzer"), "volume_fuzz", sorted(SOURCES.glob("*.c")))
 
 
-@pytest.mark.parametrize(("target", "runs"), [("nbd", 1000), ("log", 5000)])
+@pytest.mark.parametrize(
+    ("target", "runs"),
+    [("nbd", 1000), ("log", 5000), ("reads", 500), ("requests", 1000), ("responses", 1000)],
+)
 def test_no_input_breaks_the_core(fuzzer, target, runs):
     fuzz(fuzzer, target, runs)
 
@@ -42,6 +45,8 @@ def test_a_connection_delivers_only_what_was_sent(tmp_path):
 
 def fuzz(fuzzer, target, runs):
     command = [fuzzer, target, str(runs * FACTOR)]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=600 * FACTOR)
+    done = subprocess.run(
+        command, cwd=fuzzer.parent, capture_output=True, text=True, timeout=600 * FACTOR
+    )
     assert (done.returncode, done.stderr) == (0, "")
     assert int(done.stdout) > 20 * runs, "the fuzzer must get past the first checks"

@@ -3,21 +3,16 @@
  *
  *   nbd   sends requests, most of them valid, in arbitrary pieces. Checks each answer against a model.
  *   log   opens damaged and forged entries, and applies them to a map with arbitrary stored pages.
+ *
+ * block_fuzz.h has the others.
  */
 #define _GNU_SOURCE
 #include <endian.h>
-#include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
-#include <sys/socket.h>
-#include <unistd.h>
 
-#include "fuzz.h"
-#include "kernels.h"
-#include "volume.h"
+#include "block_fuzz.h"
+#include "device_fuzz.h"
 
 enum {
-    BLOCK = VOLUME_BLOCK_BYTES,
     BLOCKS = 2048,
     BUFFER_BYTES = VOLUME_SERVE_BYTES + BLOCK, /* as native/volume.py allocates */
     DATA_OFFSET = BLOCK + VOLUME_SEGMENT_BLOCKS * VOLUME_ENTRY_BYTES,
@@ -26,12 +21,6 @@ enum {
     BATCH_MAX = 400,
     ENTRIES = 64
 };
-
-/* A number near a power of two, where overflows are. */
-static uint64_t edge(void)
-{
-    return ((uint64_t)1 << draw(64)) + (draw(5) - 2) * (draw(2) ? 1 : BLOCK);
-}
 
 struct request {
     uint32_t magic;
@@ -62,6 +51,20 @@ static void collect(struct session *s)
     s->front.out_length = 0;
 }
 
+/* Answers the reads that the server has left to its caller, as far as check_answers looks. */
+static void answer_reads(struct session *s)
+{
+    for (struct block_read *read; (read = block_queue_take(s->front.reads)); block_read_free(read)) {
+        uint8_t *at = s->answers + s->answers_length;
+        size_t header = s->front.has_chunks ? 28 : 16;
+        s->answers_length += header + read->count * BLOCK;
+        need(read->is_intact && s->answers_length < sizeof s->answers, "a read failed");
+        memcpy(at, &(uint32_t){htobe32(s->front.has_chunks ? 0x668e33ef : 0x67446698)}, 4);
+        memcpy(at + 8, &(uint64_t){htobe64(read->tag.cookie)}, 8);
+        memcpy(at + header, read->data, read->count * BLOCK);
+    }
+}
+
 /* Sends the stream in pieces. Returns whether the server has left a request to its caller. */
 static int converse(struct session *s)
 {
@@ -76,12 +79,13 @@ static int converse(struct session *s)
         need(s->front.flush_count <= VOLUME_FLUSHES, "too many flushes");
         need(s->front.index <= s->front.blocks, "the segment overflows");
         collect(s);
+        answer_reads(s);
         if (outcome == VOLUME_OTHER)
             return 1;
         uint8_t byte;
         int is_drained = !left && recv(connection_socket(s->front.client), &byte, 1, MSG_DONTWAIT | MSG_PEEK) < 0;
         int is_unchanged = before == s->answers_length + s->front.received_length;
-        idle = is_drained && is_unchanged ? idle + 1 : 0;
+        idle = is_drained && is_unchanged && !s->front.reads->reads ? idle + 1 : 0;
         /* Under ASan a call may need more time to get to its socket, but an idle one spins it away. */
         budget_us = is_unchanged && !is_drained ? 2 * budget_us : 50;
         need(budget_us < 10000000, "the server receives no more");
@@ -152,19 +156,21 @@ static void damage(struct session *s)
 static void fuzz_nbd(void)
 {
     static struct session session, *s = &session;
-    static struct volume_file files[VOLUME_FILES];
     struct volume_counters counters = {0};
     uint64_t watermark[2], beyond[BLOCKS];
     int sockets[2];
-    FILE *log = tmpfile();
-    need(log && !socketpair(AF_UNIX, SOCK_STREAM, 0, sockets), "no descriptors");
-    files[SEGMENT] = (struct volume_file){SEGMENT, fileno(log), DATA_OFFSET, NULL, 0};
+    struct device *device = open_device(1);
+    need(!socketpair(AF_UNIX, SOCK_STREAM, 0, sockets), "no descriptors");
+    struct block_file file = device_file(device, (int)draw(2), 0);
+    struct block_location location = {SEGMENT, 1, &file, 1 << 30, 1 << 30, .offset = DATA_OFFSET};
+    block_table_add(&device->table, &location);
     memset(s->model, 0, sizeof s->model);
     s->client = sockets[0];
     s->front = (struct volume_front){
-        .map = volume_map_new(0), .files = files, .size_bytes = (uint64_t)BLOCKS * BLOCK,
+        .map = volume_map_new(0), .files = &device->table, .reads = block_queue_new(),
+        .size_bytes = (uint64_t)BLOCKS * BLOCK,
         .data_offset = DATA_OFFSET, .client = connection_new(sockets[1]), .has_chunks = (int)draw(2),
-        .log = fileno(log), .segment = SEGMENT, .blocks = draw(2) ? 3000 : 1 + (uint32_t)draw(200),
+        .log = device->file, .segment = SEGMENT, .blocks = draw(2) ? 3000 : 1 + (uint32_t)draw(200),
         .key = draw(0), .watermark = watermark, .received = malloc(BUFFER_BYTES),
         .out = malloc(BUFFER_BYTES), .may_sync = !draw(16), .counters = &counters};
     struct volume_limits limits = {.buckets = {{(double)edge(), (double)draw(3), 0, 1, 1, (int)draw(2)}}};
@@ -189,10 +195,11 @@ static void fuzz_nbd(void)
     free(s->front.received);
     free(s->front.out);
     connection_free(s->front.client);
-    fclose(log);
     connection_free(line);
     close(mirror[0]);
     close(mirror[1]);
+    block_queue_close(s->front.reads);
+    close_device(device);
     close(sockets[0]);
     close(sockets[1]);
 }
@@ -249,14 +256,22 @@ static void fuzz_log(void)
         volume_map_free(copy);
 }
 
-/* volume_fuzz nbd|log RUNS: prints how many answers or entries were checked. */
+static const struct {
+    const char *name;
+    void (*run)(void);
+} targets[] = {{"nbd", fuzz_nbd}, {"log", fuzz_log}, {"reads", fuzz_reads},
+               {"requests", fuzz_requests}, {"responses", fuzz_responses}};
+
+/* volume_fuzz TARGET RUNS: prints how many answers or entries were checked. */
 int main(int count, char **arguments)
 {
-    need(count == 3, "usage: volume_fuzz nbd|log RUNS");
+    need(count == 3, "usage: volume_fuzz TARGET RUNS");
     kernels_init();
     for (run_number = 0; run_number < strtoull(arguments[2], NULL, 10); run_number++) {
         seed = run_number << 32;
-        strcmp(arguments[1], "nbd") ? fuzz_log() : fuzz_nbd();
+        for (size_t i = 0; i < sizeof targets / sizeof *targets; i++)
+            if (!strcmp(arguments[1], targets[i].name))
+                targets[i].run();
     }
     printf("%llu\n", (unsigned long long)checked);
     return 0;

@@ -256,6 +256,10 @@ class Process:
         """Return the name of a disk."""
         return str(device)
 
+    async def locate(self, device: int, name: bytes) -> tuple[str, int] | None:
+        """Return None: the model of the store has no files."""
+        return None
+
     def homes(self) -> list[Site]:
         """Return where home copies go."""
         return [Site(self.node, NO_DEVICE) if self._machine.is_leaving else self._machine.site]

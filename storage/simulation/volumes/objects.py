@@ -13,7 +13,7 @@ from typing import Any
 from blake3 import blake3
 
 from atoll.world.memory_disk import MemoryDisk
-from storage.volume.cluster import Listed
+from storage.volume.cluster import Holders, Listed
 from storage.volume.errors import MissingError, NoRoomError
 from storage.volume.model import Origin
 
@@ -32,7 +32,9 @@ class _Found:
     data: bytes
     etag: str
     size_bytes: int
-    paths: Sequence[Path] = ()
+
+    def stripes(self) -> tuple[int, Sequence[Holders]]:
+        return self.size_bytes, ()
 
     async def read(self, start: int, stop: int) -> bytearray:
         if self.objects.content.get(self.name) != self.data:

@@ -86,9 +86,10 @@ class Attached:
             volume.throttle.charge(now_s, 1, size_bytes, is_write=False)
         return data
 
-    async def read(self, offset: int, size_bytes: int) -> memoryview:
+    async def read(self, offset: int, size_bytes: int, *, is_charged: bool = False) -> memoryview:
         """Return some bytes."""
-        await self._charge(1, size_bytes, is_write=False)
+        if not is_charged:
+            await self._charge(1, size_bytes, is_write=False)
         stop, pieces = offset + size_bytes, []
         for at in range(offset, stop, CALL_BYTES_MAX):
             self._has_limits, data, _ = await self._call("read", at, min(CALL_BYTES_MAX, stop - at))

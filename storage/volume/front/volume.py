@@ -154,6 +154,7 @@ class Volume:
 
     def _finish(self, front: Front) -> Outcome:
         outcome, blocks = front.finish()
+        self.scattering.note_read(self.log.map, *front.take_largest_miss())
         self.log.extend(blocks, front.take_syncs(), has_failed=outcome == Outcome.FAILED)
         return outcome
 

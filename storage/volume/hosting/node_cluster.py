@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
 from typing_extensions import Buffer
 
@@ -21,10 +21,7 @@ from storage.volume.cluster import NO_DEVICE, Lender, Memory, Method, Objects, S
 from storage.volume.errors import UnreachableError
 from storage.volume.hosting.links import Links
 from storage.volume.hosting.memory import TmpfsMemory
-from storage.volume.hosting.objects import StoreLender, StoreObjects
-
-ALONE: Final = "local"
-"""The name of a node that is the only one, and has no address."""
+from storage.volume.hosting.objects import ALONE, StoreLender, StoreObjects, locate_payload
 
 
 class NodeCluster:
@@ -94,6 +91,10 @@ class NodeCluster:
             return site.device in self.folders().keys() - self.hanging()
         known = self._node.peers.known.get(site.node)
         return known is not None and site.device in known.devices and site.node in self._links.up()
+
+    async def locate(self, device: int, name: bytes) -> tuple[str, int] | None:
+        """Return the file below a local device's folder that has a payload, and the offset."""
+        return await locate_payload(self._node, device, name)
 
     def homes(self) -> list[Site]:
         """Return the sites of this node that take new segments."""

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Container, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
-from pathlib import Path
 from typing import Final
 
 from atoll.failures import Failure
@@ -17,9 +16,10 @@ from storage.model.errors import (
     StoreError,
     StoreFullError,
 )
+from storage.model.fragments import file_name, map_of
 from storage.model.index import IndexFailedError
 from storage.model.listing import Query
-from storage.model.object import ObjectRecord
+from storage.model.object import STORED_SIZE, ObjectRecord, Where
 from storage.model.path import RESERVED_PREFIX
 from storage.model.reserved import SYSTEM_ACCOUNT
 from storage.model.timestamp import ClockDriftError
@@ -29,16 +29,18 @@ from storage.proxy.payloads.fanout import FAILURES
 from storage.proxy.system_containers import ensure_container
 from storage.services.account import StoredAccount
 from storage.volume import loans
-from storage.volume.cluster import Listed
+from storage.volume.cluster import Holders, Listed, Site
 from storage.volume.errors import DamagedError, MissingError, NoRoomError, UnreachableError
 from storage.volume.model import Origin
 
 PAGE: Final = 1000
+ALONE: Final = "local"
+"""The name of a node that is the only one, and has no address."""
 
 
 @contextmanager
 def _request(node: Node) -> Iterator[None]:
-    """Hold the rings still, and put the store's errors in the words of volumes."""
+    """Pin the version of the rings, and translate the store's errors into those of volumes."""
     try:
         with node.epochs.request():
             yield
@@ -66,19 +68,35 @@ class _Found:
     """Implements `storage.volume.cluster.Found`."""
 
     def __init__(
-        self, node: Node, container: Callable[[], Awaitable[ContainerRecord]], record: ObjectRecord
+        self,
+        node: Node,
+        container: Callable[[], Awaitable[ContainerRecord]],
+        record: ObjectRecord,
+        policies: Sequence[int],
     ) -> None:
         self.etag = record.etag
         self.size_bytes = record.size_bytes
         self._node = node
         self._container = container
         self._record = record
+        self._policies = policies
 
-    @property
-    def paths(self) -> list[Path]:
-        devices = self._node.local.by_number.values()
-        usable = (one.folder.payloads for one in devices if one.replica.failed is None)
-        return [payloads.path(self._record.payload_id) for payloads in usable]
+    def stripes(self) -> tuple[int, Sequence[Holders]]:
+        node, record, placement = self._node, self._record, self._node.placement
+        is_encoded = record.manifest_size_bytes or STORED_SIZE in record.system
+        if is_encoded or record.location.where == Where.INLINE:
+            return self.size_bytes, ()
+        name_hash = node.store.hasher(record.account, record.container, record.name)
+        policies = [one for one in self._policies if one in placement.policies]
+        if (fragments := map_of(record)) is None:
+            voters = [one for policy in policies for one in placement.object(policy, name_hash)]
+            return self.size_bytes, [Holders(record.payload_id, _sites(node, voters))]
+        homes = [placement.fragments(one, name_hash) for one in policies if placement.erasure(one)]
+        holders = []
+        for number in range(fragments.data_count):
+            devices = [some[number] for some in (*homes, fragments.devices) if number < len(some)]
+            holders.append(Holders(file_name(record.payload_id, number), _sites(node, devices)))
+        return fragments.piece_bytes, holders
 
     async def read(self, start: int, stop: int) -> bytearray:
         node, data = self._node, bytearray()
@@ -87,6 +105,33 @@ class _Found:
                 async for chunk in payload.read(start, stop):
                     data += chunk
         return data
+
+
+async def _find(
+    node: Node, container: Callable[[], Awaitable[ContainerRecord]], name: str
+) -> _Found | None:
+    with _request(node):
+        record = await node.store.object(now := await container(), name)
+    policies = (now.policy, now.moved.policy) if now.is_moving else (now.policy,)
+    return None if record is None else _Found(node, container, record, policies)
+
+
+def _sites(node: Node, devices: Sequence[int | None]) -> list[Site]:
+    """Return the sites of those devices that a node is known to have."""
+    owners: dict[str, Container[int]] = {node.identity.address or ALONE: node.local.by_number}
+    owners |= {address: known.devices for address, known in node.peers.known.items()}
+    numbers = dict.fromkeys(one for one in devices if one is not None)
+    return [Site(owner, one) for one in numbers for owner, own in owners.items() if one in own]
+
+
+async def locate_payload(node: Node, device: int, name: bytes) -> tuple[str, int] | None:
+    """See `storage.volume.cluster.Cluster.locate`."""
+    local = node.local.by_number.get(device)
+    if local is None or local.replica.failed is not None:
+        return None
+    with _request(node):
+        path, offset = await local.replica.locate(name)
+    return str(path.relative_to(local.folder.root)), offset
 
 
 class StoreObjects:
@@ -111,9 +156,7 @@ class StoreObjects:
 
     async def find(self, name: str) -> _Found | None:
         """Return an object."""
-        with _request(self.node):
-            record = await self._store.object(await self.container(), name)
-        return None if record is None else _Found(self.node, self.container, record)
+        return await _find(self.node, self.container, name)
 
     async def put(self, name: str, pieces: Sequence[bytes], etag: str | None) -> bool:
         """Store an object if the present one has this etag."""
@@ -165,10 +208,7 @@ class StoreLender:
 
     async def find(self, origin: Origin) -> _Found | None:
         """Return an image."""
-        container = partial(self._container, origin)
-        with _request(self._node):
-            record = await self._node.store.object(await container(), origin.name)
-        return None if record is None else _Found(self._node, container, record)
+        return await _find(self._node, partial(self._container, origin), origin.name)
 
     async def borrow(self, origin: Origin, family: str) -> bool:
         """Have an image stay until it is given back; tell whether it does."""

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager, closing
 
 import trio
 
+from native.blocks import FinishedRead, ReadQueue
 from native.connection import NativeStream
 from native.volume import Front, Outcome
 from storage.volume.export import Export
@@ -29,6 +31,43 @@ class QuickPath:
         self._rounds = rounds or Rounds()
         self._front = Front(stream, has_chunks=has_chunks, counters=export.counters)
         self._member = Member(self._front, export)
+
+    @asynccontextmanager
+    async def reading(
+        self, sending: trio.Lock, answer: Callable[[FinishedRead], Awaitable[None]]
+    ) -> AsyncIterator[None]:
+        """Let native code start reads. Those that it does not answer itself go to `answer`.
+
+        Leaving the block without an error waits for the reads in flight.
+        """
+        is_open = True
+
+        async def deliver() -> None:
+            while is_open or not reads.is_empty:
+                await trio.lowlevel.wait_readable(reads.descriptor())
+                while read := await self._send_small_reads(reads, sending):
+                    await answer(read)
+
+        with closing(ReadQueue()) as reads:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(deliver)
+                self._front.queue_reads(reads)
+                try:
+                    yield
+                finally:
+                    self._front.queue_reads(None)
+                is_open = False
+                reads.wake()
+
+    async def _send_small_reads(self, reads: ReadQueue, sending: trio.Lock) -> FinishedRead | None:
+        """Answer finished reads in batches; return the first that is large or has failed."""
+        await acquire(sending)
+        try:
+            while answers := self._front.answer_reads():
+                await self._stream.send(answers)
+            return reads.take()
+        finally:
+            sending.release()
 
     async def run(
         self,

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Sequence
+from contextlib import AsyncExitStack
 from functools import partial
 from typing import Final
 
@@ -16,6 +17,7 @@ from typing_extensions import Buffer
 
 from atoll.log import get_logger
 from atoll.world import Stream
+from native.blocks import FinishedRead
 from native.connection import NativeStream
 from native.volume import SERVE_BYTES
 from native.volume_counters import Operation
@@ -111,7 +113,10 @@ class Connection:
             ProtocolError: it does not speak the protocol.
             ConnectionError: it takes no answers any more.
         """
-        async with trio.open_nursery() as nursery:
+        async with trio.open_nursery() as nursery, AsyncExitStack() as stack:
+            if self._quick:
+                answer = partial(self._answer_native_read, nursery)
+                await stack.enter_async_context(self._quick.reading(self._sending, answer))
             try:
                 is_new = True  # native code has not refused the request that comes next
                 while True:
@@ -218,16 +223,26 @@ class Connection:
         await self._send(answers)
         self._tasks.release()
 
-    async def _answer_later(self, request: Request) -> None:
-        """Do what may take a while, and answer."""
+    async def _answer_native_read(self, nursery: trio.Nursery, read: FinishedRead) -> None:
+        """Answer a read that native code has started, or repeat it if it failed."""
+        request = Request(0, Command.READ, read.cookie, read.offset, read.size_bytes)
+        if read.missing:
+            await acquire(self._tasks)
+            nursery.start_soon(self._answer_later, request, read.age_s)
+        else:
+            self._export.counters.add(Operation.READ, 1, read.size_bytes, read.age_s)
+            await self._send(self._data_reply(request, read.data))
+
+    async def _answer_later(self, request: Request, native_s: float | None = None) -> None:
+        """Do what may take a while, and answer. `native_s` is how long native code has tried."""
         held_bytes = request.length if request.command == Command.READ else 0
-        start_s = trio.current_time()
+        start_s = trio.current_time() - (native_s or 0)
         try:
             while self._held_bytes and self._held_bytes + held_bytes > HELD_BYTES_MAX:
                 await self._sent.wait()
             self._held_bytes += held_bytes
             try:
-                answer = await self._do(request)
+                answer = await self._do(request, is_charged=native_s is not None)
                 if (operation := _OPERATIONS.get(request.command)) is not None:
                     self._count(operation, 1, request.length, start_s)
             except (_RefusedError, *ERRORS) as error:
@@ -242,13 +257,13 @@ class Connection:
     def _count(self, operation: Operation, requests: int, size_bytes: int, start_s: float) -> None:
         self._export.counters.add(operation, requests, size_bytes, trio.current_time() - start_s)
 
-    async def _do(self, request: Request) -> list[Buffer]:
+    async def _do(self, request: Request, *, is_charged: bool) -> list[Buffer]:
         """Do a request that is no write, and return its answer."""
         self._check(request)
         export, where = self._export, (request.offset, request.length)
         match request.command:
             case Command.READ:
-                return self._data_reply(request, await export.read(*where))
+                return self._data_reply(request, await export.read(*where, is_charged=is_charged))
             case Command.BLOCK_STATUS:
                 return await self._status_reply(request)
             case Command.CACHE:

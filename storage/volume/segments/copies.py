@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
-from pathlib import Path
 from typing import Final
 
 import trio
@@ -68,12 +67,6 @@ class Copies:
         for number, files in self._devices.items():
             files.work.has_hung, files.work.is_alone = number in hanging, count == 1
         return self._devices
-
-    def paths(self, copies: Iterable[Copy]) -> list[Path]:
-        """Return the files of those copies that this node has."""
-        devices, node = self.devices(), self.cluster.node
-        own = (one for one in copies if one.site.node == node and one.site.device in devices)
-        return [devices[one.site.device].open / one.name for one in own]
 
     def nearest(self, copies: Iterable[Copy]) -> list[Copy]:
         """Return copies in the order in which to ask them."""
