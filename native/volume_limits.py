@@ -27,12 +27,6 @@ class Buckets:
         burst_s = burst / per_s if per_s else 0
         self._limits.buckets[index] = (per_s, burst_s, 0, reads, writes, counts_bytes)
 
-    def set_rate(self, index: int, per_s: float, now_s: float) -> None:
-        """Change a bucket's rate. Its burst keeps its duration, and its debt takes no longer."""
-        bucket = self._limits.buckets[index]
-        scale = min(1, bucket.per_s / per_s) if per_s else 0
-        bucket.per_s, bucket.full_at_s = per_s, now_s + (bucket.full_at_s - now_s) * scale
-
     def delay_s(self, now_s: float, requests: int, size_bytes: int, *, is_write: bool) -> float:
         """Return in how many seconds the buckets will have the tokens for some requests."""
         return lib.volume_limits_delay(self._limits, now_s, is_write, requests, size_bytes)

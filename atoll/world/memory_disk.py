@@ -266,6 +266,9 @@ class MemoryBlockFile(MemoryFile):
             raise
         self._blocks.settle(failed=False)
 
+    def evict(self, offset: int) -> None:
+        """Do nothing: memory has no cache."""
+
     def start_write_back(self) -> None:
         """Do nothing: memory needs no write-back."""
 

@@ -189,6 +189,10 @@ class RealBlockFile(RealFile):
         except OSError as error:
             raise disk_error("write", self._path, error) from error
 
+    def evict(self, offset: int) -> None:
+        """See posix_fadvise(2)."""
+        os.posix_fadvise(self._fd, offset, 0, os.POSIX_FADV_DONTNEED)
+
     def start_write_back(self) -> None:
         """See sync_file_range(2). An error is reported by the next sync."""
         _libc.sync_file_range(self._fd, 0, 0, _SYNC_FILE_RANGE_WRITE)

@@ -32,7 +32,7 @@ from storage.volume.errors import (
     HangingError,
 )
 from storage.volume.segments.disk_work import DiskWork
-from storage.volume.segments.layout import OPEN_HEAD, Layout
+from storage.volume.segments.layout import OPEN_HEAD, PIECE_BLOCKS, Layout
 from storage.volume.segments.table import pieces
 
 URGENT_MARGIN: Final = 2
@@ -104,8 +104,12 @@ class Writable:
         self._synced = index
         self._work.note_syncs(self, count, slowest_s)
 
-    async def sync(self, *, is_urgent: bool = False) -> None:
-        """Have all writes last; if urgent, maybe in the event loop. On cancel: it is done."""
+    async def sync(self, *, is_urgent: bool = False, evicts: bool = False) -> None:
+        """Make all writes durable; if urgent, maybe in the event loop. On cancel: it is done.
+
+        Args:
+            evicts: whether a large sync should drop the blocks from the page cache.
+        """
         self.check()
         begin_s, index = trio.current_time(), self.index
         blocks = is_urgent and self.may_block and index - self._synced <= INLINE_SYNC_ENTRIES
@@ -114,7 +118,8 @@ class Writable:
             if blocks:
                 self.file.sync()
             else:
-                await self._work.sync(self.file.sync)
+                evicts &= index - self._synced >= PIECE_BLOCKS
+                await self._work.sync(self._sync_and_evict if evicts else self.file.sync)
             self.note_syncs(index, 1, trio.current_time() - begin_s)
         except DiskError as error:
             self.fence(f"a sync failed: {error}")  # a second one may succeed falsely
@@ -123,6 +128,10 @@ class Writable:
             if self.refusal and not self._syncs:
                 self.file.close()
         self.check()
+
+    def _sync_and_evict(self) -> None:
+        self.file.sync()
+        self.file.evict(self._layout.data_offset)
 
     def fence(self, reason: str) -> None:
         """Take nothing any more."""

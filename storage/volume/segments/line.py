@@ -12,13 +12,14 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass, field
 from typing import Final
 
 import trio
 
 from atoll.buffers import allocate
 from native.connection import NativeStream
-from native.crc import crc32c
+from native.crc import crc32c, crc32c_combine
 from native.volume import BLOCK_BYTES, ENTRY_BYTES, LineState
 from storage.volume.errors import FailedError, UnreachableError
 from storage.volume.segments.files import Writable
@@ -34,6 +35,25 @@ JOINED_BYTES_MAX: Final = 64 * 1024
 _CHECK: Final = struct.Struct("<I")
 
 
+@dataclass(slots=True)
+class Append:
+    """Entries from an index on, and their data from a block on."""
+
+    index: int
+    entries: bytes
+    block: int
+    data: memoryview
+    data_crc: int = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.data_crc = crc32c(self.data)
+
+    @property
+    def count(self) -> int:
+        """The number of entries."""
+        return len(self.entries) // ENTRY_BYTES
+
+
 class Line:
     """The owner's end. Its methods raise UnreachableError. On cancel: it is unusable."""
 
@@ -46,13 +66,12 @@ class Line:
         """Whether native code has stopped waiting for an acknowledgement."""
         return self.state.synced < self.state.sent
 
-    async def append(
-        self, index: int, entries: bytes, block: int, data: memoryview, *, syncs: bool
-    ) -> None:
+    async def send(self, append: Append, *, syncs: bool) -> None:
         """Send entries and their blocks. With `syncs`, wait until all so far are durable."""
-        count, blocks = len(entries) // ENTRY_BYTES, len(data) // BLOCK_BYTES
-        head = HEAD.pack(0, index, count, not syncs, block, blocks)[_CHECK.size :] + entries
-        check = crc32c(data, crc32c(head))
+        data, blocks = append.data, len(append.data) // BLOCK_BYTES
+        head = HEAD.pack(0, append.index, append.count, not syncs, append.block, blocks)
+        head = head[_CHECK.size :] + append.entries
+        check = crc32c_combine(crc32c(head), append.data_crc, len(data))
         head = _CHECK.pack(check) + head
         with _deadline():
             if len(data) <= JOINED_BYTES_MAX:
@@ -93,7 +112,7 @@ async def serve_line(stream: NativeStream, copy: Writable) -> None:
                 await stream.readable()
                 await stream.fill(head)
                 if await _append(stream, copy, head):
-                    await copy.sync(is_urgent=True)
+                    await copy.sync(is_urgent=True, evicts=True)  # only recovery reads a mirror
                     await stream.send(head[: _CHECK.size])
         except FailedError as error:
             await stream.send(str(error).encode())

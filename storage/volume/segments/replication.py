@@ -32,7 +32,7 @@ from storage.volume.errors import ERRORS, FailedError, HangingError, NoRoomError
 from storage.volume.segments.copies import Copies
 from storage.volume.segments.files import URGENT_MARGIN, Writable
 from storage.volume.segments.layout import PIECE_BLOCKS, FileName
-from storage.volume.segments.line import Line
+from storage.volume.segments.line import Append, Line
 from storage.volume.waiting import Signal
 
 GRACE_S: Final = 0.05
@@ -59,6 +59,7 @@ class _Follower:
     is_listed: bool = False
     syncs: int = 0
     line: Line | None = None
+    next_append: Append | None = None
     has_dialled: bool = False
     is_busy: bool = False
     rests_until: float = 0
@@ -356,15 +357,23 @@ class OpenSegment:
         first, last = mirror.sent, min(self.count, mirror.sent + PIECE_BLOCKS)
         # One that is behind syncs, too, or steady flushes would never find it at the end.
         syncs = mirror.synced < self._wanted and (self._wanted <= last or not self.is_ended)
-        if mirror.line and not mirror.line.state.is_broken:
-            await mirror.line.append(first, *self._read(first, last), syncs=syncs)
-        else:
-            await self._copies.append(mirror.copy, first, *self._read(first, last), syncs=syncs)
+        append, mirror.next_append = mirror.next_append, None
+        if append is None or (append.index, append.count) != (first, last - first):
+            append = self._read(first, last)
+            for other in self._followers:  # mirrors that keep step share one read
+                if other.line and other is not mirror and other.sent == first:
+                    other.next_append = append
         mirror.sent = last
+        if mirror.line and not mirror.line.state.is_broken:
+            await mirror.line.send(append, syncs=syncs)
+        else:
+            await self._copies.append(
+                mirror.copy, first, append.entries, append.block, append.data, syncs=syncs
+            )
         return syncs
 
-    def _read(self, first: int, last: int) -> tuple[bytes, int, memoryview]:
-        """Return verified entries of the home copy, their first block, and their data."""
+    def _read(self, first: int, last: int) -> Append:
+        """Return verified entries of the home copy and their data."""
         layout = self._copies.layout
         table = self.home.read(layout.entry_offset(first), (last - first) * ENTRY_BYTES)
         entries = read_entries(table, self.key, self.number, first)
@@ -374,7 +383,7 @@ class OpenSegment:
         if not entries["kind"].all() or count_intact(data, places) < len(places):
             self.home.fence("the device damaged what was written to it")
             self.home.check()
-        return bytes(table), block, data
+        return Append(first, bytes(table), block, data)
 
     def _all_copies(self) -> tuple[Copy, ...]:
         return self._home, *(one.copy for one in self._followers if one.copy != self._home)

@@ -131,7 +131,7 @@ async def test_a_line_needs_a_copy_that_can_be_synced(tmp_path, reason):
             )
             os.close(null)
         with pytest.raises(UnreachableError, match=reason):
-            await first.append(0, bytes(ENTRY_BYTES), 0, memoryview(b""), syncs=True)
+            await first.send(line.Append(0, bytes(ENTRY_BYTES), 0, memoryview(b"")), syncs=True)
         for one in (near, far):
             await one.aclose()
 
