@@ -152,6 +152,15 @@ AUDIT_OVERDUE = Metric(
     "1 while a part of a device has not been verified for 1.5 times `storage.audit_interval_s`.",
     ("device",),
 )
+INDEX_SIZE = Metric(
+    "atoll_device_index_bytes", "gauge", "Disk space that a device's index takes.", ("device",)
+)
+INDEX_NEARLY_FULL = Metric(
+    "atoll_device_index_nearly_full",
+    "gauge",
+    "1 while an index is near its size limit, or its separate disk is nearly full.",
+    ("device",),
+)
 DEVICE_SHARDS = Metric(
     "atoll_device_shards", "gauge", "Shards of large containers on a device.", ("device",)
 )
@@ -222,6 +231,8 @@ METRICS = (
     DEVICE_FREE,
     DEVICE_NEARLY_FULL,
     DEVICE_FULL,
+    INDEX_SIZE,
+    INDEX_NEARLY_FULL,
     DEVICE_SHARDS,
     AUDIT_AGE,
     AUDIT_OVERDUE,

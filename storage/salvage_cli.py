@@ -44,7 +44,10 @@ def salvage(data: Path, device: int) -> None:
         return
     click.echo((kept / REPORT).read_text(encoding="utf-8"), nl=False)
     click.echo(f"device {device} is salvaged; the originals and this report are in {kept}")
-    if not DeviceFolder(world.disk, kept.parents[1]).is_filled():
+    folder = DeviceFolder(world.disk, kept.parents[1])
+    if (original := folder.index_link / "salvage" / kept.name).exists():
+        click.echo(f"the original index is in {original}")
+    if not folder.is_filled():
         click.echo("it has no vote until it has been filled from the other replicas")
     sys.exit(EXIT_SALVAGED)
 

@@ -26,6 +26,11 @@ def _classes_error(classes: tuple[str, ...]) -> str | None:
     return f"must be {' or '.join(DEVICE_CLASSES)}, not {unknown[0]!r}" if unknown else None
 
 
+def _absolute_error(paths: tuple[str, ...]) -> str | None:
+    invalid = [one for one in paths if not one.startswith("/") or "\0" in one]
+    return f"must be absolute paths, not {invalid[0]!r}" if invalid else None
+
+
 def networks_error(networks: tuple[str, ...]) -> str | None:
     """Return what is wrong with the first invalid IP address or network, or None."""
     for one in networks:
@@ -135,6 +140,12 @@ class DeviceSettings:
         "Classes of a new folder's devices, `ssd` or `hdd`: one for all devices, or one for each. "
         "By default they are detected.",
         check=_classes_error,
+    )
+    index_folders: tuple[str, ...] = setting(
+        (),
+        "Existing folders on SSDs for the indexes and journals of new devices. Each device uses "
+        "the one with the fewest. By default, they are on the device itself.",
+        check=_absolute_error,
     )
     map_size_bytes: int = setting(
         2**46,

@@ -45,11 +45,11 @@ groups:
           runbook: docs/how-to/troubleshoot.md#atolldevicedown
 
       - alert: AtollDeviceNearlyFull
-        expr: atoll_device_nearly_full == 1
+        expr: atoll_device_nearly_full == 1 or atoll_device_index_nearly_full == 1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Device {{ $labels.device }} on {{ $labels.instance }} has less than 10% of its space available."
+          summary: "Device {{ $labels.device }} on {{ $labels.instance }} or its index is nearly full."
           runbook: docs/how-to/troubleshoot.md#atolldevicenearlyfull
 
       - alert: AtollDeviceFull

@@ -15,6 +15,7 @@ from pathlib import Path
 
 from atoll.errors import RefusedError
 from atoll.world import Disk, DiskError, ExhaustedError, FileTooLargeError, World, read_file
+from storage.device.index_home import INDEX, LINK_SUFFIX, Label, check_home, create_home, link_home
 from storage.device.lmdb_index import LmdbIndex
 from storage.device.payload import PayloadFolder
 from storage.model.index import Index, IndexFailedError, OpenIndex
@@ -27,8 +28,7 @@ FIRST_MAP_BYTES_MAX = 64 * 2**30
 """Maps grow when needed: a process has too few addresses to map all of its disks."""
 _DESCRIPTION = "device.json"
 _FAILED = "failed"
-_INDEX = "index"
-DEVICE_ENTRIES = frozenset((_DESCRIPTION, _INDEX))
+DEVICE_ENTRIES = frozenset((_DESCRIPTION, INDEX))
 """A folder with any of these is, or was, a device."""
 _NEVER_THERE = "touched"
 _REASON_BYTES_MAX = 4096
@@ -51,6 +51,7 @@ class DeviceDescription:
         is_filled: false while the device is new in a cluster that has data already, and so has no
             vote.
         has_index: false until the index is created; if the index is missing later, it was lost.
+        index_id: set if the index is on another disk; see `storage.device.index_home`.
     """
 
     cluster_id: str
@@ -60,6 +61,12 @@ class DeviceDescription:
     has_index: bool = False
     is_filled: bool = True
     format_version: int = FORMAT_VERSION
+    index_id: str = ""
+
+    @property
+    def label(self) -> Label:
+        """The label that the home of its index must have."""
+        return Label(self.cluster_id, self.number, self.index_id)
 
     @property
     def has_shards(self) -> bool:
@@ -96,6 +103,7 @@ class DeviceFolder:
         self._open_index = open_index
         self.root = root
         self._description = root / _DESCRIPTION
+        self.index_link = root.with_name(root.name + LINK_SUFFIX)
         self._failed = root / _FAILED
         self.payloads = PayloadFolder(disk, root)
 
@@ -107,6 +115,7 @@ class DeviceFolder:
         map_size_bytes: int,
         *,
         is_filled: bool = True,
+        index_parent: Path | None = None,
     ) -> None:
         """Create an empty device. The description is written last: without it, there is no device.
 
@@ -115,17 +124,27 @@ class DeviceFolder:
             number: its id in the rings.
             map_size_bytes: the maximum size of the index.
             is_filled: false if the cluster may already hold data that this device should have.
+            index_parent: a folder on another disk for the index.
         """
         self.payloads.format()
-        self._disk.make_folder(self.root / _INDEX)
         device_id = world.random.randbytes(16).hex()
         map_size_bytes = min(map_size_bytes, FIRST_MAP_BYTES_MAX)
-        self._describe(
-            DeviceDescription(cluster_id, device_id, number, map_size_bytes, is_filled=is_filled)
+        description = DeviceDescription(
+            cluster_id, device_id, number, map_size_bytes, is_filled=is_filled
         )
+        if index_parent is None:
+            self._disk.make_folder(self.root / INDEX)
+        else:
+            description = replace(description, index_id=device_id)
+            home = create_home(self._disk, index_parent, description.label, self.root.parent)
+            link_home(self._disk, self.index_link, home)
+        self._describe(description)
 
     def _describe(self, description: DeviceDescription) -> None:
-        text = json.dumps(asdict(description), indent=2) + "\n"
+        fields = asdict(description)
+        if not description.index_id:
+            del fields["index_id"]  # 0.3.0 refuses unknown fields
+        text = json.dumps(fields, indent=2) + "\n"
         self._disk.replace(self._description, text.encode())
 
     def _update(self, change: Callable[[DeviceDescription], DeviceDescription]) -> None:
@@ -173,10 +192,24 @@ class DeviceFolder:
         ):
             if found != wanted:
                 raise RefusedError(f"{self.root}: its {what} is {found}, it should be {wanted}")
+        self.check_index(description)
         reason = self.failure()
         if reason is not None:
             raise RefusedError(f"{self.root}: the device was failed: {reason}; {remedy(number)}")
         return description
+
+    def index_folder(self, description: DeviceDescription) -> Path:
+        """Return the folder of the index and its journal."""
+        return (self.index_link if description.index_id else self.root) / INDEX
+
+    def check_index(self, description: DeviceDescription | None) -> None:
+        """Raise RefusedError if the index is on another disk, and that is missing or wrong."""
+        if description is not None and description.index_id:
+            check_home(self._disk, self.index_link, description.label)
+
+    def set_index_id(self, index_id: str) -> None:
+        """Record that the index is in the home with this id; without one, on the device."""
+        self._update(partial(replace, index_id=index_id))
 
     def open_index(self, description: DeviceDescription, *, writable: bool = False) -> Index:
         """Open the index. The writer creates it if the device is new.
@@ -185,7 +218,8 @@ class DeviceFolder:
             RefusedError: the index is lost.
             IndexFailedError: it cannot be opened.
         """
-        path = self.root / _INDEX
+        self.check_index(description)
+        path = self.index_folder(description)
         try:
             is_there = "data.mdb" in self._disk.entries(path)
         except DiskError as error:
@@ -213,6 +247,9 @@ class DeviceFolder:
         """
         self._disk.unlink(self.root / _NEVER_THERE)
         self._disk.sync_folder(self.root)
+        if self._disk.entries(self.index_link):
+            self._disk.unlink(self.index_link / _NEVER_THERE)
+            self._disk.sync_folder(self.index_link)
 
     def is_filled(self) -> bool:
         """Tell whether the device has a vote; false if its disk cannot be read."""
@@ -247,6 +284,7 @@ class DeviceFolder:
     def failure(self) -> str | None:
         """Return why the device was failed or cannot be read; None if it is usable."""
         try:
+            self.check_index(self.read())
             return self.read_failure()
         except RefusedError as refusal:
             return str(refusal)
@@ -291,6 +329,7 @@ class FolderWatch:
         try:
             reason = self._folder.read_failure()
             description = self._folder.read()
+            self._folder.check_index(description)
         except RefusedError as refusal:
             if isinstance(refusal.__cause__, ExhaustedError):
                 return None  # this process lacks resources; the device may be fine

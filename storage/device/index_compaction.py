@@ -20,7 +20,7 @@ from typing import Any, Final
 from atoll.linux import exchange_paths
 from atoll.world import DiskError, World
 from atoll.world.file_lock import lock_folder, try_lock
-from storage.device.index_environment import MAP_MARGIN_BYTES, open_lmdb, spare_folder
+from storage.device.index_environment import MAP_MARGIN_BYTES, delete_index, open_lmdb, spare_folder
 from storage.device.index_pages import raise_commit_number
 from storage.device.journal import Change, Journal
 from storage.device.lmdb_index import LmdbIndex
@@ -45,12 +45,15 @@ class Compaction:
 
     All methods block. They raise CompactionError, lmdb.Error, OSError and DiskError if the index
     remains usable, and otherwise IndexFailedError.
+
+    Args:
+        target: for a copy that ends with `complete`, and does not replace the index.
     """
 
-    def __init__(self, world: World, index: LmdbIndex) -> None:
+    def __init__(self, world: World, index: LmdbIndex, target: Path | None = None) -> None:
         self._world = world
         self._index = index
-        self._spare = spare_folder(index.folder)
+        self._spare = target or spare_folder(index.folder)
         self._tables = deque(TABLES)  # not completely copied yet
         self._next_key = b""  # in the first of them
         self._backlog: deque[tuple[list[Change], int]] = deque()
@@ -58,13 +61,14 @@ class Compaction:
         self._repeated_bytes = 0  # and only the copying thread this
         self._has_overflowed = False
         self._unsynced_bytes = 0
-        delete_folder(world, self._spare)
+        delete_index(world.disk, self._spare)
         world.disk.make_folder(self._spare)
         Journal(world.disk, self._spare / JOURNAL_FILE, world.random).close()
         map_size_bytes = 2 * index.usage().file_bytes + MAP_MARGIN_BYTES
         self._env = open_lmdb(self._spare, map_size_bytes, sync=False)
         with self._env.begin(write=True) as txn:
             self._dbs = {table: self._env.open_db(table.encode(), txn=txn) for table in TABLES}
+        world.disk.sync_folder(self._spare)
         with index.write_lock:
             index.on_commit = self._queue
 
@@ -127,10 +131,9 @@ class Compaction:
         """Put the copy in the place of the index."""
         index, disk = self._index, self._world.disk
         with lock_folder(index.folder, LOCK_WAIT_MS), lock_folder(self._spare, LOCK_WAIT_MS):
-            disk.sync_folder(self._spare)
             self.step()  # leaves little for the pause
             with index.write_lock:
-                self._complete()
+                self.complete()
                 original = index.checkpoint()
                 original.set_flag(True)
                 try:
@@ -145,8 +148,8 @@ class Compaction:
                     raise IndexFailedError(str(error)) from error
         index.commits()  # opens the copy
 
-    def _complete(self) -> None:
-        """Make the copy equal to the index, durably, and close it."""
+    def complete(self) -> None:
+        """Make the copy equal to the index, durably, and close it. No commit may run."""
         expected = self._index.measure()
         with self._env.begin(write=True) as txn:
             self._catch_up(txn)
@@ -170,11 +173,3 @@ def is_open(folder: Path) -> bool:
     with suppress(FileNotFoundError), (folder / DATA_FILE).open("rb") as file:
         return not try_lock(file.fileno())
     return False
-
-
-def delete_folder(world: World, folder: Path) -> None:
-    """Delete the folder of an index, if there is one. Blocks."""
-    for name in world.disk.entries(folder):
-        world.disk.unlink(folder / name)
-    with suppress(FileNotFoundError):
-        folder.rmdir()

@@ -11,17 +11,17 @@ import mmap
 import os
 import threading
 from collections.abc import Sequence
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 import lmdb
 
-from atoll.world import World
+from atoll.world import Disk, World
 from atoll.world.file_lock import lock_folder
 from storage.device.checkpoints import Checkpoints
-from storage.device.recovery import DATA_FILE, TURN_MS_MAX, enter, has_anchor
+from storage.device.recovery import DATA_FILE, JOURNAL_FILE, TURN_MS_MAX, enter, has_anchor
 from storage.model.index import LATER_TABLES, TABLES
 
 READERS_MAX: Final = 4094
@@ -48,6 +48,14 @@ class IndexUsage(NamedTuple):
 def spare_folder(folder: Path) -> Path:
     """Return where compaction builds the copy of an index, and afterwards deletes the original."""
     return folder.with_name(f"{folder.name}.spare")
+
+
+def delete_index(disk: Disk, folder: Path) -> None:
+    """Delete the folder of an index, if there is one. Files of other programs remain. Blocks."""
+    for name in (DATA_FILE, JOURNAL_FILE, "lock.mdb"):
+        disk.unlink(folder / name)
+    with suppress(OSError):
+        folder.rmdir()
 
 
 def open_lmdb(

@@ -29,6 +29,11 @@ timeout_option = click.option(
     metavar="SECONDS",
     help="How long to wait for completion; the change continues in the background.",
 )
+_index_option = click.option(
+    "--index-folder",
+    type=click.Path(exists=True, file_okay=False, path_type=Path),
+    help="Folder on an SSD for the device's index and journal; see also `device.index_folders`.",
+)
 _device_argument = click.argument("device", type=click.IntRange(min=0))
 
 
@@ -78,6 +83,7 @@ def list_devices(data: Path, as_json: bool) -> None:
     type=click.Choice(DEVICE_CLASSES),
     help="Class of the device; detected by default.",
 )
+@_index_option
 @preview_option
 @timeout_option
 @json_option
@@ -87,6 +93,7 @@ def add(
     region: int | None,
     zone: int | None,
     device_class: str | None,
+    index_folder: Path | None,
     preview: bool,
     timeout_s: float,
     as_json: bool,
@@ -114,7 +121,7 @@ def add(
         path = StorageFolder(running.data).device(number)
 
         def prepare() -> None:
-            prepare_device(running, number)
+            prepare_device(running, number, index_folder)
 
         facts = {"device": number, "folder": str(path)}
         await carry_out(change, facts, preview, as_json, prepare)
@@ -161,10 +168,17 @@ def drain(data: Path, device: int, preview: bool, timeout_s: float, as_json: boo
     is_flag=True,
     help="Use DEVICE with what was copied so far, because most of the other copies are lost, too.",
 )
+@_index_option
 @timeout_option
 @json_option
 def replace(
-    data: Path, device: int, preview: bool, accept_loss: bool, timeout_s: float, as_json: bool
+    data: Path,
+    device: int,
+    preview: bool,
+    accept_loss: bool,
+    index_folder: Path | None,
+    timeout_s: float,
+    as_json: bool,
 ) -> None:
     """Replace the disk of DEVICE, which failed, was pulled or was emptied.
 
@@ -176,7 +190,7 @@ def replace(
     from storage.placement.out_marks import take_back
 
     async def work(running: Running) -> None:
-        replacement = Replacement(running, device)
+        replacement = Replacement(running, device, index_folder)
         if preview:
             _show({"device": device}, await replacement.preview(), as_json)
             return
@@ -248,6 +262,33 @@ def set_class(
             _say(as_json, f"device {device} has class {device_class}")
 
     _run(data, run, timeout_s)
+
+
+@device_group.command("move-index")
+@data_option
+@_device_argument
+@click.argument(
+    "folder", type=click.Path(exists=True, file_okay=False, path_type=Path), required=False
+)
+@click.option("--back", is_flag=True, help="Move it back onto the device's own disk.")
+def move_index_command(data: Path, device: int, folder: Path | None, back: bool) -> None:
+    """Move the index and journal of DEVICE into FOLDER, which is usually on an SSD.
+
+    The node must be stopped. An interrupted move can be repeated.
+    """
+    from atoll.config import DeviceSettings
+    from atoll.world import real_world
+    from storage.fleet.index_location import move_index
+    from storage.node.running import read_config
+    from storage.node.stopped import keep_stopped
+
+    if back == (folder is not None):
+        raise click.UsageError("give either FOLDER or --back")
+    world, root = real_world(), data.absolute()
+    with keep_stopped(world.disk, root), progress("Moving the index"):
+        reserve_bytes = read_config(root)[DeviceSettings].reserve_size_bytes
+        location = move_index(world, root, device, folder, reserve_bytes)
+    click.echo(f"the index of device {device} is in {location}")
 
 
 async def carry_out(

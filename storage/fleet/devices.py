@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
+from pathlib import Path
 
 import trio
 
@@ -15,9 +16,11 @@ from ring import Device, RingInputError
 from ring.builder import Builder
 from storage.data_folder import StorageFolder
 from storage.device.folder import DeviceFolder
+from storage.device.index_home import delete_home
 from storage.device.sizes import RANGES_MAX, payload_bytes
 from storage.device.space import DeviceSpace, measure_new_folder
-from storage.model.features import TIERS
+from storage.fleet.index_location import check_option, former_home, parent_for
+from storage.model.features import LISTING_CLASSES, TIERS
 from storage.model.policies import Policies
 from storage.model.sums import RANGE_BITS
 from storage.node.change import next_step
@@ -217,6 +220,8 @@ async def change_policies(running: Running, edit: Callable[[Policies], Policies]
     rings = node.follower.rings
     policies = edit(rings.policies)
     await node.features.check(TIERS)
+    if policies.listing_class is not None:
+        await node.features.activate(LISTING_CLASSES)
     lineage, now_hours = world.random.randbytes(16).hex(), world.clock.wall_ns() / NS_PER_HOUR
     return Change(running, lambda _: None, with_policies(rings, policies, lineage, now_hours))
 
@@ -361,14 +366,16 @@ class Replacement:
 
     Args:
         running: the node.
+        index_parent: the operator's folder for the new index.
 
     Raises:
         RingInputError: there is no such device.
         OperatorError: it belongs to another node, or still works.
     """
 
-    def __init__(self, running: Running, number: int) -> None:
+    def __init__(self, running: Running, number: int, index_parent: Path | None = None) -> None:
         self._running = running
+        self._index_parent = index_parent
         self._number = number
         node = running.node
         known_device(node.follower.rings, number)
@@ -393,7 +400,8 @@ class Replacement:
     async def carry_out(self, tell: Callable[[str], None]) -> None:
         """Format the new disk, unless that was done already, and wait until it has its vote."""
         if not self._is_begun:
-            format_device(self._running, self._number, is_filled=False)
+            format_device(self._running, self._number, self._index_parent, is_filled=False)
+        check_option(self._folder, self._index_parent)
         ask = ask_supervisor(self._running.world, DataFolder(self._running.data))
         tell(f"device {self._number} is being filled")
         while not self._folder.is_filled():
@@ -447,7 +455,7 @@ async def _is_served(ask: Ask, number: int) -> bool:
     )
 
 
-def prepare_device(running: Running, number: int) -> None:
+def prepare_device(running: Running, number: int, index_parent: Path | None = None) -> None:
     """Create the folder of a new device, replacing what a failed earlier attempt left.
 
     The number has never been used by another device, so only such an attempt can have left files.
@@ -455,18 +463,20 @@ def prepare_device(running: Running, number: int) -> None:
     Raises:
         OperatorError: something else is there.
     """
-    description = DeviceFolder(
-        running.world.disk, StorageFolder(running.data).device(number)
-    ).read()
+    folder = DeviceFolder(running.world.disk, StorageFolder(running.data).device(number))
+    description = folder.read()
     if description is None or description.cluster_id != running.node.cluster.cluster_id:
-        format_device(running, number, is_filled=True)
+        format_device(running, number, index_parent, is_filled=True)
+    check_option(folder, index_parent)
 
 
-def format_device(running: Running, number: int, *, is_filled: bool) -> None:
+def format_device(
+    running: Running, number: int, index_parent: Path | None = None, *, is_filled: bool
+) -> None:
     """Create the folder of a device; if there is one, it must be empty.
 
     Raises:
-        OperatorError: it is not empty.
+        OperatorError: it is not empty, or the folder for its index cannot be used.
     """
     path = StorageFolder(running.data).device(number)
     disk = running.world.disk
@@ -475,4 +485,9 @@ def format_device(running: Running, number: int, *, is_filled: bool) -> None:
     folder = DeviceFolder(disk, path)
     map_size_bytes = running.config[DeviceSettings].map_size_bytes
     cluster_id = running.node.cluster.cluster_id
-    folder.format(running.world, cluster_id, number, map_size_bytes, is_filled=is_filled)
+    former, parent = former_home(running, number), parent_for(running, number, index_parent)
+    folder.format(
+        running.world, cluster_id, number, map_size_bytes, is_filled=is_filled, index_parent=parent
+    )
+    if former is not None:
+        delete_home(disk, former)

@@ -145,11 +145,13 @@ def join(
     """
     import trio
 
+    from atoll.config import DeviceSettings
     from atoll.control.location import Member, write_member
     from atoll.feature_record import extend_record
     from atoll.node_tls import NodesSettings, newcomer_tls
     from atoll.world import real_world
     from storage.data_folder import StorageFolder
+    from storage.device.index_home import choose_parent
     from storage.device.space import measure_new_folder
     from storage.node.endpoints import check_own
     from storage.node.founding import read_seed, read_token, refuse_used_folder, settle_in
@@ -170,6 +172,7 @@ def join(
     refuse_used_folder(world, folder)
     cluster, seed = read_token(token), target if is_store_only else read_seed(token)
     config = read_config(folder.root)
+    choose_parent(world.disk, config[DeviceSettings].index_folders)
     node = _new_node(config, [folder.devices] * options["devices"], options, seed)
     if not is_store_only:
         check_own(node.address, seed)
@@ -180,6 +183,7 @@ def join(
     identity, welcome = trio.run(
         ask_to_join, world, cluster, seed, node, click.echo, tls, space, desired_name
     )
+    choose_parent(world.disk, config[DeviceSettings].index_folders, welcome.features)
     if is_store_only:
         identity = replace(identity, name=name)
     else:  # first, because a node without its roles would start services of its own

@@ -123,6 +123,10 @@ def _check_device(device: Mapping[str, Any]) -> Iterator[Reason]:
     elif device["is_nearly_full"]:
         ratio = device["available_bytes"] / device["total_bytes"]
         yield _warning("device_nearly_full", f"{name} is nearly full: {ratio:.1%} is available")
+    if warning := device.get("index_warning"):
+        yield _warning("index_nearly_full", f"the index of {name} is nearly full: {warning}")
+    if error := device.get("index_error"):
+        yield _warning("index_compaction", f"the index of {name} cannot shrink: {error}")
 
 
 def check_services(roles: Iterable[Mapping[str, Any]]) -> Iterator[Reason]:

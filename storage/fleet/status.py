@@ -165,6 +165,8 @@ def _device(rings: Rings, number: int, report: Report | None) -> dict[str, Any]:
         "available_bytes": space_in(facts).available_bytes,
         "is_nearly_full": space_in(facts).is_nearly_full,
         "is_full": facts.get("is_full", False),
+        "index_bytes": facts.get("index_bytes", 0),
+        **{name: facts.get(name, "") for name in ("index_folder", "index_warning", "index_error")},
         "outbox": facts.get("outbox", 0),
         "quarantined": facts.get("quarantined", 0),
         "lacking": compared.get("lacking", 0),

@@ -46,6 +46,12 @@ BACKUP_PATCHES = ReleaseFeature(
 )
 SPLIT_RINGS = ReleaseFeature("split-rings", "0.4.0", Scope.CLUSTER, "split rings")
 PACKS = ReleaseFeature("packs", "0.4.0", Scope.CLUSTER, "pack files")
+SEPARATE_INDEXES = ReleaseFeature(
+    "separate-indexes", "0.4.0", Scope.CLUSTER, "indexes on other disks"
+)
+LISTING_CLASSES = ReleaseFeature(
+    "listing-classes", "0.4.0", Scope.CLUSTER, "device classes for listings"
+)
 
 FEATURES = declared_in(globals())  # declare features above this line
 CLUSTER_FEATURES = tuple(one for one in FEATURES if one.scope is Scope.CLUSTER)

@@ -173,11 +173,14 @@ class Policies:
         all: by number, ascending; number 0 always exists.
         has_tiers: whether objects are stored in the policy of their storage class, which all nodes
             must support. Otherwise a storage class selects only the policy of a new bucket.
+        listing_class: the only class of devices for containers and their listings; empty for all,
+            and None if it was never set.
     """
 
     version: int
     all: tuple[Policy, ...]
     has_tiers: bool = False
+    listing_class: str | None = None
 
     def __post_init__(self) -> None:
         """Check the policies against each other.
@@ -257,7 +260,7 @@ class Policies:
             PolicyError: the definition contradicts the other policies.
         """
         policies = tuple(policy if one.number == policy.number else one for one in self.all)
-        return Policies(self.version + 1, policies, self.has_tiers or _needs_tiers(policy))
+        return self._revised(policies, self.has_tiers or _needs_tiers(policy))
 
     def adding(self, policy: Policy) -> Policies:
         """Return these policies and a new one, under the next free number.
@@ -270,7 +273,7 @@ class Policies:
         if policy.is_default:
             held = tuple(replace(one, is_default=False) for one in held)
         policies = (*held, replace(policy, number=number))
-        return Policies(self.version + 1, policies, self.has_tiers or _needs_tiers(policy))
+        return self._revised(policies, self.has_tiers or _needs_tiers(policy))
 
     def deprecating(self, name: str) -> Policies:
         """Return these policies with one of them deprecated, so that new containers cannot get it.
@@ -283,7 +286,14 @@ class Policies:
             raise PolicyError(f"there is no policy {name!r}")
         closed = replace(policy, is_deprecated=True)
         policies = tuple(closed if one is policy else one for one in self.all)
-        return Policies(self.version + 1, policies, self.has_tiers)
+        return self._revised(policies, self.has_tiers)
+
+    def with_listing_class(self, device_class: str) -> Policies:
+        """Return these policies with listings restricted to a class of devices; empty for all."""
+        return replace(self, version=self.version + 1, listing_class=device_class)
+
+    def _revised(self, policies: tuple[Policy, ...], has_tiers: bool) -> Policies:
+        return replace(self, version=self.version + 1, all=policies, has_tiers=has_tiers)
 
     def dump(self) -> bytes:
         """Return the contents of the file."""
@@ -292,6 +302,8 @@ class Policies:
             "version": self.version,
             "policies": [_encode(one) for one in self.all],
         }
+        if self.listing_class is not None:
+            body["listing_class"] = self.listing_class
         return json.dumps({**body, "checksum": _checksum(body)}, indent=2).encode() + b"\n"
 
     @classmethod
@@ -311,7 +323,12 @@ class Policies:
                     f"format version {body['format_version']}, this program knows {FORMAT_VERSION}"
                 )
             policies = tuple(map(_decode, body["policies"]))
-            return cls(int(body["version"]), policies, body["format_version"] > 1)
+            return cls(
+                int(body["version"]),
+                policies,
+                body["format_version"] > 1,
+                body.get("listing_class"),
+            )
         except (ValueError, KeyError, TypeError, AttributeError) as error:
             raise PolicyError(f"damaged: {error}") from error
 

@@ -15,6 +15,7 @@ from atoll.feature_record import activate_all
 from atoll.world import World
 from storage.data_folder import StorageFolder
 from storage.device.folder import DeviceFolder
+from storage.device.index_home import choose_parent
 from storage.model.policies import first_policies, write_policies
 from storage.placement.device_classes import admits, shortage
 from storage.placement.first_rings import RingPlace, make_ring, weigh
@@ -85,6 +86,7 @@ def found_cluster(
         OperatorError: there is a node already, or there are too few devices.
     """
     refuse_used_folder(world, folder)
+    choose_parent(world.disk, config[DeviceSettings].index_folders)
     wanted = first_policies(policies)
     numbers = range(node.devices)
     widths = dict.fromkeys((ACCOUNTS, CONTAINERS), min(wanted.default.voter_count, node.devices))
@@ -165,7 +167,15 @@ def format_devices(
         device = DeviceFolder(world.disk, folder.device(number))
         if device.read() is None:
             map_size_bytes = config[DeviceSettings].map_size_bytes
-            device.format(world, cluster.cluster_id, number, map_size_bytes, is_filled=is_filled)
+            parent = choose_parent(world.disk, config[DeviceSettings].index_folders)
+            device.format(
+                world,
+                cluster.cluster_id,
+                number,
+                map_size_bytes,
+                is_filled=is_filled,
+                index_parent=parent,
+            )
 
 
 def _node_id(world: World) -> str:

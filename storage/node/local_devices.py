@@ -311,9 +311,10 @@ class LocalDevices:
 
 
 def _device_id(folder: DeviceFolder) -> str:
-    """Return the id stored on a device; empty if there is no device or its file is damaged."""
+    """Return the id stored on a device; empty if one of its disks is missing or unreadable."""
     try:
         description = folder.read()
+        folder.check_index(description)
     except RefusedError:
         return ""
     return "" if description is None else description.device_id

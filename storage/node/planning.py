@@ -89,14 +89,14 @@ def plan_change(
     arrivals: list[Arrival] = []
     other: dict[str, bytes] = {}
     copies: list[int] = []
-    policies = {one.ring_name: one for one in rings.policies.all}
+    policies = rings.restrictions
     unrestricted = _with_intended_devices(rings, ACCOUNTS)
     edit(unrestricted)
     for name in rings.by_name:
         builder = _with_intended_devices(rings, name)
         before = builder.table.copy()
         edit(builder)
-        if name in policies and rings.policies.has_tiers:
+        if name in policies:
             restrict(builder, policies[name], unrestricted.devices)
         builder.evacuate(dead, file.epoch, now_hours)
         if not dead or _moves_live_data(rings, name, builder, dead):

@@ -10,7 +10,7 @@ from atoll.errors import RefusedError
 from atoll.world import Disk, FileTooLargeError, read_file
 from ring import Device, Ring, RingFileError
 from storage.model.policies import FILE_NAME as POLICIES_NAME
-from storage.model.policies import Policies, first_policies, read_policies
+from storage.model.policies import Policies, Policy, first_policies, read_policies
 from storage.model.sums import RANGE_BITS, SUBRANGE_BITS
 from storage.placement.device_classes import admits, class_of
 from storage.placement.node_file import rpc_address
@@ -76,10 +76,22 @@ class Rings:
         return self.out & weighted
 
     @property
+    def restrictions(self) -> dict[str, Policy]:
+        """The rings whose weights depend on the classes of devices, each with its policy."""
+        policies = self.policies
+        by_ring = {one.ring_name: one for one in policies.all} if policies.has_tiers else {}
+        if policies.listing_class is not None:
+            copies = len(self.by_name[CONTAINERS].rows)
+            by_ring[CONTAINERS] = Policy(
+                0, ("for listings",), copies=copies, device_class=policies.listing_class
+            )
+        return by_ring
+
+    @property
     def is_unfinished(self) -> bool:
         """Whether devices that leave, or that a policy does not admit, still have partitions."""
-        for policy in self.policies.all:
-            ring = self.by_name[policy.ring_name]
+        for name, policy in self.restrictions.items():
+            ring = self.by_name[name]
             excluded = {one.id for one in ring.devices if one and not admits(policy, class_of(one))}
             if excluded and not all(map(excluded.isdisjoint, ring.rows)):
                 return True

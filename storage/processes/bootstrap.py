@@ -19,6 +19,7 @@ from atoll.world import Disk, DiskFullError, World
 from storage.auth.users_file import User, create_users_file, read_users_file
 from storage.data_folder import StorageFolder
 from storage.device.folder import DEVICE_ENTRIES, DeviceFolder
+from storage.device.index_home import choose_parent
 from storage.placement.device_classes import choose_classes
 from storage.placement.first_rings import (
     FIRST_RING,
@@ -93,6 +94,7 @@ def _make_store(config: Config, folder: StorageFolder, world: World) -> None:
     new = plan(config, devices)
     classes = choose_classes(settings.classes, [folder.device(one) for one in range(devices)])
     check_classes(new.policies, classes)
+    choose_parent(world.disk, settings.index_folders)
     cluster = read_cluster(world.disk, folder.root)
     if cluster is None:
         cluster = create_cluster(world)
@@ -101,7 +103,10 @@ def _make_store(config: Config, folder: StorageFolder, world: World) -> None:
     for number in range(devices):
         device = DeviceFolder(world.disk, folder.device(number))
         if device.read() is None:
-            device.format(world, cluster.cluster_id, number, settings.map_size_bytes)
+            parent = choose_parent(world.disk, settings.index_folders)
+            device.format(
+                world, cluster.cluster_id, number, settings.map_size_bytes, index_parent=parent
+            )
     places = [RingPlace(number, device_class=one) for number, one in enumerate(classes)]
     folders = [folder.device(one.number) for one in places]
     make_rings(folder, world, weigh(world, places, folders), new)

@@ -33,6 +33,7 @@ from atoll.ticking import rest
 from atoll.world import Disk, DiskError, World
 from storage.data_folder import StorageFolder
 from storage.device.folder import DeviceFolder
+from storage.device.index_home import choose_parent
 from storage.placement.device_classes import choose_classes
 from storage.placement.first_rings import (
     RingPlace,
@@ -191,7 +192,16 @@ def _prepare_node(config: Config, data: Path, world: World, index: int) -> None:
         place = DeviceFolder(disk, folder.device(number))
         if place.read() is None:
             map_size = config[DeviceSettings].map_size_bytes
-            place.format(world, cluster.cluster_id, number, map_size, is_filled=not was_complete)
+            features = read_record(disk, of_all.root)
+            parent = choose_parent(disk, config[DeviceSettings].index_folders, features)
+            place.format(
+                world,
+                cluster.cluster_id,
+                number,
+                map_size,
+                is_filled=not was_complete,
+                index_parent=parent,
+            )
     write_cluster(disk, folder.root, cluster)
     extend_record(disk, folder.root, read_record(disk, of_all.root))
     numbers = {one.rpc: number for number, one in enumerate(nodes)}

@@ -9,10 +9,13 @@ The work happens in the device's folder `salvage/pending`, and resumes after a c
 4. The originals move to `index`, and the new index takes their place.
 5. Payload files without a record move to `payloads`; the disk process would delete them.
 6. The mark is removed, and `pending` is renamed to the next free number.
+
+An index on another disk stays there: `rebuilt` and `index` are in a `salvage` folder beside it.
 """
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Iterable
 from contextlib import closing
 from functools import partial
@@ -59,29 +62,35 @@ def salvage_device(world: World, data: Path, number: int) -> Path | None:
     if SET_BACK in (device.failure() or ""):
         raise OperatorError(f"{device.root} is outdated; run: atoll device replace {number}")
     rings, pending = read_rings(disk, node.rings), device.root / "salvage" / "pending"
+    device.check_index(description)
+    index_folder = device.index_folder(description)
+    beside = index_folder.parent / "salvage" / "pending"
     if REPORT not in disk.entries(pending):
         hasher = PathHasher(bytes.fromhex(cluster.hash_salt)) if len(rings.devices) == 1 else None
         try:
-            lines = _rebuild(world, device, description, pending / "rebuilt", hasher)
+            lines = _rebuild(world, device, description, beside / "rebuilt", hasher)
         except (IndexFailedError, IndexFullError) as error:
             raise OperatorError(f"{device.root}: cannot rebuild the index: {error}") from error
         if not lines:
-            _empty(world, pending / "rebuilt")
+            _empty(world, beside / "rebuilt")
             return None
+        disk.make_folder(pending)
         disk.replace(pending / REPORT, "".join(f"{line}\n" for line in lines).encode())
-    if "rebuilt" in disk.entries(pending):
+    if "rebuilt" in disk.entries(beside):
         voters = (one for ring in rings.placement().voters_of_all() for one in ring)
         has_peers = any(number in one and len(one) > 1 for one in voters)
         device.fail(_UNFINISHED)
         device.renew(world, is_filled=description.is_filled and not has_peers)
-        if "index" not in disk.entries(pending):
-            _move(world, device.root / "index", pending / "index")
-        _move(world, pending / "rebuilt", device.root / "index")
+        if "index" not in disk.entries(beside):
+            _move(world, index_folder, beside / "index")
+        _move(world, beside / "rebuilt", index_folder)
     if device.failure() == _UNFINISHED:
         _keep_orphans(world, device, description, pending / "payloads")
         device.clear_failure()
     taken = [int(name) for name in disk.entries(pending.parent) if name.isdecimal()]
     done = pending.with_name(str(max(taken, default=0) + 1))
+    if beside != pending and disk.entries(beside):
+        _move(world, beside, beside.with_name(done.name))
     _move(world, pending, done)
     return done
 
@@ -112,8 +121,9 @@ def _rebuild(
     _empty(world, target)
     size = description.map_size_bytes
     with closing(LmdbIndex(target, map_size_bytes=size, writable=True, create=True)) as index:
+        index.size_bytes_max = sys.maxsize
         try:
-            _apply(index, read_changes(world.disk, device.root / "index", damaged))
+            _apply(index, read_changes(world.disk, device.index_folder(description), damaged))
         except FileNotFoundError as error:
             raise OperatorError(f"{device.root}: there is no index to salvage") from error
         _repair(index, partial(repairs.drop_damaged_payloads, note=damaged))

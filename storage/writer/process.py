@@ -35,6 +35,7 @@ from storage.metrics import (
 from storage.model.features import PACKS
 from storage.model.index import Index, IndexCorruptedError, IndexFailedError, OpenIndex
 from storage.settings import StorageSettings
+from storage.writer.index_space import IndexSpace
 from storage.writer.leftover_sweep import LeftoverSweep
 from storage.writer.leftovers import Leftovers
 from storage.writer.pack_upkeep import PackUpkeep
@@ -135,6 +136,7 @@ async def _serve(context: RoleContext, folder: DeviceFolder, index: Index, devic
     leftovers = Leftovers(index, folder.payloads, world, 2 * settings.request_deadline_s)
     sweep = LeftoverSweep(world, folder.root, index, leftovers, settings.audit_interval_s)
 
+    index_space = _manage_space(context, folder, index)
     number = (str(context.index),)
     owed, quarantined = map(context.metrics.gauge, (OUTBOX_ENTRIES, QUARANTINED))
 
@@ -156,6 +158,7 @@ async def _serve(context: RoleContext, folder: DeviceFolder, index: Index, devic
                     if not has_events(snapshot):
                         measured["events"] = 0  # a drain waits for this
             owed[number] = float(measured["outbox"])
+            facts |= {} if index_space is None else index_space.report(context)
             return {**facts, **_report_space(context, folder, index), **measured}
         except (DiskError, IndexFailedError) as error:
             return {**facts, "trouble": str(error)}
@@ -169,12 +172,26 @@ async def _serve(context: RoleContext, folder: DeviceFolder, index: Index, devic
             nursery.start_soon(_watch_folder, folder, device_id)
             nursery.start_soon(upkeep.run)
             nursery.start_soon(_keep_house, writer, index, sweep, context)
+            if index_space is not None:
+                nursery.start_soon(index_space.run)
             await service.serve(listener, context.stopping)
             nursery.cancel_scope.cancel()
         writer.flush()
     finally:
         writer.appender.close()
         index.close()
+
+
+def _manage_space(context: RoleContext, folder: DeviceFolder, index: Index) -> IndexSpace | None:
+    """Apply the limits of an index; return what keeps it small, unless it is simulated."""
+    if not isinstance(index, LmdbIndex):
+        return None
+    world, settings = context.world, context.config[DeviceSettings]
+    index.size_bytes_max = max(index.size_bytes_max, settings.map_size_bytes)
+    if world.disk.file_system(index.folder) != world.disk.file_system(folder.root):
+        space = measure_space(world, index.folder, settings.reserve_size_bytes)
+        index.floor_bytes = space.floor_bytes
+    return IndexSpace(world, index, settings.reserve_size_bytes)
 
 
 def _report_space(context: RoleContext, folder: DeviceFolder, index: Index) -> dict[str, object]:

@@ -24,13 +24,14 @@ from storage.model.mutation import (
     Mutation,
     OweEvent,
     OweRow,
+    PutObject,
     PutRow,
     Status,
     WithdrawEvent,
     WithdrawObject,
     WithdrawRow,
 )
-from storage.model.object import ObjectRecord
+from storage.model.object import ObjectRecord, Where
 from storage.model.timestamp import ZERO
 from storage.proxy.agreement.capacity import Capacity
 from storage.proxy.agreement.container_registers import ContainerRegisters
@@ -190,8 +191,8 @@ class Writes:
             LockedError: no device holds the record, because a lock protects what it would replace.
             UnsettledError: the write may count; only a round of agreement can tell.
         """
-        if self._capacity.full and not frees_space(list(asks.values())):
-            await self._capacity.recheck(asks.keys(), len(target.name.voters))
+        if self._capacity.full or record.location.where != Where.INLINE:
+            await self._check_space(target, asks)
         groups: dict[int, list[Mutation]] = {number: [ask] for number, ask in asks.items()}
         if has_listeners(target.container):
             is_change = any(isinstance(ask, AmendObject) for ask in asks.values())
@@ -225,6 +226,19 @@ class Writes:
             await self._list_in_shards(target.route, rows, first=1)
         if owed:
             self.owed_rows.are_listed(unlisted, owed)
+
+    async def _check_space(self, target: Target, asks: Mapping[int, Mutation]) -> None:
+        """Raise StoreFullError if too few voters have space, as far as that is worth a probe."""
+        ask = next(iter(asks.values()), None)
+        if ask is None or frees_space([ask]):
+            return
+        is_packed = (
+            isinstance(ask, PutObject) and ask.payload and ask.record.location.where == Where.FILE
+        )
+        if is_packed and self.lacks_voters(target):  # could be neither undone nor completed
+            await self._capacity.require(target.name.voters)
+        elif self._capacity.full:
+            await self._capacity.recheck(asks.keys(), len(target.name.voters))
 
     def _owe_row(
         self,

@@ -11,6 +11,7 @@ from atoll import __version__
 from atoll.world import World, wall_s
 from ring import Ring
 from storage.data_folder import StorageFolder
+from storage.device.index_home import LINK_SUFFIX
 from storage.device.payload import PayloadFolder
 from storage.model.path import PathHasher
 from storage.placement.rings import Rings, read_rings, ring_path
@@ -89,7 +90,8 @@ class LocalView:
         return wall_s(self._world.clock)
 
     def _names(self) -> list[str]:
-        return self._world.disk.entries(self._folder.devices)
+        names = self._world.disk.entries(self._folder.devices)
+        return [name for name in names if not name.endswith(LINK_SUFFIX)]
 
     def _devices(self) -> object:
         return {str(self._folder.devices): self._names()}

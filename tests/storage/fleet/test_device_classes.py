@@ -144,3 +144,17 @@ def test_the_kind_of_disk_is_read_for_a_partition(tmp_path, flag, expected):
     number = tmp_path.stat().st_dev
     (tmp_path / f"{os.major(number)}:{os.minor(number)}").symlink_to("sda/sda1")
     assert is_rotational(tmp_path / "not" / "yet", tmp_path) is expected
+
+
+def test_listings_move_to_a_class_stay_there_and_can_be_spread_again(rings):
+    rings = with_policy(rings, rings.policies.with_listing_class("ssd"))
+    while rings.is_unfinished:
+        rings = changed(rings)
+    rings = with_policy(rings, rings.policies.adding(parse_policy("more=2")))
+    rings = changed(rings, lambda builder: add(builder, 6))
+    assert holders(rings, "containers") == {0, 1, 2}
+    assert holders(rings, "objects-0") == set(range(7))
+    with pytest.raises(RingInputError, match=r"listings .* needs 3 devices of class ssd"):
+        changed(rings, lambda builder: builder.remove_device(0))
+    rings = with_policy(rings, rings.policies.with_listing_class(""))
+    assert holders(rings, "containers") == set(range(7))

@@ -57,7 +57,7 @@ def test_the_folder_of_a_new_device_is_made_once(tmp_path: Path) -> None:
     """The rings may have changed between the folder and the decision; the operator tries again."""
     world = real_world()
     node = SimpleNamespace(cluster=SimpleNamespace(cluster_id="cluster"))
-    config = {DeviceSettings: SimpleNamespace(map_size_bytes=1 << 24)}
+    config = {DeviceSettings: DeviceSettings(map_size_bytes=1 << 24)}
     running: Any = SimpleNamespace(node=node, data=tmp_path, world=world, config=config)
     prepare_device(running, 4)
     folder = DeviceFolder(world.disk, StorageFolder(tmp_path).device(4))

@@ -1,0 +1,251 @@
+"""An index grows beyond its first map, and returns space while it is read and written."""
+
+import random
+import shutil
+import subprocess
+import sys
+from contextlib import closing, contextmanager
+
+import pytest
+
+from atoll.world import DiskError, real_world
+from storage.device import index_compaction, index_environment, lmdb_index
+from storage.device.index_compaction import Compaction, CompactionError, is_open
+from storage.device.index_environment import IndexUsage, spare_folder
+from storage.device.lmdb_index import LmdbIndex
+from storage.device.space import DeviceSpace
+from storage.model.index import IndexFailedError, IndexFullError
+from storage.writer.index_space import Action, IndexSpace, choose_action
+
+MIB = 2**20
+TABLES = ("objects", "inline", "rows", "facts")
+WORLD = real_world()
+READER = """
+import sys
+from pathlib import Path
+from storage.device import index_environment
+from storage.device.lmdb_index import LmdbIndex
+index_environment.MAP_MARGIN_BYTES = 0
+index = LmdbIndex(Path(sys.argv[1]), map_size_bytes=2**20)
+for line in sys.stdin:
+    print(eval(line), flush=True)
+"""
+
+
+def opened(folder, **options):
+    return closing(LmdbIndex(folder, map_size_bytes=MIB, **options))
+
+
+@pytest.fixture
+def index(tmp_path):
+    with opened(tmp_path / "index", writable=True, create=True) as index:
+        index.size_bytes_max = 2**40
+        yield index
+
+
+@contextmanager
+def reader_of(index):
+    command = [sys.executable, "-c", READER, index.folder]
+    with subprocess.Popen(command, stdin=-1, stdout=-1, text=True, bufsize=1) as process:
+
+        def evaluate(expression):
+            print(expression, file=process.stdin)
+            return process.stdout.readline().strip()
+
+        yield evaluate
+
+
+def contents(index):
+    with index.snapshot() as snapshot:
+        return {(one, key): value for one in TABLES for key, value in snapshot.scan(one, b"")}
+
+
+def change(index, model, rng, count=20):
+    with index.batch() as batch:
+        for _ in range(count):
+            table, key = rng.choice(TABLES), b"%03d" % rng.randrange(60)
+            if rng.random() < 0.4:
+                batch.delete(table, key)
+                model.pop((table, key), None)
+            else:
+                model[table, key] = rng.randbytes(rng.choice((9, 300, 4100, 20_000)))
+                batch.put(table, key, model[table, key])
+
+
+def fill(index, numbers=range(100)):
+    with index.batch() as batch:
+        for number in numbers:
+            batch.put("inline", b"%d" % number, bytes([number + 1]) * 60_000)
+
+
+def delete(index, numbers=range(100)):
+    with index.batch() as batch:
+        for number in numbers:
+            batch.delete("inline", b"%d" % number)
+
+
+def compact(index, between=lambda: None):
+    with closing(Compaction(WORLD, index)) as compaction:
+        while not compaction.step():
+            between()
+        between()
+        compaction.finish()
+
+
+def punch(index):
+    while index.punch_holes():
+        pass
+
+
+def after_crash(index, folder):
+    shutil.copytree(index.folder, folder, ignore=shutil.ignore_patterns("lock.mdb"))
+    with opened(folder, writable=True) as recovered:
+        return contents(recovered)
+
+
+def test_the_map_grows_up_to_the_limit_and_is_recovered(index, tmp_path):
+    index.size_bytes_max = 4 * MIB
+    with pytest.raises(IndexFullError):
+        fill(index)
+    index.size_bytes_max = 2**40
+    fill(index)
+    assert not index.is_nearly_full()
+    assert after_crash(index, tmp_path / "crashed") == contents(index)
+
+
+def test_an_index_above_a_lowered_limit_accepts_deletions(index):
+    fill(index)
+    index.close()
+    with opened(index.folder, writable=True) as limited:
+        assert limited.is_nearly_full()
+        delete(limited)
+        assert not limited.is_nearly_full()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(2))
+def test_compaction_keeps_concurrent_commits(index, seed, monkeypatch, tmp_path):
+    monkeypatch.setattr(index_compaction, "STEP_ENTRIES_MAX", 7)
+    model, rng, commits = {}, random.Random(seed), []
+
+    def write():
+        change(index, model, rng)
+        commits.append(index.commits())
+
+    change(index, model, rng, 400)
+    for _ in range(2):
+        before = dict(model)
+        with index.snapshot() as old:
+            compact(index, write)
+            assert all(old.get(*key) == value for key, value in before.items())
+        assert not is_open(spare_folder(index.folder))
+        write()
+        assert contents(index) == model
+    assert commits == sorted(set(commits))
+    assert after_crash(index, tmp_path / "crashed") == model
+
+
+@pytest.mark.process
+def test_another_process_follows_growth_holes_and_compaction(index):
+    with reader_of(index) as evaluate:
+        assert evaluate("index.measure()['inline']") == "0"
+        fill(index)
+        evaluate("(old := index.snapshot())")
+        delete(index)
+        punch(index)
+        compact(index)
+        fill(index, range(3))
+        assert evaluate("index.measure()['inline']") == "3"
+        assert evaluate("set(old.get('inline', b'50'))") == "{51}"
+        assert is_open(spare_folder(index.folder))
+        evaluate("old.__exit__(None, None, None)")
+        assert not is_open(spare_folder(index.folder))
+
+
+@pytest.mark.parametrize("is_done", [False, True])
+@pytest.mark.parametrize("step", ["raise_commit_number", "exchange_paths"])
+def test_a_crash_leaves_a_complete_index(index, step, is_done, monkeypatch):
+    model, rng, function = {}, random.Random(1), getattr(index_compaction, step)
+
+    def crash(*arguments):
+        if is_done:
+            function(*arguments)
+        raise SystemExit
+
+    with monkeypatch.context() as patch:
+        patch.setattr(index_compaction, step, crash)
+        with pytest.raises(SystemExit):
+            compact(index, lambda: change(index, model, rng, 2))
+    index.close()
+    with opened(index.folder, writable=True) as restarted:
+        assert not restarted._environment.header[index_environment.FLAG_OFFSET]
+        compact(restarted)
+        assert contents(restarted) == model
+
+
+def test_no_commit_follows_an_exchange_that_is_not_durable(index, monkeypatch):
+    def sync_folder(_, folder):
+        if index._environment.is_replaced():
+            raise DiskError("sync", folder, "injected")
+
+    monkeypatch.setattr(type(WORLD.disk), "sync_folder", sync_folder)
+    with pytest.raises(IndexFailedError):
+        compact(index)
+    monkeypatch.undo()
+    with pytest.raises(IndexFailedError):
+        fill(index)
+
+
+def test_the_backlog_is_bounded(index, monkeypatch):
+    monkeypatch.setattr(index_compaction, "BACKLOG_BYTES_MAX", MIB)
+    with pytest.raises(CompactionError, match="faster"):
+        compact(index, lambda: fill(index))
+    assert len(contents(index)) == 100
+
+
+@pytest.mark.slow
+def test_holes_spare_all_pages_in_use(index, monkeypatch, tmp_path):
+    monkeypatch.setattr(lmdb_index, "HOLES_MAX", 16)
+    model, rng = {}, random.Random(2)
+    change(index, model, rng)
+    for commits in (60, 1, 1, 5, 30, 1):  # enough for a free list with branch pages
+        before = dict(model)
+        with index.snapshot() as old:
+            for _ in range(commits):
+                change(index, model, rng)
+            punch(index)
+            assert all(old.get(*key) == value for key, value in before.items())
+        punch(index)
+        assert contents(index) == model
+    usage = index.usage()
+    assert usage.allocated_bytes - usage.used_bytes < (usage.file_bytes - usage.used_bytes) / 10
+    change(index, model, rng)
+    assert after_crash(index, tmp_path / "crashed") == model
+
+
+async def test_the_space_of_deleted_entries_returns(index):
+    fill(index)
+    delete(index, range(98))
+    await IndexSpace(WORLD, index, MIB).run_once()
+    assert (index.folder / "data.mdb").stat().st_size < MIB / 4
+    assert not spare_folder(index.folder).exists()
+    assert len(contents(index)) == 2
+
+
+@pytest.mark.parametrize(
+    ("usage_mib", "available_mib", "is_quiet", "action"),
+    [
+        ((100, 100, 10), 5000, True, Action.COMPACT),
+        ((100, 100, 10), 5000, False, Action.NONE),
+        ((900, 900, 10), 5000, False, Action.COMPACT),
+        ((900, 900, 800), 5000, True, Action.NONE),
+        ((900, 900, 800), 0, False, Action.PUNCH),
+        ((8000, 8000, 4000), 2000, True, Action.PUNCH),
+        ((8000, 4000, 4000), 2000, True, Action.NONE),
+        ((8000, 4000, 4000), 6000, True, Action.COMPACT),
+    ],
+)
+def test_a_copy_is_made_only_if_it_pays_and_fits(usage_mib, available_mib, is_quiet, action):
+    usage = IndexUsage(*(one * MIB for one in usage_mib))
+    space = DeviceSpace("", 10_000 * MIB, available_mib * MIB)
+    assert choose_action(usage, space, is_quiet=is_quiet) is action
