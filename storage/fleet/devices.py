@@ -22,7 +22,7 @@ from storage.device.space import DeviceSpace, measure_new_folder
 from storage.fleet.index_location import check_option, former_home, parent_for
 from storage.model.features import LISTING_CLASSES, TIERS
 from storage.model.policies import Policies
-from storage.model.sums import RANGE_BITS
+from storage.model.sums import position_of, range_numbers
 from storage.node.change import next_step
 from storage.node.decisions import Decisions
 from storage.node.node import Node
@@ -45,7 +45,7 @@ from storage.placement.node_file import rpc_address
 from storage.placement.out_marks import unmark
 from storage.placement.rings import ACCOUNTS, Rings
 from storage.placement.rings_file import Stage
-from storage.placement.voters import Placement
+from storage.placement.voters import Placement, of_range
 from storage.placement.weights import Weight, set_weights, size_weights
 from storage.proxy.agreement.quorum import majority
 from storage.rpc.errors import RpcError
@@ -96,19 +96,19 @@ async def _sizes(node: Node, plan: Plan) -> dict[tuple[str, int], int]:
     """Return the payload bytes of each partition that moves."""
     sizes: dict[tuple[str, int], int] = {}
     for policy in node.follower.rings.policies.all:
-        shift = RANGE_BITS - plan.power[policy.ring_name]
+        partitions = 1 << plan.power[policy.ring_name]
         voters = node.placement.voters_of_objects(policy.number)
-        arrivals = [one for one in plan.arrivals if one.ring == policy.ring_name]
+        moving = {one.partition for one in plan.arrivals if one.ring == policy.ring_name}
         wanted: dict[tuple[int, ...], list[int]] = defaultdict(list)
-        for partition in sorted({one.partition for one in arrivals}):
-            for number in range(partition << shift, (partition + 1) << shift):
-                wanted[voters[number]].append(number)
+        for number in range_numbers(partitions):
+            if position_of(number, partitions) in moving:
+                wanted[of_range(voters, number)].append(number)
         for devices, ranges in wanted.items():
             for at in range(0, len(ranges), RANGES_MAX):
                 some = ranges[at : at + RANGES_MAX]
                 found = await _sizes_on(node, devices, policy.number, some)
                 for number, size in zip(some, found, strict=True):
-                    key = policy.ring_name, number >> shift
+                    key = policy.ring_name, position_of(number, partitions)
                     sizes[key] = sizes.get(key, 0) + size
     return sizes
 

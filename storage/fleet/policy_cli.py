@@ -11,8 +11,9 @@ import click
 
 from atoll.commands import data_option, json_option
 from atoll.config.settings import DEVICE_CLASSES
+from atoll.console import progress
 from storage.fleet.device_cli import carry_out, preview_option, timeout_option
-from storage.model.policies import Policies, PolicyError, parse_policy
+from storage.model.policies import Policies, Policy, PolicyError, parse_policy
 
 _ANY = "any"
 
@@ -84,9 +85,7 @@ def set_policy(
         raise click.UsageError("give --devices, --storage-classes or both")
 
     def edit(policies: Policies) -> Policies:
-        policy = policies.find(name)
-        if policy is None:
-            raise PolicyError(f"there is no policy {name!r}; atoll policy list shows all")
+        policy = _find(policies, name)
         if devices is not None:
             policy = replace(policy, device_class="" if devices == _ANY else devices)
         if storage_classes is not None:
@@ -95,6 +94,43 @@ def set_policy(
         return policies.replacing(policy)
 
     _change(data, edit, name, preview, timeout_s, as_json)
+
+
+@policy_group.command()
+@data_option
+@click.argument("name")
+@preview_option
+@timeout_option
+@json_option
+def split(data: Path, name: str, preview: bool, timeout_s: float, as_json: bool) -> None:
+    """Give the policy NAME 32,768 partitions instead of 4,096, and rebalance it.
+
+    Do this before it uses more than about 350 devices. It cannot be undone. First, each device
+    reads its index once; if that is interrupted, repeat the command to continue.
+    """
+    from storage.fleet.ring_split import plan_split, prepare_split
+    from storage.node.running import Running, run_on_cloud
+
+    async def run(running: Running) -> None:
+        policy = _find(running.node.follower.rings.policies, name)
+        change = await plan_split(running, policy)
+        if not preview:
+            with progress("Preparing the devices"):
+                await prepare_split(running.node, policy)
+            change = await plan_split(running, policy)  # the rings may have changed meanwhile
+        await carry_out(change, {"policy": name}, preview, as_json)
+        if not preview:
+            partitions = 1 << change.plan.power[policy.ring_name]
+            click.echo(f"policy {name} has {partitions} partitions", err=as_json)
+
+    run_on_cloud(data, run, timeout_s)
+
+
+def _find(policies: Policies, name: str) -> Policy:
+    policy = policies.find(name)
+    if policy is None:
+        raise PolicyError(f"there is no policy {name!r}; atoll policy list shows all")
+    return policy
 
 
 def _change(
