@@ -11,6 +11,7 @@ from pathlib import Path
 from blake3 import blake3
 
 from atoll.cluster import Cluster, read_cluster
+from atoll.config import DeviceSettings
 from atoll.invariant import invariant
 from atoll.world import World, real_world
 from benchmarks.load import KIB, RefusedRequestError
@@ -92,11 +93,14 @@ def _fill_device(
         writer = Writer(
             index, folder.payloads, reclaim_age_s=StorageSettings().reclaim_age_s, reserve_bytes=0
         )
+        writer.appender.is_active = True
+        writer.appender.size_bytes_max = DeviceSettings().pack_size_bytes_max
         groups = make_groups(hasher, names, record.id, times)
         while batch := list(islice(groups, GROUPS)):
             outcomes = writer.apply(batch)
             accepted = all(one.status == Status.ACCEPTED for group in outcomes for one in group)
             invariant(accepted, "objects are accepted")
+        writer.appender.close()
     finally:
         index.close()
 
