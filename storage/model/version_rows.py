@@ -233,15 +233,21 @@ def _groups(
     objects: Iterator[Pair], versions: Iterator[Pair]
 ) -> Iterator[tuple[bytes, Iterator[tuple[bool, Row]]]]:
     """Walk names that are alive or have versions, each with its rows, newest first."""
-    own = ((name, b"", row) for name, row in objects)
-    others = (
-        (name[:-_SUFFIX_SIZE_BYTES], name[-_SUFFIX_SIZE_BYTES:], row) for name, row in versions
-    )
+    own, others = map(_object_line, objects), map(_version_line, versions)
     merged = heapq.merge(own, others, key=itemgetter(0, 1))
     # If it were filtered before, one source could run far ahead, and again after each prefix.
     living = filter(_is_living, merged)
     for name, group in groupby(living, key=itemgetter(0)):
         yield name, _lines(group)
+
+
+def _object_line(pair: Pair) -> tuple[bytes, bytes, Row]:
+    return pair[0], b"", pair[1]
+
+
+def _version_line(pair: Pair) -> tuple[bytes, bytes, Row]:
+    name, row = pair
+    return name[:-_SUFFIX_SIZE_BYTES], name[-_SUFFIX_SIZE_BYTES:], row
 
 
 def _is_living(line: tuple[bytes, bytes, Row]) -> bool:

@@ -250,7 +250,7 @@ def read_records(snapshot: Snapshot, prefix: bytes) -> list[ObjectRecord]:
         DamagedError: a record failed its check.
     """
     entries = walk(snapshot, TABLE, prefix, prefix)
-    decoded = (decode_entry(key, unpack_body(body)) for key, body in entries)
+    decoded = [decode_entry(key, unpack_body(body)) for key, body in entries]
     return [record for record in decoded if record is not None]
 
 

@@ -89,3 +89,14 @@ def test_a_compiled_error_has_a_name_of_its_own() -> None:
                     if caught != first and known.get(first) in closed_classes():
                         wrong.append(f"{source.name}:{node.lineno}: {node.name} is a {first}")
     assert wrong == []
+
+
+def test_walks_of_an_index_are_not_generator_expressions() -> None:
+    """Compiled, such an expression is a list: a walk that should stop early reads everything."""
+    assert not [
+        f"{source.name}:{node.lineno}"
+        for source in sources("storage")
+        if source.name in NAMES and source.name.startswith("storage/model/")
+        for node in source.nodes
+        if isinstance(node, ast.Assign | ast.Return) and isinstance(node.value, ast.GeneratorExp)
+    ]
