@@ -23,7 +23,8 @@ CODED = ((20, 2000, 2.2), (64, 800, 1.7), (300, 300, 1.5))
 """KiB, the number of objects, and the target."""
 MIXED = {16: 200, 60: 200, 300: 80, 1024: 30}
 """KiB → objects in each round."""
-COMPACTION_PAUSE_S, SETTLE_DEADLINE_S = 6.0, 90.0
+COMPACTION_PAUSE_S, SETTLE_DEADLINE_S = 11.0, 90.0
+"""An index returns its free pages up to 10 s after the last write."""
 
 
 def run(quick: bool) -> list[Row]:
@@ -45,7 +46,7 @@ def _coded(folder: Path, quick: bool) -> Iterator[Row]:
 
 def _returned(folder: Path, rounds: int) -> Iterator[Row]:
     with new_store(folder / "one") as (cloud, client):
-        empty, half, rest = settled_bytes(cloud), list[str](), list[str]()
+        empty, half, rest = settled_bytes(cloud, 1.0), list[str](), list[str]()
         for turn in range(rounds):
             for kib, count in MIXED.items():
                 objects = random.sample(names(f"{turn}-{kib}", count), count)
@@ -58,12 +59,12 @@ def _returned(folder: Path, rounds: int) -> Iterator[Row]:
             ("all", rest, 1, 95),
         ):
             load(client, "DELETE", objects)
-            returned = (full - settled_bytes(cloud, COMPACTION_PAUSE_S)) / (share * (full - empty))
+            returned = (full - settled_bytes(cloud)) / (share * (full - empty))
             name = f"space back after deleting {title}, % of what they took"
             yield value_row(name, 100 * returned, at_least=target)
 
 
-def settled_bytes(cloud: Cloud, unchanged_s: float = 1.0) -> int:
+def settled_bytes(cloud: Cloud, unchanged_s: float = COMPACTION_PAUSE_S) -> int:
     """Return the space that a node's devices take, once it has not changed for a while."""
     began_s = changed_s = time.monotonic()
     size_bytes = 0

@@ -85,7 +85,7 @@ class Compaction:
             packs = list(islice(usable, STEP_PACKS))
             holes = self._punch(snapshot, packs)
         if holes:
-            self._transact(lambda txn: [txn.packs.set_holes(*one) for one in holes])
+            self._transact(partial(_record_holes, holes))
         elif packs:
             self._copy(packs[0])
         return bool(packs)
@@ -175,3 +175,8 @@ class Compaction:
         self._transact(lambda txn: txn.packs.forget(pack))
         self.deleted += 1
         _DELETED.reached()
+
+
+def _record_holes(holes: list[tuple[bytes, int]], txn: Transaction) -> None:
+    for pack, hole_bytes in holes:
+        txn.packs.set_holes(pack, hole_bytes)
