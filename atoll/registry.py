@@ -32,6 +32,9 @@ ROLES: Mapping[str, str] = MappingProxyType(
 PRIVILEGED_ROLES = frozenset(("compute", "net", "node", "volume"))
 """The roles that stay root if root starts the cloud; see `atoll.privileges`."""
 
+IDLING_ROLES = frozenset(("disk", "keeper", "nbd", "worker"))
+"""The roles that poll less often while their node is idle; see `atoll.ticking`."""
+
 PRELOADS: Mapping[str, str] = MappingProxyType({"control": "atoll.control.process:preload"})
 """Role → ``def preload(config, registry)``, which imports while root can still cache bytecode."""
 
@@ -319,7 +322,10 @@ FEATURES: Sequence[str] = (
 )
 """Tables of `atoll.features.ReleaseFeature`, all shown in docs/how-to/upgrade.md."""
 
-METRIC_TABLES: Sequence[str] = ("atoll.metrics.table:METRICS", "storage.metrics:METRICS")
+METRIC_TABLES: Sequence[str] = (
+    "atoll.metrics.table:METRICS",
+    "storage.metrics:METRICS",
+)
 """Tables of `atoll.metrics.Metric`, all shown in docs/reference/metrics.md."""
 
 

@@ -33,7 +33,7 @@ from atoll.roles import EXIT_REFUSED, RoleContext
 from atoll.supervisor.channel import DESCRIPTORS, Channel, encode_message
 from atoll.supervisor.lock import HeldError, Lock
 from atoll.supervisor.log_file import adopt_log_files
-from atoll.ticking import rest, share_ticks
+from atoll.ticking import activity_count, rest, set_idle, share_ticks
 from atoll.together import first_error
 from atoll.world import DiskError, World, real_world
 
@@ -140,6 +140,7 @@ class RoleProcess:
     def __init__(self, spec: LaunchSpec, config: Config, world: World) -> None:
         """Take over the sockets that the supervisor passed on."""
         self._channel_socket = socket.socket(fileno=spec.channel_fd)
+        self._reported_activity = activity_count()
         self._enter = trio.Event()
         self._run_scope = trio.CancelScope()
         self._context = RoleContext(
@@ -190,6 +191,8 @@ class RoleProcess:
             if "stop" in message:
                 self._context.stop_deadline_s = float(message["stop"])
                 self._stop()
+            elif "idle" in message:
+                set_idle(idle=message["idle"] and activity_count() == self._reported_activity)
             elif "reload" in message:
                 adopt_log_files(message["reload"], message.get(DESCRIPTORS, ()))
                 nursery.start_soon(self._reload, channel)
@@ -228,7 +231,9 @@ class RoleProcess:
                 await channel.send({"status": self._status()})  # for the start screen
                 await channel.send({"ready": True})
             else:
-                await channel.send({"status": self._status()})
+                before, self._reported_activity = self._reported_activity, activity_count()
+                active = {} if before == self._reported_activity else {"active": True}
+                await channel.send({"status": self._status(), **active})
             if reported_ready:
                 await rest(self._context.status_pause(STATUS_INTERVAL_S))
             else:
@@ -239,7 +244,7 @@ class RoleProcess:
         """Return the role's status. An error in computing it must not end the data path."""
         try:
             status = dict(self._context.status())
-            encode_message({"status": status})  # raises if it is too long
+            encode_message({"status": status, "active": True})  # raises if it is too long
         except Exception as error:
             log.error("status failed", error)
             return {"error": str(error)[:200]}

@@ -3,6 +3,10 @@
 Waking costs more than most checks for changes, and an idle process does little else. A pause ends
 early rather than late. Pauses are exact unless `share_ticks` was called. Tests and the simulation
 do not call it, because otherwise all simulated processes would check at the same moments.
+
+When no process of a node has called `note_activity` for a while, its supervisor declares the node
+*idle*. Short pauses then last up to `IDLE_TICK_S`, and end with the next activity. So a pause must
+never be what keeps a lease or meets a deadline, unless that work counts as activity.
 """
 
 from __future__ import annotations
@@ -15,6 +19,8 @@ import trio
 from atoll.world import Random
 
 TICK_S: Final = 0.25
+IDLE_TICK_S: Final = 7.0
+"""Other nodes, also of older releases, close a connection that is silent for 9 s."""
 
 
 class _Ticks:
@@ -25,6 +31,10 @@ class _Ticks:
     """
 
     def __init__(self, phase_s: float) -> None:
+        self.activity = 0
+        self.is_idle = False
+        self._idle_sleep = trio.CancelScope()
+        self._idle_waiting: trio.lowlevel.ParkingLot | None = None
         self._phase_s = phase_s
         self._waiting: dict[int, trio.lowlevel.ParkingLot] = {}
 
@@ -44,6 +54,24 @@ class _Ticks:
                 del self._waiting[number]
                 others.unpark_all()
 
+    async def wait_idle(self) -> None:
+        """Wait for the next tick of an idle process, or for its next activity."""
+        if self._idle_waiting is not None:
+            await self._idle_waiting.park()
+            return
+        others = self._idle_waiting = trio.lowlevel.ParkingLot()
+        try:
+            with trio.CancelScope() as self._idle_sleep:
+                await trio.sleep(IDLE_TICK_S)
+        finally:
+            self._idle_waiting = None
+            others.unpark_all()
+
+    def wake(self) -> None:
+        """End the idle state, and its pauses."""
+        self.is_idle = False
+        self._idle_sleep.cancel()
+
 
 _ticks: ContextVar[_Ticks | None] = ContextVar("ticks", default=None)
 
@@ -61,5 +89,28 @@ async def rest(interval_s: float) -> None:
     ticks = _ticks.get()
     if ticks is None or interval_s < TICK_S:
         await trio.sleep(interval_s)
+    elif ticks.is_idle and interval_s < IDLE_TICK_S:
+        await ticks.wait_idle()
     else:
         await ticks.wait(interval_s)
+
+
+def note_activity() -> None:
+    """Keep this node from becoming idle, or wake it."""
+    if ticks := _ticks.get():
+        ticks.activity += 1
+        if ticks.is_idle:
+            ticks.wake()
+
+
+def activity_count() -> int | None:
+    """Return how often this process has noted activity; None if it does not share ticks."""
+    return ticks.activity if (ticks := _ticks.get()) else None
+
+
+def set_idle(*, idle: bool) -> None:
+    """Follow the supervisor's decision."""
+    if ticks := _ticks.get():
+        ticks.is_idle = idle
+        if not idle:
+            ticks.wake()

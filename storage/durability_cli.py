@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import sys
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -260,11 +261,19 @@ def _read_paused(data: Path) -> set[str]:
 
 
 def _write_paused(data: Path, names: set[str]) -> None:
+    import trio
+
+    from atoll.data_folder import DataFolder
     from atoll.world import real_world
     from storage.duties.duty import write_paused
+    from storage.ledger.opened import nodes_below
+    from storage.node.report import ask_supervisor
 
     for path in _files_of_paused(data):
         write_paused(real_world().disk, path, names)
+    for node in nodes_below(DataFolder(data.absolute())):
+        with suppress(OSError, trio.TooSlowError):  # it reads the file when it starts
+            trio.run(ask_supervisor(real_world(), node), "wake")
     click.echo(f"paused: {', '.join(sorted(names)) or 'nothing'}")
 
 

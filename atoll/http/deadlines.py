@@ -26,6 +26,7 @@ class Sweeper:
 
     def __init__(self) -> None:
         self._watched: set[Watched] = set()
+        self._unused = trio.lowlevel.ParkingLot()
 
     @property
     def watched_count(self) -> int:
@@ -35,6 +36,8 @@ class Sweeper:
     def add(self, watched: Watched) -> None:
         """Begin to watch an object."""
         self._watched.add(watched)
+        if self._unused:
+            self._unused.unpark_all()
 
     def discard(self, watched: Watched) -> None:
         """Stop watching an object."""
@@ -43,6 +46,8 @@ class Sweeper:
     async def run(self) -> None:
         """Sweep for ever. On cancel: nothing is watched any more."""
         while True:
+            if not self._watched:
+                await self._unused.park()
             await trio.sleep(SWEEP_INTERVAL_S)
             for watched in list(self._watched):
                 watched.tick(SWEEP_INTERVAL_S)

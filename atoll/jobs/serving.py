@@ -11,6 +11,7 @@ from atoll.data_folder import DataFolder
 from atoll.http.loan import Loan
 from atoll.jobs.job import Site, perform
 from atoll.jobs.wire import FOLDER, receive_message, send_message, serve_own_user
+from atoll.ticking import note_activity
 
 
 async def serve_jobs(
@@ -25,6 +26,7 @@ async def serve_jobs(
 async def _serve(site: Site, sock: trio.socket.SocketType) -> None:
     from atoll.bus.handling import outcome  # a worker that gets no jobs needs no bus
 
+    note_activity()
     with ExitStack() as stack:
         (job, args, *lent), descriptors = await receive_message(sock, stack)
         loan = Loan(descriptors[0], *lent) if descriptors else None

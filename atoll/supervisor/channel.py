@@ -4,7 +4,8 @@ Each packet is one object. The supervisor sends ``{"enter": code}`` when the rol
 ``main``, with the exit code of its previous process; ``{"stop": seconds}`` with the deadline to
 finish; and ``{"reload": {…}}`` with the current log files, open. The role sends ``{"status": {…}}``
 every second, ``{"ready": true}``, ``{"refused": reason}``, and ``{"reloaded": […]}`` with the files
-that it could not read again.
+that it could not read again. A status has ``"active": true`` after activity, and the supervisor
+sends ``{"idle": boolean}`` when the node's state changes; see `atoll.ticking`.
 
 When the channel ends, the other side is gone. That is how a role notices the death of its
 supervisor, whatever the cause.

@@ -15,6 +15,7 @@ import trio
 from atoll.config import SupervisorSettings
 from atoll.data_folder import DataFolder
 from atoll.log import get_logger
+from atoll.registry import IDLING_ROLES
 from atoll.role import LaunchSpec
 from atoll.roles import RoleInstance
 from atoll.supervisor.channel import Channel, Message, pair
@@ -22,7 +23,7 @@ from atoll.supervisor.forks import ForkedProcess, fork
 from atoll.supervisor.hung import hang_up, waits
 from atoll.supervisor.policy import ALIVE, InstanceState, Liveness, Phase
 from atoll.supervisor.sockets import ListeningAddress
-from atoll.ticking import rest
+from atoll.ticking import IDLE_TICK_S, note_activity, rest
 from atoll.world import Clock
 
 WATCH_INTERVAL_S = 0.25
@@ -95,6 +96,7 @@ class Child:
         self._process: trio.Process | ForkedProcess | None = None
         self._channel: Channel | None = None
         self._signs = Liveness(0.0, 0.0)
+        self._message_s = 0.0
         self._patience = trio.CancelScope()
         self._asked_to_stop = False
         self._reloaded = trio.Event()
@@ -164,6 +166,12 @@ class Child:
         if self._channel is not None:
             self._signs = self._signs.let_in(self._clock.monotonic_s())
             await self._channel.send({"enter": self._last_exit_code})
+
+    async def set_idle(self, *, idle: bool) -> None:
+        """Notify the process that the node has become idle, or active."""
+        if self._channel is not None and self.instance.role in IDLING_ROLES:
+            with trio.move_on_after(LAST_WORDS_S):
+                await self._channel.send({"idle": idle})
 
     async def reload(self, files: Mapping[str, str]) -> list[str]:
         """Have the process log to the current log files, and read files again that people edit.
@@ -256,6 +264,9 @@ class Child:
         heard_all.set()
 
     def _note(self, message: Message) -> None:
+        self._message_s = self._clock.monotonic_s()
+        if "active" in message:
+            note_activity()
         if "status" in message:
             self.status = message["status"]
         if "refused" in message:
@@ -274,6 +285,8 @@ class Child:
             due_s = self._clock.monotonic_s() + WATCH_INTERVAL_S
             await rest(WATCH_INTERVAL_S)
             now_s = self._clock.monotonic_s()
+            if now_s - self._message_s > IDLE_TICK_S + LAST_WORDS_S:
+                note_activity()  # the long pauses of an idle node would excuse its silence for ever
             if now_s - due_s > WATCH_INTERVAL_S:
                 self._signs = self._signs.excused(now_s, now_s - due_s)
             if self._process is not None and self._signs.may_be_hung(now_s, self._settings):

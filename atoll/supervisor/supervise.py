@@ -26,12 +26,13 @@ from atoll.supervisor.log_file import limit_log_file, log_files, open_again
 from atoll.supervisor.policy import OVER, InstanceState, Phase
 from atoll.supervisor.sockets import ListeningAddress
 from atoll.supervisor.terminal import Terminal
-from atoll.ticking import rest
+from atoll.ticking import IDLE_TICK_S, activity_count, note_activity, rest, set_idle
 from atoll.version import full_version
 from atoll.world import World
 
 NAME = "supervisor"
 TEND_INTERVAL_S = 1.0
+IDLE_AFTER_S = 15.0
 
 log = get_logger()
 
@@ -126,6 +127,7 @@ class Supervisor:
             await nursery.start(answerer.run, self._answer)
             nursery.start_soon(self._come_up)
             nursery.start_soon(self._tend)
+            nursery.start_soon(self._follow_activity)
             async with trio.open_nursery() as lives:
                 self._lives_nursery = lives
                 for child in self._children.values():
@@ -191,6 +193,7 @@ class Supervisor:
         return {name: child.life for name, child in self._children.items()}
 
     def _changed(self) -> None:
+        note_activity()
         self._change.set()
         self._change = trio.Event()
 
@@ -311,6 +314,8 @@ class Supervisor:
 
     async def _answer(self, question: str) -> dict[str, object]:
         """Answer a question of `atoll status` or of a second `atoll up`."""
+        if question != "status":  # which other nodes ask regularly
+            note_activity()
         if question == "screen":
             await self._until(lambda: self._is_up or self._stopping)
             return self._screen()
@@ -349,6 +354,21 @@ class Supervisor:
                 limit_log_file(path, self._config[LogSettings].file_size_bytes_max)
             self._handover.refresh()
             await rest(TEND_INTERVAL_S)
+
+    async def _follow_activity(self) -> None:
+        """Declare the node idle while none of its processes notes any activity."""
+        count, active_s, was_idle = activity_count(), trio.current_time(), False
+        if count is None or self._config[SupervisorSettings].silence_s_max < 3 * IDLE_TICK_S:
+            return
+        while True:
+            if count != (count := activity_count()) or self._stopping or not self._is_up:
+                active_s = trio.current_time()
+            if was_idle == (is_idle := trio.current_time() > active_s + IDLE_AFTER_S):
+                await rest(TEND_INTERVAL_S)
+                continue
+            set_idle(idle=(was_idle := is_idle))
+            for child in list(self._children.values()):
+                await child.set_idle(idle=is_idle)
 
     async def _make_publisher(self, metrics: Metrics) -> Publisher | None:
         if not self._config[MetricsSettings].enabled:

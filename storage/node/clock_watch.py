@@ -12,7 +12,7 @@ from collections.abc import Collection, Mapping
 import trio
 
 from atoll.log import get_logger
-from atoll.ticking import rest
+from atoll.ticking import note_activity, rest
 from atoll.world import Clock, wall_ms
 from storage.model.timestamp import HybridClock
 from storage.node.peers import LOOK_INTERVAL_S, Known
@@ -70,6 +70,8 @@ class ClockWatch:
         Once the clock is right again, the timestamps that it drew while ahead are dropped: the
         other nodes have refused them.
         """
+        if any(abs(one.clock_ahead_s) * 1000 > self._drift_ms_max for one in self._others.values()):
+            note_activity()  # the reports of an idle node are too old to count
         since = trio.current_time() - SILENCE_S_MAX
         heard = [one for one in self._others.values() if one.heard_at > since]
         nodes = len(self._others) + 1

@@ -8,7 +8,7 @@ from pathlib import Path
 import trio
 
 from atoll.log import get_logger
-from atoll.ticking import rest
+from atoll.ticking import note_activity, rest
 from atoll.world import DiskError, World
 from storage.placement.epochs import Epochs
 from storage.placement.rings import Rings, read_rings
@@ -66,6 +66,7 @@ class RingFollower:
         """
         if self.rings.file.stage is Stage.REST:
             return pause_s
+        note_activity()
         step_s = self._world.clock.monotonic_s() - self._adopted_s
         return min(pause_s, max(self._pause_s_min, PAUSE_RATIO * step_s))
 
@@ -84,6 +85,7 @@ class RingFollower:
         return rings, rings.placement()
 
     def _adopt(self, rings: Rings, placement: Placement) -> None:
+        note_activity()
         self.rings, self._adopted_s = rings, self._world.clock.monotonic_s()
         self._placement.adopt(placement)
         for follow in self._followers:

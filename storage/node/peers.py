@@ -11,7 +11,7 @@ import trio
 
 from atoll.cluster import Cluster
 from atoll.log import get_logger
-from atoll.ticking import rest
+from atoll.ticking import note_activity, rest
 from atoll.world import World
 from atoll.world.tls import TlsContext
 from ring import Device
@@ -220,10 +220,13 @@ class Peers:
             known.clock_ahead_s = (wall_ns - between_ns) / 1e9
             known.latest_ahead_s = latest_ms / 1e3 - between_ns / 1e9
             known.heard_at = trio.current_time()
+            if known.epoch != epoch:
+                note_activity()
             known.epoch = int(epoch)
             known.is_met = True
             self._meetings.unpark_all()
         except (RpcError, AttributeError, TypeError, ValueError) as error:
+            note_activity()
             for device in self._addresses().get(address, []):
                 if device.id not in known.devices:
                     self._replicas[device.id] = AbsentReplica(device.id, str(error))

@@ -16,6 +16,7 @@ from typing import Final
 from atoll.browsers import is_visit, send_redirect
 from atoll.http import App, Receive, Scope, Send
 from atoll.metrics.access import ScrapeAccess
+from atoll.ticking import note_activity
 from storage.model.timestamp import HybridClock
 from storage.s3.control import ACCOUNT_HEADER
 from storage.s3.control import PREFIX as CONTROL_PREFIX
@@ -78,6 +79,8 @@ class Front:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Answer one request."""
         path = scope["raw_path"] if scope["type"] == "http" else b""
+        if path not in (HEALTH_PATH, METRICS_PATH):
+            note_activity()
         if self._clock is not None and self._clock.drift_ms and path not in (b"", METRICS_PATH):
             await self._send(send, 503, b"This node's clock is off. Ask another one.\n")
         elif path.startswith(_PREFIXES) or path in _SWIFT_PATHS:

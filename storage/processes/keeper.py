@@ -261,10 +261,11 @@ class Keeper:
             report_stock(self._metrics, self._node, stock)
             spent_s = clock.monotonic_s() - begin_s
             pauses = LEDGER_PAUSES_SHORT if stock.short else LEDGER_PAUSES
-            with trio.move_on_after(max(LEDGER_INTERVAL_S_MIN, pauses * spent_s)):
-                await trio.sleep(LEDGER_INTERVAL_S_MIN)
-                while self._node.epochs.current == epoch:  # other rings have other copies
-                    await trio.sleep(LEDGER_INTERVAL_S_MIN)
+            due_s = clock.monotonic_s() + pauses * spent_s
+            await rest(LEDGER_INTERVAL_S_MIN)
+            # Other rings have other copies.
+            while self._node.epochs.current == epoch and clock.monotonic_s() < due_s:
+                await rest(LEDGER_INTERVAL_S_MIN)
 
     def works(self) -> Iterator[tuple[str, Work]]:
         """Yield each piece of background work with the name of its duty."""
@@ -496,7 +497,7 @@ class Keeper:
     async def remember(self) -> None:
         """Store how many commits each device has made, for the next start."""
         while True:
-            await trio.sleep(REMEMBER_INTERVAL_S)
+            await rest(REMEMBER_INTERVAL_S)
             try:
                 self._node.local.look_back()
                 devices = self._node.follower.rings.devices

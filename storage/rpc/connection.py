@@ -9,6 +9,7 @@ from typing import Any, Final, NamedTuple
 import trio
 from typing_extensions import Buffer
 
+from atoll.ticking import IDLE_TICK_S, note_activity
 from storage.rpc.errors import (
     BrokenError,
     NotSentError,
@@ -238,6 +239,7 @@ class Connection:
                 for work in (self._wire.run, self._watch, self._receive):
                     nursery.start_soon(until_end, work, reasons, nursery.cancel_scope)
         finally:
+            note_activity()
             self._has_ended = True
             self.retire()
             reason = reasons[0] if reasons else "it was closed here"
@@ -265,6 +267,8 @@ class Connection:
                 for call in self._calls.values():  # their answers may be waiting in the socket
                     call.late_s = min(call.late_s + late_s, EXTENSION_S_MAX)
             now = trio.current_time()
+            if now - self._wire.received_at > IDLE_TICK_S + 2 * settings.heartbeat_s:
+                note_activity()  # the long pauses of an idle node would excuse silence for ever
             for call in [one for one in self._calls.values() if one.deadline + one.late_s <= now]:
                 self.give_up(call)
                 call.end(TimedOutError(f"{self._address} did not answer in time"))

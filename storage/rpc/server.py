@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 import trio
 
 from atoll.log import get_logger
+from atoll.ticking import note_activity
 from atoll.world import Listener, Stream, World
 from atoll.world.tls import TlsContext, secure
 from storage.rpc.connection import Reply
@@ -140,6 +141,7 @@ class RpcServer:
             served = await self._shake_hands(stream)
             if served is None:
                 return
+            note_activity()  # a command has started, or a process of another node
             self._served.add(served)
             try:
                 reason = await served.run()

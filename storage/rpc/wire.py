@@ -31,6 +31,7 @@ class Wire:
 
     Attributes:
         heard_at: when data was last received, by trio's clock.
+        received_at: the same, but `excuse` does not advance it.
         sent_at: when data was last sent.
         sending_since: when the current write began; infinity if there is none.
         queued_bytes: not written yet.
@@ -47,7 +48,7 @@ class Wire:
         self._has_pieces = trio.Event()
         self._is_held = False
         self._waiting_for_room = trio.lowlevel.ParkingLot()
-        self.heard_at = self.sent_at = trio.current_time()
+        self.heard_at = self.received_at = self.sent_at = trio.current_time()
         self.sending_since = math.inf
         self.queued_bytes = 0
 
@@ -177,7 +178,7 @@ class Wire:
             if self._decoder.is_between_messages:
                 raise ConnectionResetError(CLOSED)
             raise ProtocolError("the connection ended within a message")
-        self.heard_at = trio.current_time()
+        self.heard_at = self.received_at = trio.current_time()
 
     async def next(self) -> Message:
         """Return a single message, for the handshake.

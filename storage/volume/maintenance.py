@@ -12,6 +12,7 @@ from typing import Final
 import trio
 
 from atoll.log import get_logger
+from atoll.ticking import rest
 from atoll.world import wall_s
 from native.volume import BLOCK_BYTES
 from storage.volume.catalog.register import PASSING, Copy, Phase, Ref, Register
@@ -255,4 +256,4 @@ async def _every(interval_s: float, once: Callable[[], Awaitable[None]]) -> None
         begin_s = trio.current_time()
         with _trying("all"):
             await once()
-        await trio.sleep(max(interval_s, min(REST_S_MAX, PAUSES * (trio.current_time() - begin_s))))
+        await rest(max(interval_s, min(REST_S_MAX, PAUSES * (trio.current_time() - begin_s))))

@@ -12,6 +12,7 @@ import trio
 
 from atoll.roles import RoleContext
 from atoll.supervisor.answer import Answer, Answerer
+from atoll.ticking import note_activity
 from storage.data_folder import StorageFolder
 
 
@@ -30,6 +31,7 @@ async def main(context: RoleContext) -> None:
                 awake.append(await serving.start(serve, context))
 
     async def answer(question: str) -> Answer:
+        note_activity()
         await wake()
         if not awake:
             raise ConnectionAbortedError("the process is stopping")

@@ -13,6 +13,7 @@ from typing import TypeVar
 
 import trio
 
+from atoll.ticking import note_activity
 from atoll.world import Listener, Stream, World
 from storage.model.attachments import attach
 from storage.model.mutation import GROUP_SIZE_BYTES_MAX, Mutation, pack_outcomes, unpack_group
@@ -103,6 +104,7 @@ class DiskService:
 
     async def _serve_client(self, stream: Stream) -> None:
         answers = Outgoing()
+        note_activity()
         self._clients += 1
         try:
             async with trio.open_nursery() as nursery:
@@ -176,6 +178,7 @@ class DiskService:
         self._is_quick = spent_s < min(limit_s, QUICK_BATCH_S_MAX)
         if self._is_quick and len(groups) == 1:
             self._lone = batch[0].answers
+        note_activity()
         self.batches += 1
         self.groups += len(batch)
         frames: dict[Outgoing, list[bytes]] = {one.answers: [] for one in batch}

@@ -6,7 +6,7 @@ import trio
 import trio.testing
 from trio.testing import MockClock
 
-from atoll.ticking import TICK_S, rest, share_ticks
+from atoll.ticking import IDLE_TICK_S, TICK_S, note_activity, rest, set_idle, share_ticks
 
 
 async def _wake(interval_s: float, woken: set[float], count: int) -> None:
@@ -70,3 +70,23 @@ async def test_who_is_cancelled_takes_nobody_along(autojump_clock: MockClock) ->
 async def _after(pause_s: float, interval_s: float) -> None:
     await trio.sleep(pause_s)
     await rest(interval_s)
+
+
+async def test_an_idle_process_pauses_longer_until_its_next_activity(autojump_clock):
+    async def poll(interval_s):
+        while True:
+            await rest(interval_s)
+            woken.append(trio.current_time())
+
+    share_ticks(random.Random(7))
+    set_idle(idle=True)
+    woken = []
+    async with trio.open_nursery() as nursery:
+        for interval_s in (0.25, 5, 60):
+            nursery.start_soon(poll, interval_s)
+        await trio.sleep(IDLE_TICK_S + 1)
+        note_activity()
+        await trio.sleep(1)
+        nursery.cancel_scope.cancel()
+    assert woken[:4] == [IDLE_TICK_S] * 2 + [IDLE_TICK_S + 1] * 2
+    assert len(woken[4:]) == 4

@@ -17,6 +17,7 @@ from typing_extensions import Buffer
 from atoll.certificates import Certificates
 from atoll.log import get_logger
 from atoll.node_tls import NodesSettings
+from atoll.ticking import note_activity, rest
 from atoll.world import Listener, Stream, World
 from atoll.world.real import SocketStream
 from native.connection import NativeStream, NativeTls
@@ -108,7 +109,7 @@ class Links:
                 for node in peers.known.keys() - followed:
                     followed.add(node)
                     nursery.start_soon(self._follow, node, followed)
-                await trio.sleep(LOOK_S)
+                await rest(LOOK_S)
 
     async def _follow(self, node: str, followed: set[str]) -> None:
         """Stay connected to a node as long as the rings have it."""
@@ -129,11 +130,10 @@ class Links:
         async with trio.open_nursery() as nursery:
             for peer in self._peers[node]:
                 nursery.start_soon(peer.run)
-            with trio.move_on_after(_SETTINGS.handshake_s) as lost:
-                while node in peers.known:
-                    await trio.sleep(LOOK_S)
-                    if node in self.up():
-                        lost.deadline = trio.current_time() + _SETTINGS.handshake_s
+            misses = 0
+            while node in peers.known and misses * LOOK_S < _SETTINGS.handshake_s:
+                await rest(LOOK_S)
+                misses = 0 if node in self.up() else misses + 1
             del self._peers[node], self._addresses[node]
             nursery.cancel_scope.cancel()
 
@@ -189,6 +189,7 @@ class _Calls:
 async def _answer(
     method: Method, _: Session, arguments: tuple[Any, ...], data: bytes | memoryview
 ) -> Reply:
+    note_activity()
     try:
         reply = await method(data, *arguments)
     except ERRORS as error:
