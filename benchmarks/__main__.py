@@ -59,7 +59,11 @@ SUITES = (
     "placement",
     "ec2",
     "volume",
+    "volume_backups",
     "volume_copies",
+    "volume_idle",
+    "volume_memory",
+    "volume_neighbours",
     "volume_peers",
     "volume_scale",
 )

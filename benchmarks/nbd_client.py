@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 import socket
+import statistics
 import struct
 import time
 from collections.abc import Iterator
@@ -23,6 +24,7 @@ from storage.volume.nbd.wire import (
 )
 
 BLOCK = random.randbytes(4096)
+PAUSE_S = 0.002
 _REPLY = struct.Struct(">IIQ")
 _ERROR_BYTE = 7
 
@@ -85,6 +87,22 @@ def write(uri: str, depth: int, size_bytes: int, seconds: float) -> tuple[float,
                     raise OSError(error, "a write failed")
                 done, slowest_s = done + 1, max(slowest_s, time.monotonic() - sent_at.pop(cookie))
     return done / (now_s - begin_s), slowest_s
+
+
+def paced_p99_s(uri: str, size_bytes: int, seconds: float) -> float:
+    """Read and write blocks in turn, with pauses; return the 99th percentile of the latency."""
+    latencies_s, commands = [], cycle([(Command.READ, b""), (Command.WRITE, BLOCK)])
+    with _connected(uri) as sock:
+        for command, data in islice(commands, int(seconds / PAUSE_S)):
+            time.sleep(PAUSE_S)
+            offset, start_s = random.randrange(0, size_bytes, len(BLOCK)), time.monotonic()
+            sock.sendall(REQUEST.pack(REQUEST_MAGIC, 0, command, 0, offset, len(BLOCK)) + data)
+            if _REPLY.unpack(sock.recv(_REPLY.size, socket.MSG_WAITALL))[1]:
+                raise OSError("a request failed")
+            if not data:
+                sock.recv(len(BLOCK), socket.MSG_WAITALL)
+            latencies_s.append(time.monotonic() - start_s)
+    return statistics.quantiles(latencies_s, n=100)[-1]
 
 
 def _request(cookie: int, size_bytes: int) -> bytes:

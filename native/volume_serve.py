@@ -104,8 +104,8 @@ class Front:
         """
         size_bytes = lib.VOLUME_SERVE_BYTES + BLOCK_BYTES
         # Mapped, so that only the pages in use take memory.
-        regions = (mmap.mmap(-1, size_bytes, mmap.MAP_PRIVATE) for _ in range(2))
-        self._buffers = [ffi.from_buffer(_BYTES, region) for region in regions]
+        self._regions = [mmap.mmap(-1, size_bytes, mmap.MAP_PRIVATE) for _ in range(2)]
+        self._buffers = [ffi.from_buffer(_BYTES, region) for region in self._regions]
         self.socket, self.counters = socket, counters or Counters()
         self._client = _connection(socket)
         front: Any = ffi.new("struct volume_front *")
@@ -139,6 +139,18 @@ class Front:
         """Return address and block count of the largest such read since the last call."""
         count, self._front.missed_count = self._front.missed_count, 0
         return self._front.missed_address, count
+
+    def limit_memory(self, share_bytes: int) -> None:
+        """Limit the queued reads, and return each buffer's unused pages beyond that size."""
+        front = self._front
+        front.share_bytes = share_bytes
+        if share_bytes >= SERVE_BYTES:
+            return
+        lengths = front.received_length, front.out_length
+        for region, used in zip(self._regions, lengths, strict=True):
+            start = -(-max(used, share_bytes) // mmap.PAGESIZE) * mmap.PAGESIZE
+            if start < len(region):
+                region.madvise(mmap.MADV_DONTNEED, start)
 
     def limit(self, buckets: Buckets | None, now_s: float) -> None:
         """Set the limits for the next `serve`, and the time on their clock."""

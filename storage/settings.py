@@ -133,6 +133,12 @@ class StorageSettings:
         low=0,
         high=65535,
     )
+    volume_memory_bytes: int = setting(
+        2**31,
+        "Memory that a node's volumes share, for block maps and buffers.",
+        low=2**28,
+        high=2**42,
+    )
     volume_rehearsal_interval_s: float = setting(
         30 * 86400.0,
         "Interval between trial restores of each `atoll volume` backup, and of the newest backup "

@@ -34,6 +34,9 @@ int read_group_add(const struct volume_front *front, struct read_group *group, u
     if (!queue || queue->reads + group->count >= READS_MAX ||
         queue->blocks + group->blocks + count > BLOCKS_MAX)
         return 0;
+    size_t queued = queue->blocks + group->blocks;
+    if (queued && front->share_bytes && (queued + count) * BLOCK > front->share_bytes)
+        return 0;
     group->reads[group->count].tag = (struct block_tag){cookie, offset, front->received_us};
     group->reads[group->count++].count = count;
     group->blocks += count;

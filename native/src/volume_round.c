@@ -24,17 +24,25 @@ static struct round *offered; /* the round that helpers may join */
 static int helpers;
 
 static _Thread_local struct round *current;
-static _Thread_local int64_t polled_us; /* 0 until the first check of a turn */
+static _Thread_local const struct volume_front *unchecked; /* until the first check of its turn */
+static _Thread_local uint64_t start_bytes;
+static _Thread_local int64_t polled_us;
+
+static uint64_t total_bytes(const struct volume_front *front)
+{
+    const struct volume_totals *totals = front->counters->totals;
+    return totals[VOLUME_OP_READ].size_bytes + totals[VOLUME_OP_WRITE].size_bytes;
+}
 
 int volume_has_time(int64_t stop_us)
 {
     int64_t time_us = now_us();
     if (!current)
         return time_us < stop_us;
-    if (!polled_us) {
-        polled_us = time_us;
+    int is_unserved = unchecked && total_bytes(unchecked) == start_bytes;
+    unchecked = NULL;
+    if (is_unserved)
         return 1;
-    }
     if (current->interrupt >= 0 && time_us >= polled_us + POLL_US) {
         polled_us = time_us;
         if (poll(&(struct pollfd){current->interrupt, POLLIN, 0}, 1, 0) > 0)
@@ -48,12 +56,6 @@ int volume_interrupt(void)
     return current ? current->interrupt : -1;
 }
 
-static uint64_t total_bytes(const struct volume_front *front)
-{
-    const struct volume_totals *totals = front->counters->totals;
-    return totals[VOLUME_OP_READ].size_bytes + totals[VOLUME_OP_WRITE].size_bytes;
-}
-
 /* Serves fronts until all have started. The mutex is held before and after. */
 static void take_turns(struct round *round)
 {
@@ -61,12 +63,13 @@ static void take_turns(struct round *round)
         int i = round->started++;
         struct volume_front *front = round->fronts[i];
         pthread_mutex_unlock(&mutex);
-        uint64_t before = total_bytes(front);
+        start_bytes = total_bytes(front);
         current = round;
-        polled_us = 0;
+        unchecked = front;
+        polled_us = now_us();
         front->outcome = volume_serve(round->level, front, round->budget_us);
         current = NULL;
-        round->served_bytes[i] = total_bytes(front) - before;
+        round->served_bytes[i] = total_bytes(front) - start_bytes;
         pthread_mutex_lock(&mutex);
         round->finished++;
     }

@@ -20,7 +20,7 @@ enum {
 enum volume_outcome {
     VOLUME_IDLE,    /* the client has nothing more to ask for now */
     VOLUME_OTHER,   /* `received` begins with what the caller has to do */
-    VOLUME_BLOCKED, /* the client takes no more answers for now; the caller sends the rest of `out` */
+    VOLUME_BLOCKED, /* the socket is full, or the turn is over; send the rest of `out`, and call again */
     VOLUME_GONE,    /* the client is gone */
     VOLUME_FAILED,  /* a write or sync failed: the log must take no more; else as VOLUME_OTHER */
     VOLUME_THROTTLED /* the limits admit the next request after `delay_s`; call again then */
@@ -59,6 +59,7 @@ struct volume_front {
     struct volume_limits *limits; /* NULL if there are none */
     double delay_s;        /* not 0 if the next request was throttled before */
     int64_t received_us, flush_us; /* when the last bytes arrived, and the first of `flushes` */
+    size_t share_bytes;    /* if not 0, further reads are queued only while all fit in it */
     int has_chunks;        /* whether reads get structured replies */
     int log;               /* the segment that takes writes, -1 if none may be taken */
     uint32_t segment, index, block, blocks; /* its number, its next entry and block, its size */

@@ -10,6 +10,7 @@ import numpy as np
 
 from native.volume import BLOCK_BYTES, Front, Outcome, PageMap
 from native.volume_counters import Counters
+from storage.volume.budget import MemoryBudget
 from storage.volume.segments.reading import Reader
 
 EXTENTS_BLOCKS_MIN, EXTENTS_BLOCKS_MAX = 64, 1 << 18
@@ -125,7 +126,12 @@ class FrozenExport:
 
     is_read_only = True
 
-    def __init__(self, reader: Reader, page_map: PageMap, size_bytes: int) -> None:
+    def __init__(
+        self, reader: Reader, page_map: PageMap, size_bytes: int, budget: MemoryBudget | None = None
+    ) -> None:
+        self._budget = budget
+        if budget:
+            budget.track(page_map)
         self.size_bytes = size_bytes
         self.counters = Counters()
         self._map = page_map
@@ -133,7 +139,8 @@ class FrozenExport:
         self._bytes = MappedBytes(reader)
 
     def _bounded_map(self) -> PageMap:
-        if self._map.loaded > PAGES_MAX:
+        # Half, because a page survives the first shrink after its use.
+        if self._map.loaded > (self._budget.pages_max // 2 if self._budget else PAGES_MAX):
             self._map.shrink()
         return self._map
 

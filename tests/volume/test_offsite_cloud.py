@@ -173,7 +173,9 @@ def test_a_locked_target_restores_after_every_object_was_deleted_by_name(tmp_pat
         operator.offsite("remove-target far")
 
         versions = s3.list_object_versions(Bucket="backups")["Versions"]
-        assert len(versions) == 7, "the marker, two chunks, and the two locked backups"
+        assert len(versions) == 9, (
+            "the marker, two chunks with their hashes, and the two locked backups"
+        )
         for version in versions:
             s3.delete_object(Bucket="backups", Key=version["Key"])
             with suppress(s3.exceptions.ClientError):

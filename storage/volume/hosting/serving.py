@@ -52,6 +52,7 @@ async def serve(context: RoleContext, task_status: trio.TaskStatus[Answering]) -
         cluster = NodeCluster(world, node, links)
         reserve_bytes = config[DeviceSettings].reserve_size_bytes
         volumes = Volumes(world, cluster, nursery, Layout(), reserve_bytes)
+        volumes.copies.budget.size_bytes = settings.volume_memory_bytes
         exports, is_ready = Exports(volumes), trio.Event()
         upkeep = Upkeep(volumes, repair_delay_s=settings.handoff_delay_s)
         context.status = partial(_status, context.metrics, node, volumes, exports, upkeep)

@@ -25,6 +25,7 @@ from typing_extensions import Buffer
 from native.volume import PageMap
 from native.volume_counters import Counters
 from storage.rpc.connection import Reply
+from storage.volume.budget import BUFFERS_SHARE
 from storage.volume.catalog.register import PASSING, Attachment, Phase, Register
 from storage.volume.errors import EndedError, InUseError
 from storage.volume.export import Export, FrozenExport
@@ -52,6 +53,8 @@ class _Client:
     uses: str
     disconnect: Callable[[], None]
     has_left: Callable[[], bool]
+    key: str
+    family: str
 
 
 def export_name(key: str, mark: str, rest: str) -> str:
@@ -77,6 +80,15 @@ class Exports:
     def clients(self, uses: str | None = None) -> int:
         """Return how many connections there are: all, or those of one token or snapshot."""
         return sum(uses in (None, one.uses) for one in self._clients)
+
+    def share_bytes(self) -> int:
+        """Return each connection's share of the memory budget."""
+        total_bytes = self._volumes.copies.budget.size_bytes * BUFFERS_SHARE
+        return int(total_bytes / max(1, len(self._clients)))
+
+    def families(self) -> dict[str, str]:
+        """Return the family of each volume that has clients here, by its key."""
+        return {client.key: client.family for client in self._clients}
 
     async def wait_unused(self, uses: str, refusal: str) -> None:
         """Raise InUseError if something has clients that are not just leaving."""
@@ -124,7 +136,9 @@ class Exports:
         if register and register.phase == Phase.READY and mark == "@":
             snapshot = await volumes.stored(register, rest)
             reader, uses = volumes.readers.of(register.family), snapshot.id
-            export = FrozenExport(reader, PageMap(snapshot.root or 0), snapshot.size_bytes)
+            export = FrozenExport(
+                reader, PageMap(snapshot.root or 0), snapshot.size_bytes, volumes.copies.budget
+            )
         elif (
             register
             and (attachment := self._attachment(register, rest, trust))
@@ -138,7 +152,7 @@ class Exports:
         for old in self._clients:
             if old.uses == uses and old.has_left():
                 old.disconnect()
-        self._clients.append(client := _Client(uses, disconnect, has_left))
+        self._clients.append(client := _Client(uses, disconnect, has_left, key, register.family))
         try:
             yield export
         finally:

@@ -99,6 +99,7 @@ class QuickPath:
                 outcome = await self._rounds.serve(self._member)
                 if answers := self._front.take_answers():
                     await self._stream.send(answers)
+                del answers  # or it would stay allocated until the next request
             finally:
                 sending.release()
             if cookies := self._front.take_flushes():
@@ -106,3 +107,4 @@ class QuickPath:
         if outcome == Outcome.GONE:
             raise EOFError
         incoming.data = bytearray(self._front.take_received())
+        self._front.limit_memory(self._rounds.share_bytes())

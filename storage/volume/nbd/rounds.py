@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 import os
+import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -16,6 +17,7 @@ from typing import Any, Final
 import trio
 from trio._core._run import GLOBAL_RUN_CONTEXT
 
+from atoll.ticking import note_activity
 from native.volume_round import run_round
 from native.volume_serve import Front, Outcome
 from storage.volume.export import Export
@@ -43,9 +45,14 @@ class Member:
 
 
 class Rounds:
-    """The scheduler of a listener's connections. `run` must be running while there are several."""
+    """The scheduler of a listener's connections. `run` must be running while there are several.
 
-    def __init__(self) -> None:
+    Args:
+        share_bytes: returns how much memory a connection may use for each of its buffers.
+    """
+
+    def __init__(self, share_bytes: Callable[[], int] = lambda: sys.maxsize) -> None:
+        self.share_bytes = share_bytes
         self.threads = min(THREADS_MAX, len(os.sched_getaffinity(0)))
         self._count = 0
         self._queue: dict[Member, None] = {}
@@ -63,7 +70,9 @@ class Rounds:
 
     async def serve(self, member: Member) -> Outcome:
         """Give a connection one turn. On cancel: it may have had it."""
+        note_activity()
         member.outcome = None
+        member.front.limit_memory(self.share_bytes())
         if member.is_busy and self._count > 1:
             self._queue[member] = None
             self._queued.notify()

@@ -96,6 +96,7 @@ class Connection:
         self._incoming = incoming
         self._export: Export = agreement.export
         self._agreement = agreement
+        self._rounds = rounds or Rounds()
         self._quick: QuickPath | None = None
         if isinstance(stream, NativeStream):
             has_chunks = agreement.has_chunks
@@ -238,7 +239,8 @@ class Connection:
         held_bytes = request.length if request.command == Command.READ else 0
         start_s = trio.current_time() - (native_s or 0)
         try:
-            while self._held_bytes and self._held_bytes + held_bytes > HELD_BYTES_MAX:
+            limit = min(HELD_BYTES_MAX, self._rounds.share_bytes())
+            while held_bytes and self._held_bytes and self._held_bytes + held_bytes > limit:
                 await self._sent.wait()
             self._held_bytes += held_bytes
             try:

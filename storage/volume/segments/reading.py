@@ -31,8 +31,8 @@ from storage.volume.segments.layout import PIECE_BLOCKS, ClosedHead, FileName, o
 from storage.volume.segments.sources import ClosedSource, ImageSource, OpenSource, ReadSlots, Source
 from storage.volume.waiting import gather
 
-SOURCES_MAX: Final = 65536
-"""Of all families together: 2 TiB of full segments. Each takes about 4 KiB, and no descriptor."""
+BUDGET_BYTES_PER_SOURCE: Final = 2**16
+"""Locations get a sixteenth of the memory budget. Each takes about 4 KiB, and no descriptor."""
 SOURCE_S_MAX: Final = 3600.0
 """Then a segment is looked up again, since a nearer device may have it."""
 GAP_BLOCKS_MAX: Final = 16
@@ -68,9 +68,10 @@ class Readers:
 
     def evict(self, age_s: float = SOURCE_S_MAX) -> None:
         """Forget the locations that are this old, or exceed the limit."""
+        count_max = self.copies.budget.size_bytes // BUDGET_BYTES_PER_SOURCE
         while self.opened:
             (reader, number), opened_at = next(iter(self.opened.items()))
-            if len(self.opened) <= SOURCES_MAX and opened_at + age_s > trio.current_time():
+            if len(self.opened) <= count_max and opened_at + age_s > trio.current_time():
                 return
             reader.close(number)
 

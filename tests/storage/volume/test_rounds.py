@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from atoll.world import real_world
-from storage.volume.nbd import rounds
+from storage.volume.nbd import exports, rounds
 from storage.volume.nbd.client import open_export
 from tests.storage.volume.test_quick_path import on_real_files
 from tests.storage.volume.volume_rig import B
@@ -32,6 +32,7 @@ async def test_connections_of_several_volumes_share_rounds(tmp_path, monkeypatch
     monkeypatch.setattr(rounds, "BUSY_BYTES_MIN", 0)
     monkeypatch.setattr(rounds.os, "sched_getaffinity", lambda _: range(4))
     async with on_real_files(tmp_path) as (node, first):
+        monkeypatch.setattr(exports, "BUFFERS_SHARE", 1e-8)  # less than one request
         await node.volumes.create(B, 2 * SIZE)
         second = f"nbd+unix:///{await node.attach(B)}?socket={tmp_path}/nbd"
         with trio.fail_after(60):
