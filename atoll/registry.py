@@ -59,6 +59,9 @@ HOST_REQUIREMENTS: Sequence[str] = (
 )
 """What `atoll setup` provides and `atoll doctor` checks: ``def requirements(distribution)``."""
 
+DATA_CONDITIONS = "storage.preflight:conditions"
+"""What `atoll doctor` checks in a data folder: ``def conditions(disk, data)``."""
+
 SIGN_IN_LINK = "dashboard.bootstrap:sign_in_link"
 """Creates a single-use link to the dashboard: ``def link(url, data, world) -> str``."""
 

@@ -5,12 +5,14 @@ from __future__ import annotations
 import os
 import shlex
 import sys
-from dataclasses import asdict
+from dataclasses import asdict, replace
+from pathlib import Path
 from typing import TYPE_CHECKING, NoReturn
 
 import click
 
 from atoll.commands import json_option
+from atoll.data_folder import DEFAULT_FOLDER
 from atoll.errors import OperatorError
 
 if TYPE_CHECKING:
@@ -78,16 +80,26 @@ def _repeat_as_root(flags: list[str]) -> NoReturn:
 
 
 @click.command()
+@click.option(
+    "--data",
+    type=click.Path(readable=False, path_type=Path),
+    default=DEFAULT_FOLDER,
+    envvar="ATOLL_DATA",
+    help="Data folder whose index disks are checked, if this user can read it.",
+)
 @json_option
-def doctor(as_json: bool) -> None:
+def doctor(data: Path, as_json: bool) -> None:
     """Check that this host can run a whole cloud, and name the remedy for each problem.
 
-    Exits with 1 if a check ends in an error. The object store needs none of these.
+    Exits with 1 if a check ends in an error. The object store needs only the disks of its indexes.
     """
     from atoll.console import print_json, print_table
     from atoll.host.diagnosis import diagnose
+    from atoll.registry import DATA_CONDITIONS, load
 
-    findings = diagnose(this_host())
+    host = this_host()
+    requirements = [*host.requirements, *load(DATA_CONDITIONS)(host.disk, data)]
+    findings = diagnose(replace(host, requirements=requirements))
     if as_json:
         print_json([asdict(finding) for finding in findings])
     else:

@@ -38,6 +38,8 @@ def list_policies(data: Path, as_json: bool) -> None:
     policies = policy_status(rings.policies)
     for line in [json.dumps(policies, indent=2)] if as_json else policy_lines(policies):
         click.echo(line)
+    if rings.policies.listing_class and not as_json:
+        click.echo(f"listings are on devices of class {rings.policies.listing_class}")
 
 
 @policy_group.command()
@@ -131,6 +133,26 @@ def _find(policies: Policies, name: str) -> Policy:
     if policy is None:
         raise PolicyError(f"there is no policy {name!r}; atoll policy list shows all")
     return policy
+
+
+@policy_group.command()
+@data_option
+@click.option(
+    "--devices",
+    type=click.Choice((*DEVICE_CLASSES, _ANY)),
+    required=True,
+    help="Class of devices that stores them; they move there.",
+)
+@preview_option
+@timeout_option
+@json_option
+def listings(data: Path, devices: str, preview: bool, timeout_s: float, as_json: bool) -> None:
+    """Restrict the listings of all buckets and containers to a class of devices."""
+
+    def edit(policies: Policies) -> Policies:
+        return policies.with_listing_class("" if devices == _ANY else devices)
+
+    _change(data, edit, "listings", preview, timeout_s, as_json)
 
 
 def _change(

@@ -169,6 +169,8 @@ BANS = (
             "atoll/world/early_sync.py",
             "net/agent/netns.py",
             "net/agent/tuntap.py",  # a lock between the threads that open taps
+            "storage/device/index_environment.py",  # locks between readers, writer and compaction
+            "storage/device/lmdb_index.py",
         ),
     ),
     Ban("concurrent", "trio.to_thread.run_sync with a limiter"),

@@ -64,6 +64,7 @@ ROOMS = {
         "health_cli",
         "status_cli",
         "salvage_cli",
+        "preflight",
         "processes",
         "simulation",
     ),
