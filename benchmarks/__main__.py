@@ -66,6 +66,8 @@ SUITES = (
     "volume_neighbours",
     "volume_peers",
     "volume_scale",
+    "volume_large",
+    "volume_full",
 )
 
 

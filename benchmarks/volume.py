@@ -17,7 +17,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import trio
 
@@ -35,6 +35,7 @@ SIZE_BYTES = 256 * 2**20
 SECONDS = 0.5
 FORCED, BATCHED = "fua", "batched"
 REST_S = 0.1
+CLOSE_S_MAX = 300
 ORDER_S = 5
 """The time that cleaning gets to put the volume in order."""
 
@@ -85,6 +86,25 @@ class Rig(NamedTuple):
         trio.run(self.client.create, name, size_bytes)
         return trio.run(self.client.attach, name, "bench").uri or ""
 
+    def close_segments(self, name: str) -> str:
+        """Detach a volume until all its data is in objects; return its new URI."""
+        trio.run(self.client.detach, name, "bench")
+        deadline_s = time.monotonic() + CLOSE_S_MAX
+        while any(self.cloud.data.glob(f"devices/*/open/*+{name}+*")):
+            if time.monotonic() > deadline_s:
+                raise TimeoutError(f"{name} still has open segments after {CLOSE_S_MAX} s")
+            time.sleep(REST_S)
+        return trio.run(self.client.attach, name, "bench").uri or ""
+
+    def write_back(self, *, evicts: bool) -> None:
+        """Sync the files with data, and optionally drop them from the page cache."""
+        folder = self.cloud.data.parent
+        for path in (folder / "image", *folder.glob("**/open/*"), *folder.glob("**/payload/*/*")):
+            with suppress(FileNotFoundError), path.open("rb") as file:
+                os.fdatasync(file)
+                if evicts:
+                    os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
     def rest(self) -> None:
         """Wait until no segments are being closed."""
         before = -1
@@ -93,7 +113,7 @@ class Rig(NamedTuple):
 
 
 @contextmanager
-def running(nodes: int = 1) -> Iterator[Rig]:
+def running(nodes: int = 1, parent: Path | None = None) -> Iterator[Rig]:
     """Run a cloud with one device on each node. Several nodes use TLS, as new clusters do.
 
     Raises:
@@ -102,7 +122,7 @@ def running(nodes: int = 1) -> Iterator[Rig]:
     for program in ("fio", "qemu-nbd"):
         if shutil.which(program) is None:
             raise NotInstalledError(f"{program} is not installed")
-    with tempfile.TemporaryDirectory() as scratch:
+    with tempfile.TemporaryDirectory(dir=parent) as scratch:
         several = ("--nodes", str(nodes)) if nodes > 1 else ()
         cloud = Cloud(Path(scratch, "data"), ("--workers", "1", "--devices", "1", *several))
         if several:
@@ -149,12 +169,7 @@ def compare_loads(rig: Rig, column: int, rounds: int) -> list[Row]:
 def _measure(rig: Rig, uri: str, load: Load) -> float:
     """Return requests a second."""
     rig.rest()
-    folder = rig.cloud.data.parent
-    for path in (folder / "image", *folder.glob("**/open/*"), *folder.glob("**/payload/*/*")):
-        with suppress(FileNotFoundError), path.open("rb") as file:
-            os.fdatasync(file)
-            if not load.is_cached:
-                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+    rig.write_back(evicts=not load.is_cached)
     if load.kind == FORCED:
         return nbd_client.write(uri, load.depth, SIZE_BYTES, SECONDS)[0]
     if load.kind == BATCHED:
@@ -166,7 +181,12 @@ def _measure(rig: Rig, uri: str, load: Load) -> float:
 
 def fio(uri: str, *flags: str) -> float:
     """Run a job; return its requests a second."""
+    report = fio_report(uri, *flags)
+    return float(report["read"]["iops"] + report["write"]["iops"])
+
+
+def fio_report(uri: str, *flags: str) -> Any:
+    """Run a job; return what fio reports about it."""
     job = ["fio", "--name=v", "--ioengine=nbd", f"--uri={uri}", "--output-format=json", *flags]
     text = subprocess.run(job, check=True, capture_output=True, text=True).stdout
-    found = json.loads(text[text.index("{") :])["jobs"][0]
-    return float(found["read"]["iops"] + found["write"]["iops"])
+    return json.loads(text[text.index("{") :])["jobs"][0]

@@ -22,6 +22,9 @@ class _Library:
     VOLUME_BLOCK_BYTES: int
     VOLUME_SEGMENT_BLOCKS: int
     VOLUME_PAGE_WORDS: int
+    VOLUME_SKIP_COVERED: int
+    VOLUME_SKIP_LEAVES: int
+    VOLUME_SKIP_STORED: int
     VOLUME_HEIGHT: int
     VOLUME_ENTRY_BYTES: int
     VOLUME_LAG_MAX: int
@@ -149,7 +152,23 @@ class _Library:
         self, page_map: FFI.CData, address: int, count: int, places: _Pointer
     ) -> int: ...
     def volume_map_clear(self, page_map: FFI.CData, address: int, count: int) -> int: ...
-    def volume_map_apply(self, page_map: FFI.CData, entries: FFI.CData, count: int) -> int: ...
+    def volume_map_apply(
+        self, page_map: FFI.CData, entries: FFI.CData, count: int, skips: int
+    ) -> int: ...
+    def volume_map_bytes(self, page_map: FFI.CData) -> int: ...
+    def volume_map_gaps(
+        self,
+        page_map: FFI.CData,
+        address: int,
+        count: int,
+        skips: int,
+        gaps: FFI.CData,
+        capacity: int,
+    ) -> int: ...
+    def volume_map_load_all(
+        self, page_map: FFI.CData, gaps: FFI.CData, count: int, pages: _Pointer, keeps: int
+    ) -> int: ...
+    def volume_map_rebase(self, page_map: FFI.CData, stored: FFI.CData) -> None: ...
     def volume_map_store(
         self, level: int, page_map: FFI.CData, segment: int, block: int, room: int, pages: _Pointer
     ) -> int: ...

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from array import array
 from collections.abc import Collection
+from enum import IntEnum
 from typing import Any, Final, NamedTuple
 
 import numpy as np
@@ -20,6 +21,17 @@ from native.volume_log import BLOCK_BYTES, BLOCKS_MAX, SEGMENT_BLOCKS_MAX, Place
 
 _BYTES: Final = ffi.typeof("uint8_t[]")
 _WORDS: Final = ffi.typeof("uint64_t[]")
+
+
+_GAP: Final = np.dtype([("place", "u8"), ("address", "u8"), ("height", "i4")], align=True)
+
+
+class Skip(IntEnum):
+    """See `enum volume_skip` in native/src/volume_map.h."""
+
+    COVERED = lib.VOLUME_SKIP_COVERED
+    LEAVES = lib.VOLUME_SKIP_LEAVES
+    STORED = lib.VOLUME_SKIP_STORED
 
 
 class Gap(NamedTuple):
@@ -86,21 +98,30 @@ class PageMap:
         invariant(self.is_stored, "a map has a root once it is stored")
         return lib.volume_map_root(self.pointer)
 
+    @property
+    def size_bytes(self) -> int:
+        """The memory of the map and all its copies."""
+        return lib.volume_map_bytes(self.pointer)
+
     def count_pages(self, *, unstored: bool = False) -> int:
         """Return how many pages are in memory, or how many of them are not stored."""
         return lib.volume_map_pages(self.pointer, unstored)
 
-    def gap(self, address: int, count: int, *, clears: bool = False) -> Gap | None:
+    def gap(
+        self, address: int, count: int, *, clears: bool = False, defers: bool = False
+    ) -> Gap | None:
         """Return a page that has to be loaded before a range can be used, if any.
 
         Args:
             address: the first block.
             count: the number of blocks, at least 1.
             clears: the range is only to be cleared.
+            defers: it is only to be changed, and its leaves are loaded before they are stored.
         """
         invariant(address >= 0 and 0 < count <= BLOCKS_MAX - address, "the map is so large")
         gap: Any = ffi.new("struct volume_gap *")
-        if not lib.volume_map_gap(self.pointer, address, count, clears, gap):
+        skips = (Skip.COVERED if clears else 0) | (Skip.LEAVES if defers else 0)
+        if not lib.volume_map_gap(self.pointer, address, count, skips, gap):
             return None
         return Gap(gap.place, gap.address, gap.height)
 
@@ -110,6 +131,21 @@ class PageMap:
         invariant(len(view) == BLOCK_BYTES, "a page is a block")
         _check(lib.volume_map_load(self.pointer, ffi.new("struct volume_gap *", gap), view))
         self.loaded += 1
+
+    def gaps(self, address: int, count: int, skips: Skip, limit: int) -> NDArray[Any]:
+        """Return some missing pages of a range, as an array with the fields of `Gap`."""
+        invariant(address >= 0 and 0 < count <= BLOCKS_MAX - address, "the map is so large")
+        invariant(limit > 0, "there is space for a gap")
+        gaps = np.zeros(limit, _GAP)
+        view = ffi.from_buffer("struct volume_gap[]", gaps.data)
+        return gaps[: lib.volume_map_gaps(self.pointer, address, count, skips, view, limit)]
+
+    def load_all(self, gaps: NDArray[Any], pages: Buffer, *, keeps: bool) -> None:
+        """Take the verified pages of some `gaps`. Without `keeps`, storing a leaf drops it."""
+        data = ffi.from_buffer(_BYTES, pages)
+        invariant(len(data) == len(gaps) * BLOCK_BYTES, "each gap has a page")
+        view = ffi.from_buffer("struct volume_gap[]", np.ascontiguousarray(gaps, _GAP).data)
+        _check(lib.volume_map_load_all(self.pointer, view, len(gaps), data, keeps))
 
     def read(self, address: int, count: int) -> array[int]:
         """Return the places of blocks, 0 where there are zeroes."""
@@ -127,10 +163,10 @@ class PageMap:
         """Have zeroes there."""
         _check(lib.volume_map_clear(self.pointer, address, count))
 
-    def apply(self, entries: NDArray[Any]) -> int:
+    def apply(self, entries: NDArray[Any], *, defers: bool = False) -> int:
         """Do what entries say, as far as there is no gap; return how many were done."""
         view = ffi.from_buffer("struct volume_entry[]", entries.data)
-        done = lib.volume_map_apply(self.pointer, view, len(entries))
+        done = lib.volume_map_apply(self.pointer, view, len(entries), Skip.LEAVES if defers else 0)
         _check(done < 0)
         return done
 
@@ -145,6 +181,11 @@ class PageMap:
         ffi.release(view)
         del pages[done * BLOCK_BYTES :]
         return pages
+
+    def rebase(self, stored: PageMap) -> None:
+        """Stop referring to the pages that were replaced when an earlier copy was stored."""
+        invariant(stored.is_stored, "the copy is stored")
+        lib.volume_map_rebase(self.pointer, stored.pointer)
 
     def shrink(self) -> None:
         """Forget stored pages that nobody used since the last call."""

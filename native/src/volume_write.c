@@ -32,7 +32,7 @@ int write_group_add(int level, const struct volume_front *front, struct write_gr
     struct volume_gap gap;
     if (front->log < 0 || front->index + done + count > front->blocks ||
         front->block + done + count > front->blocks ||
-        volume_map_gap(front->map, address, count, 0, &gap))
+        volume_map_gap(front->map, address, count, VOLUME_SKIP_LEAVES, &gap))
         return 0;
     volume_write_entries(level, group->entries + done * VOLUME_ENTRY_BYTES, front->key,
                          front->segment, front->index + (uint32_t)done, VOLUME_DATA, address,

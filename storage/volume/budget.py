@@ -55,7 +55,9 @@ class MemoryBudget:
         """How many pages a map may have in memory. It falls when other maps grow."""
         if (now_s := self._clock.monotonic_s()) >= self._counted_s + RECOUNT_S:
             total = int(self.size_bytes * MAPS_SHARE) // BLOCK_BYTES
-            share = fair_share(total, (page_map.count_pages() for page_map in self._maps))
+            share = fair_share(
+                total, (page_map.size_bytes // BLOCK_BYTES for page_map in self._maps)
+            )
             self._pages_max, self._counted_s = max(PAGES_MIN, share), now_s
         return self._pages_max
 

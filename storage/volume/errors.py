@@ -31,6 +31,10 @@ class NoRoomError(VolumeError):
     """The quota or the devices have no room for it."""
 
 
+class FullError(NoRoomError):
+    """Live data fills the devices, so compaction cannot help. Clients get NoRoomError."""
+
+
 class EndedError(VolumeError):
     """The attachment has ended, for ever."""
 

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from functools import partial
 from typing import Final
+from weakref import WeakKeyDictionary
 
 import trio
 
@@ -17,7 +17,8 @@ from atoll.world import wall_s
 from native.volume import BLOCK_BYTES
 from storage.volume.catalog.register import PASSING, Copy, Phase, Ref, Register
 from storage.volume.cluster import NO_DEVICE, Site
-from storage.volume.errors import ERRORS, FailedError, MissingError
+from storage.volume.failures import retried_later
+from storage.volume.front.volume import Volume
 from storage.volume.segments.audit import Audit
 from storage.volume.segments.layout import FileName
 from storage.volume.segments.merging import find_strays
@@ -38,6 +39,10 @@ BORROW_S: Final = 60.0
 """An image is copied only after so long: the first guests that boot from it come first."""
 ORDER_ROOM: Final = 4
 """What is written again needs so many times its size free: guests must not run out by it."""
+WALK_SHARE: Final = 1 / 1000
+"""Of the time, for the full walks that check a family's garbage."""
+MERGE_SHARE: Final = 1 / 100
+"""The same for those that find the blocks of a volume's small segments."""
 STALE_S: Final = 600
 """What a command began so long ago, it will not finish."""
 
@@ -66,13 +71,15 @@ class Upkeep:
         self._cluster = volumes.cluster
         self._unsettled: list[Ref] = []
         self._silent_since: dict[str, float] = {}
-        self._roots: dict[str, int] = {}
+        self._roots: dict[str, int] = {}  # family → a hash of them at its last check
+        self._merge_at: WeakKeyDictionary[Volume, float] = WeakKeyDictionary()
         self._borrow_s = borrow_s
         self._copy_at: dict[str, float] = {}
 
     async def run(self) -> None:
         """Do everything again and again."""
         async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._volumes.owner.reclaimer.run)
             nursery.start_soon(_every, SWEEP_S, self.sweep)
             nursery.start_soon(_every, SWEEP_S, self.settle)
             nursery.start_soon(_every, CLEAN_S, self.clean)
@@ -89,7 +96,7 @@ class Upkeep:
         self._volumes.readers.expire()
         copies: dict[Ref, dict[Copy, FileName]] = {}
         for number, files in list(self._volumes.copies.devices().items()):
-            with _trying(f"device {number}"):
+            with retried_later(f"device {number}"):
                 for name in await files.names():
                     if told := FileName.parse(name):
                         copy = Copy(Site(self._cluster.node, number), name)
@@ -100,7 +107,7 @@ class Upkeep:
         self._unsettled = [ref for ref in copies if ref.id not in self._volumes.owner.open]
         self.short &= {ref.key for ref in copies}
         for ref, some in copies.items():
-            with _trying(ref.key):
+            with retried_later(ref.key):
                 register = await self._catalog.find(ref)
                 is_short = register and self._is_short(register)
                 (self.short.add if is_short else self.short.discard)(ref.key)
@@ -117,7 +124,7 @@ class Upkeep:
         for node in self._cluster.nodes():
             self._silent_since.pop(node, None)
         for ref in self._unsettled:
-            with _trying(ref.key):
+            with retried_later(ref.key):
                 if register := await self._catalog.find(ref):
                     await self._settle(register)
 
@@ -141,20 +148,12 @@ class Upkeep:
             await volumes.route(register.ref).call("open")  # it is sealed when it stays idle
 
     async def clean(self) -> None:
-        """Give back the room of what was deleted or overwritten through this node."""
-        volumes, wanted = self._volumes, self._volumes.cleaner.wanted
+        """Remove the volumes that were deleted through this node."""
+        volumes = self._volumes
         for ref in sorted(volumes.deleted):
-            with _trying(ref.key):
+            with retried_later(ref.key):
                 await volumes.remove(ref)
                 volumes.deleted.discard(ref)
-        for family in sorted(wanted):
-            wanted.discard(family)
-            with _trying(family):
-                try:
-                    await volumes.cleaner.clean(family)
-                except ERRORS:
-                    wanted.add(family)
-                    raise
 
     async def reclaim_trimmed(self) -> None:
         """On full devices, free trimmed blocks at once: objects may be waiting for the space."""
@@ -163,14 +162,14 @@ class Upkeep:
         for volume in trimmed:
             volume.log.has_trimmed = False
         if trimmed and not await self._volumes.copies.free_bytes():
-            await owner.make_room(trimmed)
+            await owner.reclaimer.settle(trimmed)
 
     async def audit(self) -> None:
         """Close segments early whose copies lack entries. Closing verifies the blocks."""
         copies = self._volumes.copies
         audit = Audit(copies.layout, copies.read, self._cluster.copies)
         for volume in list(self._volumes.owner.open.values()):
-            with _trying(key := volume.register.key):
+            with retried_later(key := volume.register.key):
                 counts = await audit.run(partial(self._catalog.find, volume.register.ref))
                 if any(one < audit.wanted for one in counts):
                     log.warning("an open segment lacks a copy", volume=key, copies=min(counts))
@@ -178,15 +177,23 @@ class Upkeep:
 
     async def merge(self) -> None:
         """Have the volumes that are open here give up small segments."""
+
+        async def find(volume: Volume, register: Register) -> list[int]:
+            start_s = trio.current_time()
+            addresses = await find_strays(self._volumes.readers, register)
+            self._merge_at[volume] = start_s + (trio.current_time() - start_s) / MERGE_SHARE
+            return addresses
+
         for volume in list(self._volumes.owner.open.values()):
-            with _trying(volume.register.key):
-                await volume.merge(partial(find_strays, self._volumes.readers))
+            if trio.current_time() >= self._merge_at.get(volume, 0):
+                with retried_later(volume.register.key):
+                    await volume.merge(partial(find, volume))
 
     async def order(self) -> None:
         """Have the volumes that are open here put one scattered region in order, given room."""
         readers, copies = self._volumes.readers, self._volumes.copies
         for volume in list(self._volumes.owner.open.values()):
-            with _trying(volume.register.key):
+            with retried_later(volume.register.key):
                 region = volume.scattering.take_due()
                 size_bytes = min(volume.register.size_bytes, REGION_BLOCKS * BLOCK_BYTES)
                 if region is not None and await copies.free_bytes() > ORDER_ROOM * size_bytes:
@@ -195,28 +202,37 @@ class Upkeep:
     async def copy_bases(self) -> None:
         """Make families independent of the images that they began with."""
         cleaner = self._volumes.cleaner
-        for family in sorted(cleaner.borrowing):
+        for family in sorted(cleaner.liveness.borrowing):
             now_s = trio.current_time()
             if now_s < self._copy_at.setdefault(family, now_s + self._borrow_s):
                 continue
-            with _trying(family):
+            with retried_later(family):
                 await cleaner.copy_base(family)
-                cleaner.borrowing.discard(family)
+                cleaner.liveness.borrowing.discard(family)
                 del self._copy_at[family]
 
     async def tidy(self) -> None:
         """Finish what any node left when it died. One node does it for all."""
+        liveness = self._volumes.cleaner.liveness
+        roots = {family: set[int]() for family in await self._catalog.families.names()}
+        for family in sorted(liveness.families.keys() - roots.keys()):
+            liveness.request(family)  # which forgets it
         if self._cluster.node != min(self._cluster.nodes()):
             return
-        roots = {family: set[int]() for family in await self._catalog.families.names()}
         for key in await self._catalog.registers.names():
-            with _trying(key):
+            with retried_later(key):
                 if register := await self._catalog.registers.get(key):
                     roots.setdefault(register.family, set()).update({0, *register.roots})
                     await self._tidy(register)
-        before, self._roots = self._roots, {one: hash(frozenset(roots[one])) for one in roots}
-        changed = (one for one, now in self._roots.items() if before.get(one) != now)
-        self._volumes.cleaner.wanted.update(changed)
+        checked = {}
+        for family, current in roots.items():
+            digest, checked[family] = hash(frozenset(current)), self._roots.get(family, 0)
+            if family not in self._roots:
+                liveness.request(family)  # no walk yet: after a start, recoveries come first
+            elif digest != checked[family] and liveness.families[family].may_walk(WALK_SHARE):
+                liveness.request(family, walks=True)
+                checked[family] = digest
+        self._roots = checked
 
     async def _tidy(self, register: Register) -> None:
         stale_s = wall_s(self._volumes.world.clock) - STALE_S
@@ -240,20 +256,9 @@ def _is_unused(copy: Copy, name: FileName, register: Register | None) -> bool:
     return name.generation < register.generation or name.serial <= register.closed
 
 
-@contextmanager
-def _trying(subject: str) -> Iterator[None]:
-    """Let the trouble of one thing not hold up the others."""
-    try:
-        yield
-    except (MissingError, FailedError):
-        pass  # somebody else got there first
-    except ERRORS as error:
-        log.warning("volume maintenance failed; will retry", of=subject, reason=str(error))
-
-
 async def _every(interval_s: float, once: Callable[[], Awaitable[None]]) -> None:
     while True:
         begin_s = trio.current_time()
-        with _trying("all"):
+        with retried_later("all"):
             await once()
         await rest(max(interval_s, min(REST_S_MAX, PAUSES * (trio.current_time() - begin_s))))

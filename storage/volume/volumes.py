@@ -128,7 +128,7 @@ class Volumes:
             raise VolumeError(f"the image needs a volume of {image.size_bytes} bytes or more")
 
         async def borrow() -> None:
-            self.cleaner.borrowing.add(new.family)
+            self.cleaner.liveness.borrowing.add(new.family)
             if not await self.cluster.lender.borrow(origin, new.family):
                 raise MissingError(f"the image {origin.name!r} was deleted")
 
@@ -363,7 +363,6 @@ class Volumes:
         register = await self.catalog.named(key)
         change = partial(Register.without_snapshot, id_=register.snapshot(name).id)
         await self.catalog.change(register.ref, change)
-        self.cleaner.wanted.add(register.family)
 
     async def revert(self, key: str, snapshot: str | None, source_key: str) -> Register:
         """Have a detached volume be as a snapshot is, or as another of its family is now."""
@@ -377,11 +376,9 @@ class Volumes:
             await self._check_kept(source.ref, state.root or 0)
             if any(one.root is None for one in register.snapshots):  # the log has them, and goes
                 await self.route(register.ref).call("roots")
-            register = await self._size(
+            return await self._size(
                 register, state.size_bytes, lambda now: now.reset(now.snapshot(id_).root or 0)
             )
-        self.cleaner.wanted.add(register.family)
-        return register
 
     async def stamps(self, key: str, chunk_bytes: int, numbers: range) -> dict[int, str]:
         """Return the stamps of some chunks, but for holes. Equal stamps tell of equal bytes.
@@ -485,7 +482,7 @@ class Volumes:
                     await self.route(one.ref).call("checkpoint", False, patience_s=RELATIVE_S)
 
         await gather(store_root, (await self.catalog.members(register.family)).values())
-        async with self.cleaner.walking(register.family) as members:
+        async with self.cleaner.liveness.walking(register.family) as members:
             stored = await self.cluster.segments.listing(f"{register.family}/")
             register = members.pop(register.ref, None) or await self.catalog.get(register.ref)
             others = [one for one in members.values() if one]

@@ -28,7 +28,6 @@ from native.volume import (
 )
 
 SOURCES = Path(native.__file__).parent / "src"
-CHECK = Path(__file__).with_name("volume_check.c")
 FLAGS = ("-std=gnu11", "-O1", "-g", "-fsanitize=address,undefined", "-fno-sanitize-recover=all")
 LINKED = [f"-l{name}" for name in LIBRARIES]
 KEY = 0x1122334455667788
@@ -36,10 +35,12 @@ DATA = bytes(range(256)) * 16 + bytes(4096)
 
 
 @pytest.mark.slow
-def test_maps_are_what_was_written_to_them(tmp_path: Path) -> None:
+@pytest.mark.parametrize("check", ["volume_check.c", "volume_deferred.c"])
+@pytest.mark.sample(check=["volume_check.c"])
+def test_maps_are_what_was_written_to_them(check: str, tmp_path: Path) -> None:
     """Thousands of random changes, copies and stored pages, in C with sanitizers."""
     program = tmp_path / "check"
-    sources = [str(CHECK), *map(str, sorted(SOURCES.glob("*.c")))]
+    sources = [str(Path(__file__).with_name(check)), *map(str, sorted(SOURCES.glob("*.c")))]
     subprocess.run(
         ["gcc", *FLAGS, f"-I{SOURCES}", *sources, *LINKED, "-o", str(program)], check=True
     )

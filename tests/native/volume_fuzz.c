@@ -233,7 +233,7 @@ static void fuzz_log(void)
     need(!entries[flipped / VOLUME_ENTRY_BYTES].kind, "a damaged entry was accepted");
     struct volume_map *map = volume_map_new(draw(2) ? draw(0) : 0), *copy = NULL;
     for (size_t at = 0; at < ENTRIES;) {
-        int64_t done = volume_map_apply(map, entries + at, ENTRIES - at);
+        int64_t done = volume_map_apply(map, entries + at, ENTRIES - at, 0);
         need(done >= 0, "entries cannot be applied");
         checked += (uint64_t)done;
         if ((at += (size_t)done) == ENTRIES)

@@ -15,6 +15,7 @@ from storage.simulation.volumes.history import SECTOR_BYTES, filled, values_in
 from storage.simulation.volumes.machine import Process
 from storage.volume.errors import ERRORS, EndedError, MissingError
 from storage.volume.model import Mode
+from storage.volume.segments.layout import number_of
 
 REST_S_MAX = 0.3
 T = TypeVar("T")
@@ -116,8 +117,12 @@ class Copier:
         async def work(process: Process) -> None:
             register = await process.volumes.catalog.named(server.key)
             await process.volumes.cleaner.close(register)
+            if self._stage.pick((True, False)):  # wrong counts must free nothing
+                garbage = process.volumes.cleaner.liveness.families[register.family].garbage
+                garbage.set_sizes(dict.fromkeys(map(number_of, self._stage.fleet.segments), 1))
+            walks = self._stage.pick((True, False, False, False))
             with suppress(*ERRORS):  # other nodes may take pages away meanwhile
-                await process.volumes.cleaner.clean(register.family, 0.99)
+                await process.volumes.cleaner.clean(register.family, 1, walks=walks)
 
         await self._do("clean", work)
 

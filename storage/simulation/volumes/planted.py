@@ -5,17 +5,23 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
+import trio
+
 import storage.simulation.volumes.run
 import storage.volume.front.recovery
 import storage.volume.front.service
 from atoll.world.simulated import MemoryDisk
+from native.volume_map import PageMap
 from storage.simulation.planted import Bug, Patch, Real
 from storage.simulation.volumes.faults import Troubles
 from storage.volume.catalog.register import Register
 from storage.volume.front.owner import Owner
 from storage.volume.maintenance import Upkeep
 from storage.volume.segments.cleaning import Cleaner
+from storage.volume.segments.difference import Difference
 from storage.volume.segments.files import SegmentFiles
+from storage.volume.segments.garbage import Garbage
+from storage.volume.segments.liveness import Liveness
 from storage.volume.segments.replication import OpenSegment
 
 
@@ -60,6 +66,24 @@ def _forget_deleted_snapshots(real: Real, register: Register) -> Any:
 
 def _ignore_ticket(real: Real, volume: Any, ticket: Any, token: str) -> Any:
     return real(volume, None, token)
+
+
+async def _keep_newest(real: Real, difference: Any, dropped: Any, kept: Any) -> None:
+    await real(difference, dropped, sorted(kept)[-1:])
+
+
+async def _use_old_registers(
+    real: Real, liveness: Any, family: str, state: Any, members: Any
+) -> None:
+    await trio.sleep(1)
+    state.pinned, state.dropped = state.pinned | state.dropped, set()
+    await real(liveness, family, state, members)
+
+
+def _trust_count(real: Real, garbage: Any, number: int, present: Any) -> Any:
+    empty = garbage.best(0)
+    dead = real(garbage, number, present)
+    return present if empty and empty.number == number else dead
 
 
 def _suffering(**troubles: float) -> Patch:
@@ -120,6 +144,22 @@ BUGS = {
         "closing drops the blocks of a deleted snapshot, which a clone needs",
         (Patch(Register, "_sharing", _forget_deleted_snapshots), _suffering()),
         seed=3,
+    ),
+    "shared-garbage": Bug(
+        "an overwritten block counts as dead, although a snapshot or clone has it",
+        (Patch(Difference, "run", _keep_newest), _suffering()),
+    ),
+    "old-registers": Bug(
+        "a dropped root is compared with registers that are older than it",
+        (Patch(Liveness, "_update", _use_old_registers), _suffering()),
+    ),
+    "trusted-count": Bug(
+        "a segment is deleted because its count of live blocks is 0",
+        (Patch(Garbage, "reconcile", _trust_count), _suffering()),
+    ),
+    "stale-base": Bug(
+        "a changed leaf still refers to the page that a checkpoint has replaced",
+        (Patch(PageMap, "rebase", _do_nothing), _suffering()),
     ),
 }
 """All bugs, by name."""

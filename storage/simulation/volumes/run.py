@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
 import trio
@@ -19,6 +20,7 @@ from storage.simulation.volumes.history import SECTOR_BYTES, filled
 from storage.simulation.volumes.machine import COPIES, LAYOUT, Fleet, Machine
 from storage.simulation.volumes.operators import Copier, Mover
 from storage.volume.catalog.register import Copy, Phase
+from storage.volume.errors import NoRoomError
 from storage.volume.maintenance import ABANDONED_S
 from storage.volume.model import Origin
 
@@ -120,6 +122,7 @@ async def _run(report: VolumesReport, steps: int, nodes: int, nursery: trio.Nurs
     await trio.sleep(SETTLING_S)
     if fleet.counts["death"]:
         await _check_copies_return(fleet)
+    await _compact_all(fleet)
     for guest in guests:
         await guest.look()
     await copier.look()
@@ -138,6 +141,15 @@ async def _create(stage: Stage, server: Server) -> None:
         origin = Origin("", "", server.key)
     process = await fleet.alive[0].started()
     await process.volumes.create(server.key, len(server.sectors) * SECTOR_BYTES, origin)
+
+
+async def _compact_all(fleet: Fleet) -> None:
+    """Free every block that any node takes for dead, so that reads reveal its mistakes."""
+    for machine in fleet.alive:
+        compactor = (await machine.started()).volumes.cleaner.compactor
+        with suppress(NoRoomError):
+            while await compactor.step(1) is not None:
+                pass
 
 
 async def _check_copies_return(fleet: Fleet) -> None:

@@ -27,9 +27,15 @@ LOOKS_MAX: Final = 8
 
 
 class Catalog:
-    """Methods raise as those of `Documents`, and MissingError for a volume that is not there."""
+    """Methods raise as those of `Documents`, and MissingError for a volume that is not there.
+
+    Attributes:
+        on_drop: gets a family and the roots that a change takes from one of its registers. It is
+            called before the change, so that their pages are kept, and again after it.
+    """
 
     def __init__(self, objects: Objects, random: Random) -> None:
+        self.on_drop: Callable[[str, set[int]], None] = lambda _family, _roots: None
         self.registers = Documents(Register, REGISTERS, objects, random)
         self.families = Documents(Family, "families/", objects, random)
         self.pools = Documents(Pool, "pools/", objects, random)
@@ -59,8 +65,20 @@ class Catalog:
         self, ref: Ref, change: Change, phases: Collection[Phase] = (Phase.READY,)
     ) -> Register:
         """Change the register of a volume that is in one of some phases."""
-        new = await self.registers.change(ref.key, lambda now: change(_checked(now, ref, phases)))
-        return _checked(new, ref, tuple(Phase))
+        drops: list[tuple[str, set[int]]] = []
+
+        def apply(stored: Register | None) -> Register:
+            new = change(old := _checked(stored, ref, phases))
+            if roots := old.roots - new.roots:
+                drops.append((old.family, roots))
+                self.on_drop(old.family, roots)
+            return new
+
+        try:
+            return _checked(await self.registers.change(ref.key, apply), ref, tuple(Phase))
+        finally:
+            for drop in drops:
+                self.on_drop(*drop)
 
     async def join(self, register: Register, first: Family | None = None) -> None:
         """Make a volume known to the cleaners of its family, with the roots that it has by now.

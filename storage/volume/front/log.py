@@ -20,12 +20,15 @@ from typing_extensions import Buffer
 from native.volume import BLOCK_BYTES, Kind, PageMap, Place, Syncs, Tail, write_blocks, write_mark
 from storage.volume.catalog.register import Listing
 from storage.volume.errors import FailedError, NoRoomError
+from storage.volume.front.gauge import SpaceGauge
 from storage.volume.front.watermark import Watermark
 from storage.volume.segments.copies import Copies
-from storage.volume.segments.files import MARGIN, URGENT_MARGIN
+from storage.volume.segments.files import MARGIN, OVERWRITE_MARGIN, URGENT_MARGIN
 from storage.volume.segments.layout import PIECE_BLOCKS, FileName
+from storage.volume.segments.paging import prepare_change
 from storage.volume.segments.reading import Reader
 from storage.volume.segments.replication import OpenSegment
+from storage.volume.waiting import Signal
 
 UNSYNCED_SEGMENTS_MAX: Final = 8
 _ZEROES_MAX: Final = (1 << 32) - 1
@@ -48,6 +51,8 @@ class Log:
         spans: serial → first and last position of segments that have ended, and last.
         is_short: whether one of them ended with too few copies.
         has_trimmed: set by each trim; whoever reclaims the space resets it.
+        page_segments: how many segments the changed pages of the map will fill, roughly.
+        grown: signals new entries.
         failure: why it takes nothing any more.
     """
 
@@ -61,6 +66,7 @@ class Log:
         page_map: PageMap,
         end: int,
         watermark: Watermark,
+        gauge: SpaceGauge,
     ) -> None:
         """Go on behind what there is.
 
@@ -80,6 +86,9 @@ class Log:
         self.is_short = self.has_trimmed = False
         self._cuts = end, end  # the positions of the last two; what followed them is recent
         self.failure = ""
+        self.page_segments = 0
+        self.grown = Signal()
+        self._gauge = gauge
         self._watermark = watermark
         self._copies = copies
         self._layout = copies.layout
@@ -114,7 +123,7 @@ class Log:
         while data:
             segment = await self._with_room(is_urgent=False)
             count = min(len(data) // BLOCK_BYTES, segment.capacity - segment.count)
-            await self._reader.fill(self.map, address, count)
+            await prepare_change(self._reader, self.map, address, count)
             guard()
             some, at = data[: count * BLOCK_BYTES], Place(segment.number, segment.block)
             entries, places = write_blocks(
@@ -130,7 +139,7 @@ class Log:
         for first in range(address, address + count, _ZEROES_MAX):
             some = min(address + count - first, _ZEROES_MAX)
             segment = await self._with_room(is_urgent=True)
-            await self._reader.fill(self.map, first, some, clears=True)
+            await prepare_change(self._reader, self.map, first, some)
             guard()
             self._mark(segment, Kind.ZEROES, first, some)
             self.map.clear(first, some)
@@ -138,7 +147,7 @@ class Log:
             self._note_change()
 
     async def store_pages(self, page_map: PageMap) -> None:
-        """Append some of the pages of a map that are not stored."""
+        """Append some of the pages of a map that are not stored; see `prepare_store`."""
         segment = await self._with_room(is_urgent=True)
         at = Place(segment.number, segment.block)
         pages = page_map.store(at, min(segment.capacity - segment.count, PIECE_BLOCKS))
@@ -149,8 +158,8 @@ class Log:
 
     @property
     def is_unconfirmed(self) -> bool:
-        """Whether everything is synced, and no entry says so."""
-        return self._noted < self.synced() == self.end
+        """Whether there are entries of which no later one says that they are durable."""
+        return self._noted < self.end
 
     def note(self) -> bool:
         """Append an entry that says how much is synced; return False if there is no room for it."""
@@ -238,16 +247,21 @@ class Log:
     def _grow(self, segment: OpenSegment, blocks: int) -> None:
         segment.grow(blocks)
         self.end = segment.start + segment.count
+        self.grown.notify()
         is_due = segment.count * 8 > self._layout.blocks or segment.count * 2 > segment.capacity
         if self._next is None and is_due:
             self._next = self._open(is_urgent=False)  # before anybody waits for it
 
     def _open(self, *, is_urgent: bool) -> OpenSegment:
         self.check()
-        pages = self.map.count_pages(unstored=True) // self._layout.blocks
-        margin = URGENT_MARGIN if is_urgent else MARGIN + pages
-        recent = 0 if is_urgent else self.end - self._cuts[0]
-        segment = OpenSegment(self._copies, self._announce, margin, self._layout.blocks_for(recent))
+        layout, pressure = self._layout, self._gauge.pressure
+        self.page_segments = self.map.count_pages(unstored=True) // layout.blocks
+        margin = (OVERWRITE_MARGIN if pressure.is_low else MARGIN) + self.page_segments
+        blocks_max = max(layout.short_blocks, pressure.log_blocks_max // 2)
+        blocks = min(blocks_max, layout.blocks_for(0 if is_urgent else self.end - self._cuts[0]))
+        segment = OpenSegment(
+            self._copies, self._announce, URGENT_MARGIN if is_urgent else margin, blocks
+        )
         if is_urgent:
             self._borrowed = [*self._borrowed[-1:], segment]
         self._nursery.start_soon(self._run, segment)

@@ -15,12 +15,14 @@ from atoll.log import get_logger
 from storage.volume.catalog.register import Ref, Register
 from storage.volume.cluster import NO_DEVICE
 from storage.volume.errors import ERRORS, DamagedError, FailedError, UnreachableError
+from storage.volume.front.gauge import SpaceGauge
 from storage.volume.front.lease import LEASE_S, Lease
+from storage.volume.front.reclaimer import Reclaimer
 from storage.volume.front.recovery import Recovered, Recovery
 from storage.volume.front.salvage import Salvage
 from storage.volume.front.volume import TICK_S, Volume
 from storage.volume.front.watermark import Watermark, volume_of
-from storage.volume.segments.cleaning import LIVE_SHARE_MAX_IF_FULL, Cleaner
+from storage.volume.segments.cleaning import Cleaner
 from storage.volume.segments.reading import Readers
 from storage.volume.waiting import gather
 
@@ -51,7 +53,8 @@ class Owner:
         self._cleaner = cleaner
         self._nursery = nursery
         self._locks = Locks()
-        self._making_room = trio.Lock()
+        self.gauge = SpaceGauge(readers.copies, cleaner.liveness)
+        self.reclaimer = Reclaimer(readers.catalog, cleaner, self.gauge, self.open)
         self._is_closed = False
         self._salvaged: dict[str, Salvage] = {}  # by id, until the operator has the report
 
@@ -205,7 +208,9 @@ class Owner:
         task_status: trio.TaskStatus[Volume],
     ) -> None:
         async with trio.open_nursery() as nursery:
-            volume = Volume(lease, found, watermark, self._readers, self._cleaner, nursery)
+            volume = Volume(
+                lease, found, watermark, self._readers, self._cleaner, self.gauge, nursery
+            )
             self.open[lease.register.id] = volume
             task_status.started(volume)
             self._nursery.start_soon(self._tend, volume)
@@ -277,25 +282,6 @@ class Owner:
                 register = await self._catalog.find(ref)
                 if register is None or register.watermark != name:
                     memory.remove(name)
-
-    async def make_room(self, volumes: Collection[Volume] = ()) -> None:
-        """Give back what some volumes can, by default all, at any price.
-
-        Who waits for it meanwhile shares it.
-        """
-        is_first = not self._making_room.locked()
-        async with self._making_room:
-            if not is_first:
-                return
-            volumes = volumes or list(self.open.values())
-            for volume in volumes:
-                with suppress(*ERRORS):
-                    await self._cleaner.close(volume.register)
-                    await volume.seal()
-                    await self._cleaner.close(volume.register)
-            for family in sorted({one.register.family for one in volumes} | self._cleaner.wanted):
-                with suppress(*ERRORS):
-                    await self._cleaner.clean(family, LIVE_SHARE_MAX_IF_FULL)
 
     async def close(self) -> None:
         """Close all volumes; attachments stay. On cancel: as if the process died."""

@@ -13,21 +13,26 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import TypeVar
+from typing import Any, Final, TypeVar
 
 import numpy as np
+from numpy.typing import NDArray
 
-from native.volume import Kind, PageMap, Place
+from native.volume import PageMap, Place
+from native.volume_log import BLOCKS_MAX
+from native.volume_map import Skip
 from storage.volume.catalog.register import Copy, Listing, Register
 from storage.volume.cluster import Site
 from storage.volume.errors import ERRORS, DamagedError, UnreachableError
 from storage.volume.front.watermark import read_watermark
 from storage.volume.segments.copies import Copies
 from storage.volume.segments.layout import PIECE_BLOCKS, FileName
+from storage.volume.segments.paging import prepare_change
 from storage.volume.segments.reading import Reader
 from storage.volume.segments.table import Table, leading
 from storage.volume.waiting import gather
 
+VERIFIED_LEAVES_MAX: Final = 2048
 T = TypeVar("T")
 
 
@@ -80,6 +85,7 @@ class Recovery:
             synced = self._synced(tables, max(register.synced, flushed))
             end, log = await self._follow(tables, synced)
             _check(end, synced)
+            await self._verify_leaves()
         except DamagedError as error:
             if self._silence:  # a copy that does not answer may have it
                 raise UnreachableError(f"{error}; {self._silence}") from error
@@ -94,8 +100,20 @@ class Recovery:
         """Return how far the log was synced, which is at least a known position."""
         return max([known, *(table.synced() for table in tables)])
 
-    async def _fill(self, address: int, count: int, *, clears: bool) -> None:
-        await self._reader.fill(self._map, address, count, clears=clears)
+    async def _replay(self, entries: NDArray[Any]) -> None:
+        """Apply entries to the map. None of its leaves is read."""
+        while len(entries := entries[self._map.apply(entries, defers=True) :]):
+            address, count = int(entries[0]["address"]), int(entries[0]["count"])
+            await prepare_change(self._reader, self._map, address, count)
+
+    async def _verify_leaves(self) -> None:
+        """Read changed leaves in open segments, whose damage a salvage can report and clear.
+
+        Their number is limited, to keep recovery short. Damage to others fails only their reads.
+        """
+        numbers = {listing.number for listing in self._register.log}
+        leaves = self._map.gaps(0, BLOCKS_MAX, Skip.STORED, VERIFIED_LEAVES_MAX)["place"].tolist()
+        await self._reader.pages([leaf for leaf in leaves if Place.of(leaf).segment in numbers])
 
     async def _ask(
         self, copies: Iterable[Copy], question: Callable[[Copy], Awaitable[T]]
@@ -212,13 +230,8 @@ class Recovery:
         """Do what some entries say, and copy the map where snapshots were made."""
         stops = [one - start for one in self._wanted if first < one - start <= last]
         for stop in (*stops, last):
-            while first < stop:
-                first += self._map.apply(table.entries[first:stop])
-                if first < stop:
-                    entry = table.entries[first]
-                    address, count = int(entry["address"]), int(entry["count"])
-                    clears = entry["kind"] == Kind.ZEROES
-                    await self._fill(address, count, clears=clears)
+            await self._replay(table.entries[first:stop])
+            first = max(first, stop)
             self._freeze(start + stop)
 
 

@@ -11,9 +11,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from itertools import groupby
-from typing import Final
+from typing import Any, Final
 
 import numpy as np
+from numpy.typing import NDArray
 
 from native.volume import BLOCK_BYTES, ENTRY_BYTES, LAG_MAX, PAGE_WORDS, Kind, Place, read_entries
 from storage.volume.catalog.register import Copy, Listing, Register
@@ -150,11 +151,17 @@ class Salvage(Recovery):
             self._leaves.update((addresses // PAGE_WORDS).tolist())
         return await super()._follow(tables, synced)
 
+    async def _replay(self, entries: NDArray[Any]) -> None:
+        """Read each leaf before it changes, so that its damage does not affect recent writes."""
+        while len(entries := entries[self._map.apply(entries) :]):
+            address, count = int(entries[0]["address"]), int(entries[0]["count"])
+            await self._fill(address, count, clears=entries[0]["kind"] == Kind.ZEROES)
+
     async def _fill(self, address: int, count: int, *, clears: bool) -> None:
         """Load pages of the map; the range of a damaged page becomes zeroes."""
         while True:
             with suppress(DamagedError):
-                return await super()._fill(address, count, clears=clears)
+                return await self._reader.fill(self._map, address, count, clears=clears)
             if gap := self._map.gap(address, count, clears=clears):
                 blocks = PAGE_WORDS ** (gap.height + 1)
                 self._map.clear(gap.address, blocks)

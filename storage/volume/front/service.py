@@ -18,7 +18,7 @@ from native.volume import BLOCK_BYTES
 from storage.rpc.connection import Reply
 from storage.volume.catalog.register import Ref
 from storage.volume.cluster import Cluster
-from storage.volume.errors import DamagedError, FailedError, NoRoomError
+from storage.volume.errors import DamagedError, FailedError
 from storage.volume.front.log import Guard
 from storage.volume.front.owner import Owner
 from storage.volume.front.volume import Volume
@@ -66,11 +66,7 @@ class OwnerService:
     ) -> Reply:
         volume = await self._owner.volume(Ref(*ref))
         try:
-            try:
-                return await method(data, volume, *arguments)
-            except NoRoomError:
-                await self._owner.make_room()
-                return await method(data, volume, *arguments)
+            return await self._owner.reclaimer.with_space(partial(method, data, volume, *arguments))
         except DamagedError:
             await volume.lease.renew()  # a later owner may have cleaned away what this map names
             raise

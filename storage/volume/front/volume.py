@@ -14,22 +14,28 @@ from atoll.log import get_logger
 from atoll.world import wall_s
 from native.volume import BLOCK_BYTES, Front, Outcome, PageMap
 from storage.volume.catalog.register import Change, Listing, Register, Snapshot
-from storage.volume.errors import ERRORS, EndedError, FailedError
-from storage.volume.export import PAGES_MAX, Extent, MappedBytes
+from storage.volume.errors import ERRORS, EndedError, FailedError, FullError
+from storage.volume.export import Extent, MappedBytes
+from storage.volume.front.gauge import SpaceGauge
 from storage.volume.front.lease import LEASE_S, Lease
 from storage.volume.front.log import Guard, Log
+from storage.volume.front.pressure import Pacer, backlog_segments_per_s
 from storage.volume.front.recovery import Recovered
 from storage.volume.front.throttle import Throttle
 from storage.volume.front.watermark import Watermark
 from storage.volume.segments.cleaning import Cleaner
 from storage.volume.segments.layout import PIECE_BLOCKS
 from storage.volume.segments.ordering import Scattering
+from storage.volume.segments.paging import prepare_change, prepare_store
 from storage.volume.segments.reading import Readers
-from storage.volume.waiting import Signal
+from storage.volume.waiting import Signal, gather
 
 TICK_S: Final = 1.0
+RENEW_S: Final = LEASE_S / 3
 FLUSH_S: Final = 5.0
 """What no client flushes is synced after so long."""
+SHRINK_S: Final = 0.1
+"""A map that exceeds its budget keeps the pages that are used within this time."""
 HOLD_S_MAX: Final = 10.0
 """Writes wait no longer for the snapshots of a group."""
 
@@ -69,6 +75,7 @@ class Volume:
         watermark: Watermark,
         readers: Readers,
         cleaner: Cleaner,
+        gauge: SpaceGauge,
         nursery: trio.Nursery,
     ) -> None:
         """Serve what a recovery found, with background work in a nursery of its own."""
@@ -76,6 +83,10 @@ class Volume:
         self._reader = readers.of(lease.register.family)
         self._copies = readers.copies
         self._cleaner = cleaner
+        self._catalog = readers.catalog
+        self._gauge = gauge
+        self._pacer = Pacer()
+        self._copies.budget.track(found.map)
         self._bytes = MappedBytes(self._reader)
         self.log = Log(
             self._copies,
@@ -86,6 +97,7 @@ class Volume:
             found.map,
             found.end,
             watermark,
+            gauge,
         )
         lease.on_end = self.log.fail
         self.tickets: dict[str, str] = {}
@@ -97,13 +109,14 @@ class Volume:
             state.is_known.set()
         self._holds: dict[str, float] = {}
         self._storing = trio.Lock()
-        self._changed = Signal()
+        self._changed, self._swollen = Signal(), Signal()
         self._stuck: set[Callable[[], Awaitable[None]]] = set()
         for duty in (
             self._renew,
             self._confirm,
             self._flush_late,
             self._store_roots,
+            self._limit_memory,
             self._close_segments,
         ):
             nursery.start_soon(self._repeat, duty)
@@ -147,7 +160,7 @@ class Volume:
 
     def begin(self, front: Front, size_bytes: int, *, writes: bool) -> Callable[[], Outcome]:
         """See `storage.volume.export.Export.begin`."""
-        tail = self.log.tail() if writes and not self._holds else None
+        tail = self.log.tail() if writes and self._may_write_now() else None
         front.limit(None if self.throttle.is_idle else self._throttle, trio.current_time())
         front.begin(self.log.map, size_bytes, self._reader.files, tail)
         return partial(self._finish, front)
@@ -156,10 +169,13 @@ class Volume:
         outcome, blocks = front.finish()
         self.scattering.note_read(self.log.map, *front.take_largest_miss())
         self.log.extend(blocks, front.take_syncs(), has_failed=outcome == Outcome.FAILED)
+        if blocks:
+            self._charge(blocks * BLOCK_BYTES)
         return outcome
 
     async def read(self, offset: int, size_bytes: int) -> memoryview:
         """Return some bytes."""
+        self._check_memory()
         return await self._bytes.read(self.log.map, offset, size_bytes)
 
     def read_now(self, offset: int, size_bytes: int) -> memoryview | None:
@@ -168,14 +184,41 @@ class Volume:
 
     async def extents(self, offset: int, size_bytes: int, count_max: int) -> list[Extent]:
         """Tell which bytes are holes."""
+        self._check_memory()
         return await self._bytes.extents(self.log.map, offset, size_bytes, count_max)
 
     async def write(self, writes: Sequence[tuple[int, memoryview]], guard: Guard) -> None:
         """Write bytes at offsets."""
+        ranges = [(offset, len(data)) for offset, data in writes if data]
+        await self._prepare(ranges)
+        if self._gauge.pressure.is_full:
+            await self._check_overwrites(ranges)
         await self._keep_pace()
         async with self.log.lock:
             for offset, data in writes:
                 await self._write(offset, data, guard)
+
+    async def _prepare(self, ranges: Sequence[tuple[int, int]]) -> None:
+        """Read what changes need, concurrently, so that they hold the lock only briefly."""
+        page_map = self.log.map
+        spans = [_blocks(*byte_range) for byte_range in ranges]
+        gaps = {gap: span for span in spans if (gap := page_map.gap(*span, defers=True))}
+        await gather(lambda span: prepare_change(self._reader, page_map, *span), gaps.values())
+        edges = (edge for offset, size in ranges for edge in (offset, offset + size))
+        partial_blocks = {edge - edge % BLOCK_BYTES for edge in edges if edge % BLOCK_BYTES}
+        await gather(
+            lambda offset: self._reader.fill(page_map, offset // BLOCK_BYTES, 1), partial_blocks
+        )
+
+    async def _check_overwrites(self, ranges: Sequence[tuple[int, int]]) -> None:
+        """Raise FullError for writes that may add to the live data."""
+        extents = await gather(lambda byte_range: self.extents(*byte_range, 2), ranges)
+        if any(extent.is_hole for some in extents for extent in some):
+            raise FullError("no space left for new data")
+        if self._gauge.pressure.is_exhausted and (
+            self.register.snapshots or len(await self._catalog.refs(self.register.family)) > 1
+        ):
+            raise FullError("no space left: snapshots or clones keep the overwritten blocks")
 
     async def _write(self, offset: int, data: memoryview, guard: Guard) -> None:
         address, skip = divmod(offset, BLOCK_BYTES)
@@ -187,9 +230,11 @@ class Volume:
             blocks[skip:stop] = data
             data = blocks
         await self.log.write(address, data, guard)
+        self._charge(len(data))
 
     async def clear(self, offset: int, size_bytes: int, guard: Guard) -> None:
         """Have zeroes there. For whole blocks it works on full devices, too."""
+        await self._prepare([(offset, size_bytes)] if size_bytes else [])
         await self._changed.until(self._is_free)
         start = min(offset + -offset % BLOCK_BYTES, offset + size_bytes)
         stop = max(start, (offset + size_bytes) // BLOCK_BYTES * BLOCK_BYTES)
@@ -200,6 +245,8 @@ class Volume:
 
     async def rewrite(self, offset: int) -> int:
         """Write the next piece of data again, as it is; return the offset behind it."""
+        if self._gauge.pressure.is_full:
+            raise FullError("no space left to flatten a volume")
         await self._keep_pace()
         self.used_at = trio.current_time()
         async with self.log.lock:
@@ -226,8 +273,25 @@ class Volume:
                         await self._write(at, await self.read(at, one.size_bytes), self.log.check)
                     at += one.size_bytes
 
+    def _may_write_now(self) -> bool:
+        is_ready = self._pacer.ready_at <= trio.current_time()
+        return is_ready and not self._holds and not self._gauge.pressure.is_full
+
+    def _charge(self, size_bytes: int) -> None:
+        """Delay the next write as far as the free space, or the backlog of closing, demands."""
+        layout, rate = self._copies.layout, self._gauge.pressure.bytes_per_s
+        if not self._stuck:
+            segments = len(self.register.log) + self.log.page_segments
+            segments_per_s = backlog_segments_per_s(segments, 2 * layout.log_segments)
+            rate = min(rate, segments_per_s * layout.size_bytes)
+        self._pacer.charge(trio.current_time(), size_bytes, rate)
+        self._gauge.record_write(self.register.id, size_bytes)
+        self._check_memory()
+
     async def _keep_pace(self) -> None:
-        """Wait while closing is far behind, unless it cannot go on; and while it is held."""
+        """Wait for the pacer; while closing is far behind, unless it is stuck; and during holds."""
+        if self._pacer.ready_at > trio.current_time():
+            await trio.sleep_until(self._pacer.ready_at)
         count_max = 2 * self._copies.layout.log_segments
         await self._changed.until(lambda: len(self.register.log) <= count_max or self._stuck)
         await self._changed.until(self._is_free)
@@ -300,13 +364,17 @@ class Volume:
         """Store the oldest state that waits for it. On cancel: it waits on.
 
         1. The pages of its map are written and synced.
-        2. The register gets the root. What the log had before is needed no longer.
+        2. Later maps stop referring to the pages that these replace.
+        3. The register gets the root. What the log had before is needed no longer.
         """
         state = self._states[0]
         await state.is_known.wait()
         while not state.map.is_stored:
+            await prepare_store(self._reader, state.map)
             async with self.log.lock:
                 await self.log.store_pages(state.map)
+        for page_map in (self.log.map, *(later.map for later in self._states[1:])):
+            page_map.rebase(state.map)
         async with self.log.lock:
             if seals:
                 await self.log.cut()
@@ -367,18 +435,21 @@ class Volume:
             self._changed.notify()
 
     async def _renew(self) -> None:
-        await trio.sleep(TICK_S)
-        if self.lease.age_s > LEASE_S / 4:
+        await trio.sleep(TICK_S if self._holds else max(TICK_S, RENEW_S - self.lease.age_s))
+        if self.lease.age_s > RENEW_S - TICK_S:
             await self.lease.renew()
-        self._changed.notify()
+        self.check_limits()
 
     async def _confirm(self) -> None:
         """Record durably that the last flush is complete, unless a later entry says so.
 
         After a power cut, damage to that flush is then not taken for a write that never arrived.
         """
+        await self.log.grown.until(
+            lambda: self.log.is_unconfirmed and self.register.synced < self.log.end
+        )
         await trio.sleep(TICK_S)
-        if self.log.lock.locked() or not self.log.is_unconfirmed:
+        if self.log.lock.locked() or self.log.synced() < self.log.end:
             return
         if self.log.note():
             await self.log.flush()
@@ -386,19 +457,42 @@ class Volume:
             await self.lease.change(self._telling(replace))
 
     async def _flush_late(self) -> None:
+        await self.log.grown.until(lambda: self.log.synced() < self.log.end)
         await trio.sleep(FLUSH_S)
         await self.log.flush()
 
+    def check_limits(self) -> None:
+        """Adapt to the current free space and memory budget."""
+        self._changed.notify()
+        self._check_memory()
+
     def _is_long(self) -> bool:
-        is_long = len(self.register.unsealed) > self._copies.layout.log_segments
-        return is_long or self.log.map.loaded > PAGES_MAX
+        register, layout = self.register, self._copies.layout
+        blocks_max = max(layout.blocks_for(0), self._gauge.pressure.log_blocks_max)
+        is_long = len(register.unsealed) > layout.log_segments
+        return is_long or self.log.changed - register.position > blocks_max
 
     async def _store_roots(self) -> None:
         await self._changed.until(lambda: self._states or self._is_long())
         await (self.checkpoint() if self._is_long() else self.store_snapshots())
-        if self.log.map.loaded > PAGES_MAX or self.log.map.count_pages() > PAGES_MAX:
-            async with self.log.lock:
+
+    def _is_over_budget(self) -> bool:
+        return self.log.map.size_bytes > self._copies.budget.pages_max * BLOCK_BYTES
+
+    def _check_memory(self) -> None:
+        if self._is_over_budget():
+            self._swollen.notify()
+
+    async def _limit_memory(self) -> None:
+        """Drop unused pages, then all stored ones; only then is a checkpoint worth its cost."""
+        await self._swollen.until(self._is_over_budget)
+        self.log.map.shrink()
+        await trio.sleep(SHRINK_S)
+        for _ in range(2):
+            if self._is_over_budget():
                 self.log.map.shrink()
+        if self._is_over_budget() and not self.log.map.is_stored:
+            await self.checkpoint()
 
     async def _close_segments(self) -> None:
         await self._changed.until(lambda: self.register.sealed)
@@ -408,6 +502,12 @@ class Volume:
     async def _take_note(self) -> None:
         await self.lease.renew()
         self._changed.notify()
+
+
+def _blocks(offset: int, size_bytes: int) -> tuple[int, int]:
+    """Return the first of the blocks that some bytes touch, and their number."""
+    first = offset // BLOCK_BYTES
+    return first, -(-(offset + size_bytes) // BLOCK_BYTES) - first
 
 
 def _ranges(addresses: Sequence[int]) -> Iterator[tuple[int, int]]:

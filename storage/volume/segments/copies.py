@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import struct
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
-from typing import Final
+from typing import Final, NamedTuple
 
 import trio
 from typing_extensions import Buffer
@@ -19,12 +20,21 @@ from storage.volume.catalog.register import Copy
 from storage.volume.channels import Channels
 from storage.volume.cluster import NO_DEVICE, Cluster, Site
 from storage.volume.errors import ERRORS, UnreachableError, VolumeError
-from storage.volume.segments.files import MARGIN, SegmentFiles, Writable
+from storage.volume.segments.files import MARGIN, OVERWRITE_MARGIN, SegmentFiles, Writable
 from storage.volume.segments.layout import FileName, Layout
 from storage.volume.segments.line import Line, serve_line
 from storage.volume.waiting import gather
 
 REMOVE_S_MAX: Final = 1.0
+
+
+class DeviceRoom(NamedTuple):
+    """How much a device's file system takes: of new data, and of overwrites."""
+
+    node: str
+    file_system: str
+    new_bytes: int
+    working_bytes: int
 
 
 class Copies:
@@ -130,16 +140,34 @@ class Copies:
 
     async def free_bytes(self) -> int:
         """Return how much more data the devices that answer take, in all of its copies."""
+        free = [(room.file_system, room.new_bytes) for room in await self._rooms()]
+        return capacity_bytes(free, self.cluster.copies)
 
-        async def ask(node: str) -> list[tuple[str, int]]:
+    async def working_space(self) -> tuple[int, int]:
+        """Return how much overwrites can use, and how much of that new data must leave."""
+        rooms, copies = await self._rooms(), self.cluster.copies
+        at_floor = [room._replace(working_bytes=self._headroom_bytes) for room in rooms]
+        return working_bytes(rooms, copies), working_bytes(at_floor, copies)
+
+    @property
+    def _headroom_bytes(self) -> int:
+        return (MARGIN - OVERWRITE_MARGIN) * self.layout.size_bytes
+
+    async def _rooms(self) -> list[DeviceRoom]:
+        async def ask(node: str) -> list[DeviceRoom]:
             with suppress(UnreachableError):
-                return list((await self.cluster.call(node, "copy.room", ())).value)
+                reply = await self.cluster.call(node, "copy.room", ())
+                exact = (size for (size,) in struct.iter_unpack("<Q", reply.data))  # not in 0.3.0
+                return [
+                    DeviceRoom(node, name, size, next(exact, size + self._headroom_bytes))
+                    for name, size in reply.value
+                ]
             return []
 
-        free = [one for some in await gather(ask, self.cluster.nodes()) for one in some]
-        if not free:
+        rooms = [room for some in await gather(ask, self.cluster.nodes()) for room in some]
+        if not rooms:
             raise UnreachableError("no device answers")
-        return capacity_bytes(free, self.cluster.copies)
+        return rooms
 
     def close(self) -> None:
         """Fence all copies of this node."""
@@ -202,13 +230,28 @@ class Copies:
         return Reply(None)
 
     async def _room(self, _: Buffer) -> Reply:
-        cluster, margin_bytes, free = self.cluster, MARGIN * self.layout.size_bytes, []
+        cluster, segment_bytes, free, exact = self.cluster, self.layout.size_bytes, [], b""
         for number, files in list(self.devices().items()):
             if cluster.is_sound(Site(cluster.node, number)):
                 with suppress(*ERRORS):
                     name = await files.work.read(cluster.file_system, number)
-                    free.append((name, max(0, await files.free_bytes() - margin_bytes)))
-        return Reply(free)
+                    size = await files.free_bytes()
+                    free.append((name, max(0, size // segment_bytes - MARGIN) * segment_bytes))
+                    exact += struct.pack("<Q", max(0, size - OVERWRITE_MARGIN * segment_bytes))
+        return Reply(free, exact)
+
+
+def working_bytes(rooms: Collection[DeviceRoom], copies: int) -> int:
+    """Return how much can be written before a majority of the copies finds no space."""
+    sharers = Counter(room.file_system for room in rooms)
+    is_spread = len({room.node for room in rooms}) >= copies
+    domains: Counter[str] = Counter()
+    for index, room in enumerate(rooms):
+        domain = room.node if is_spread else str(index)
+        domains[domain] += room.working_bytes // sharers[room.file_system]
+    # A full minority stops no write, so it counts like the fullest of the others.
+    least = sorted(domains.values())[max(0, min(copies, len(domains)) - copies // 2 - 1)]
+    return capacity_bytes([(name, max(least, size)) for name, size in domains.items()], copies)
 
 
 def capacity_bytes(free: Collection[tuple[str, int]], copies: int) -> int:

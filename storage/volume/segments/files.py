@@ -37,8 +37,10 @@ from storage.volume.segments.table import pieces
 
 URGENT_MARGIN: Final = 2
 """Room for so many segments stays free if possible: closing and cleaning write before they free."""
+OVERWRITE_MARGIN: Final = 3
+"""Data leaves so many, provided that cleaning can restore `MARGIN`."""
 MARGIN: Final = 6
-"""Data leaves so many; the difference is for trims and the pages of maps."""
+"""Live data leaves so many."""
 SPARES_MAX: Final = 64
 SPARE_S: Final = 30.0
 """Spare files go back to the disk when none was needed for so long."""
@@ -175,9 +177,8 @@ class SegmentFiles:
 
     async def free_bytes(self) -> int:
         """Return how much more the device takes."""
-        return (
-            max(0, await self.work.read(self._room) + len(self._spares)) * self._layout.size_bytes
-        )
+        free_bytes = await self.work.read(self._disk.free_bytes, self.root) - self._reserve_bytes
+        return max(0, free_bytes + len(self._spares) * self._layout.size_bytes)
 
     def _room(self) -> int:
         """Return for how many segments there is room."""

@@ -12,11 +12,11 @@ from typing import Final
 import numpy as np
 import trio
 
-from native.volume import BLOCK_BYTES, HEIGHT, PAGE_WORDS, SEGMENT_SHIFT, Marks
+from native.volume import BLOCK_BYTES, BLOCKS_MAX, PAGE_WORDS, SEGMENT_SHIFT, Marks
 from storage.volume.catalog.register import Register
 from storage.volume.segments.layout import number_of
 from storage.volume.segments.reading import Reader, Readers
-from storage.volume.segments.walking import walk
+from storage.volume.segments.walking import PAGES_AT_ONCE, PAUSE_S, find_leaves, walk
 
 SMALL_SHARE_MAX: Final = 1 / 8
 SEGMENTS_MIN, SEGMENTS_MAX = 16, 256
@@ -37,7 +37,7 @@ async def find_strays(readers: Readers, register: Register) -> list[int]:
         small -= await _used(reader, await readers.catalog.other_roots(register), small)
     if len(small) < SEGMENTS_MIN:
         return []
-    return await _addresses(reader, register.root, HEIGHT - 1, sorted(small)[:SEGMENTS_MAX])
+    return await _addresses(reader, register, sorted(small)[:SEGMENTS_MAX])
 
 
 async def _used(reader: Reader, roots: Collection[int], segments: set[int]) -> set[int]:
@@ -46,14 +46,14 @@ async def _used(reader: Reader, roots: Collection[int], segments: set[int]) -> s
     return set(marks.segments[marks.used.any(axis=1)].tolist())
 
 
-async def _addresses(reader: Reader, word: int, height: int, segments: list[int]) -> list[int]:
-    """Return which of the blocks below a page lie in some segments."""
-    await trio.lowlevel.checkpoint()
-    words = np.frombuffer(await reader.pages([word]), np.uint64)
-    if not height:
-        return [*map(int, np.flatnonzero(np.isin(words >> np.uint64(SEGMENT_SHIFT), segments)))]
-    return [
-        index * PAGE_WORDS**height + address
-        for index in np.flatnonzero(words).tolist()
-        for address in await _addresses(reader, int(words[index]), height - 1, segments)
-    ]
+async def _addresses(reader: Reader, register: Register, segments: list[int]) -> list[int]:
+    """Return which of a volume's blocks lie in some segments."""
+    addresses: list[int] = []
+    leaves = await find_leaves(reader, register.root, range(BLOCKS_MAX // PAGE_WORDS))
+    numbers, words = np.array([*leaves]), [*leaves.values()]
+    for start in range(0, len(words), PAGES_AT_ONCE):
+        pages = np.frombuffer(await reader.pages(words[start : start + PAGES_AT_ONCE]), np.uint64)
+        hits = np.flatnonzero(np.isin(pages >> np.uint64(SEGMENT_SHIFT), segments))
+        addresses += (numbers[start + hits // PAGE_WORDS] * PAGE_WORDS + hits % PAGE_WORDS).tolist()
+        await trio.sleep(PAUSE_S)
+    return addresses

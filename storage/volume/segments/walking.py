@@ -14,7 +14,7 @@ from storage.volume.model import Usage
 from storage.volume.segments.base import leaf_place
 from storage.volume.segments.reading import Reader
 
-PAGES_AT_ONCE: Final = 64
+PAGES_AT_ONCE: Final = 128
 PAUSE_S: Final = 0.001
 """Between them. One turn of the event loop would not do: a request of a user needs dozens."""
 
@@ -22,10 +22,17 @@ Places = NDArray[np.uint64]
 Visit = Callable[[Places], object]
 
 
+def page_locations(words: Places) -> Places:
+    """Return where some pages are stored. Implied pages above the leaves are stored nowhere."""
+    is_implied = words >> np.uint64(SEGMENT_SHIFT) == 0
+    leaves = filter(None, map(leaf_place, words[is_implied].tolist()))
+    return np.concatenate([words[~is_implied], np.array([*leaves], np.uint64)])
+
+
 async def walk(
     reader: Reader,
     roots: Collection[int],
-    on_data: Visit,
+    on_data: Visit | None,
     on_pages: Visit = lambda _: None,
     within: Collection[int] | None = None,
     *,
@@ -35,27 +42,31 @@ async def walk(
 
     Args:
         reader: reads the pages; its errors are raised.
-        on_data: gets the places of data.
+        on_data: gets the locations of data; without it, no leaf is read.
         on_pages: gets those of pages.
         within: if given, only what lies in these segments is visited and followed.
         skips_base: whether implied pages are left out; they lead only to the segments of the base.
     """
+    numbers = np.array(sorted(within or ()), np.uint64)
+    first = np.uint64(min(within or [0]) << SEGMENT_SHIFT)
 
     def wanted(words: Places) -> Places:
         if within is None:
             return words[np.flatnonzero(words >> np.uint64(SEGMENT_SHIFT) if skips_base else words)]
-        return words[np.isin(words >> np.uint64(SEGMENT_SHIFT), np.array([*within], np.uint64))]
+        words = words[words >= first]  # cheap, and most words of a large map are older
+        return words[np.isin(words >> np.uint64(SEGMENT_SHIFT), numbers)]
 
     below = [wanted(np.array([*roots], np.uint64))]
     for height in reversed(range(HEIGHT)):
         if not below:
             return
         pages, below = np.unique(np.concatenate(below)), []
+        on_pages(page_locations(pages))
+        if (visit := below.append if height else on_data) is None:
+            return
         for at in range(0, len(pages), PAGES_AT_ONCE):
-            some = pages[at : at + PAGES_AT_ONCE].tolist()
-            on_pages(np.array([leaf_place(one) or one for one in some], np.uint64))
-            data = await reader.pages(some)
-            (below.append if height else on_data)(wanted(np.frombuffer(data, np.uint64)))
+            data = await reader.pages(pages[at : at + PAGES_AT_ONCE].tolist())
+            visit(wanted(np.frombuffer(data, np.uint64)))
             await trio.sleep(PAUSE_S if at and within is None else 0)  # writers wait for closing
 
 

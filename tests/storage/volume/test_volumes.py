@@ -186,7 +186,7 @@ async def test_a_damaged_register_stops_cleaning(autojump_clock: MockClock) -> N
         family, before = (await node.register()).family, dict(node.fleet.segments)
         node.fleet.registers[f"volumes/{A}"] += b"}"
         with pytest.raises(DamagedError):
-            await node.volumes.cleaner.clean(family)
+            await node.volumes.cleaner.clean(family, 1)
         assert node.fleet.segments == before != {}
 
 
@@ -419,7 +419,7 @@ async def test_a_long_walk_holds_up_no_writer_and_finds_its_pages(
         await trio.sleep(0.5)
         monkeypatch.setattr(Reader, "pages", read_late)
         if walker == "clean":
-            await node.volumes.cleaner.clean(register.family)
+            await node.volumes.cleaner.clean(register.family, 1, walks=True)
         else:
             assert (await node.volumes.usage(A))[""].used_bytes == 2 * BLOCK_BYTES
         assert await node.read() == [5] * BLOCKS

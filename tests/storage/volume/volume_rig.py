@@ -81,7 +81,7 @@ class Node:
         register = await self.register(key)
         await self.volumes.route(register.ref).call("checkpoint", True)
         await self.volumes.cleaner.close(register)
-        await self.volumes.cleaner.clean(register.family)
+        await self.volumes.cleaner.clean(register.family, 0.5)
 
     def files(self) -> list[Path]:
         """Return its copies of open segments."""

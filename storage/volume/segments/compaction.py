@@ -1,0 +1,111 @@
+"""Stores closed segments again without their dead blocks.
+
+No map changes: a segment keeps its number, and its header says where its blocks are now. The object
+is replaced by compare-and-swap, so several nodes may do this at once.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from contextlib import suppress
+from typing import Final
+
+import numpy as np
+import trio
+
+from native.volume_log import BLOCK_BYTES
+from storage.volume.cluster import Found
+from storage.volume.errors import DamagedError, MissingError
+from storage.volume.segments.layout import PIECE_BLOCKS, ClosedHead, object_name
+from storage.volume.segments.liveness import FamilyState, Liveness
+from storage.volume.segments.reading import Readers
+
+READ_BLOCKS: Final = 4 * PIECE_BLOCKS
+
+
+class Compactor:
+    """Compacts one segment at a time. On cancel: it is replaced whole, or not at all.
+
+    Attributes:
+        cleaned_bytes: family → the size of the dead blocks that were removed.
+        copied_bytes: family → the size of the live blocks that were written for that.
+    """
+
+    def __init__(self, readers: Readers, liveness: Liveness) -> None:
+        self.cleaned_bytes: Counter[str] = Counter()
+        self.copied_bytes: Counter[str] = Counter()
+        self._readers = readers
+        self._objects = readers.copies.cluster.segments
+        self._families = liveness.families
+        self._lock = trio.Lock()
+
+    async def step(self, live_share_max: float) -> int | None:
+        """Compact the segment with the highest benefit, among those with at most this share live.
+
+        Returns:
+            How many bytes that freed; None if there is no such segment.
+        """
+        async with self._lock:
+            for counter in (self.cleaned_bytes, self.copied_bytes):
+                for family in counter.keys() - self._families.keys():
+                    del counter[family]
+            candidates = [
+                (best, family)
+                for family, state in self._families.items()
+                if state.garbage.blocks and (best := state.garbage.best(live_share_max))
+            ]
+            if not candidates:
+                return None
+            (_, number), family = max(candidates)
+            state = self._families[family]
+            try:
+                with suppress(MissingError):  # another node has replaced it
+                    return await self._compact(family, state, number, live_share_max)
+            except DamagedError:
+                state.garbage.set_sizes({number: 0})  # or it would block all others
+                raise
+            return 0
+
+    async def _compact(
+        self, family: str, state: FamilyState, number: int, live_share_max: float
+    ) -> int:
+        name, garbage, copies = object_name(family, number), state.garbage, self._readers.copies
+        stored = await self._objects.find(name)
+        old = ClosedHead.parse(await stored.read(0, BLOCK_BYTES)) if stored else None
+        if not (stored and old and self._is_known(state, number, stored, old)):
+            garbage.set_sizes({number: 0})
+            return 0
+        new = ClosedHead(old.serial, old.has & ~garbage.reconcile(number, old.has))
+        live, total = int(new.has.sum()), int(old.has.sum())
+        best = garbage.best(live_share_max)
+        if best is None or best.number != number:  # its count was too high
+            return 0
+        if live:
+            async with copies.budget.buffer(live * BLOCK_BYTES):
+                is_done = await self._objects.put(name, await _copy(stored, old, new), stored.etag)
+        else:
+            is_done = await self._objects.delete(name, stored.etag)
+        self._readers.of(family).close(number)
+        if not is_done:
+            return 0
+        garbage.reconcile(number, new.has)
+        self.copied_bytes[family] += live * BLOCK_BYTES
+        self.cleaned_bytes[family] += (total - live) * BLOCK_BYTES
+        return (total - live) * BLOCK_BYTES
+
+    def _is_known(self, state: FamilyState, number: int, stored: Found, head: ClosedHead) -> bool:
+        """Return whether the bitmap is about this segment, not an earlier one with its number."""
+        is_first = head.serial < self._readers.copies.layout.numbers
+        return is_first or state.etags.get(number) == stored.etag
+
+
+async def _copy(stored: Found, old: ClosedHead, new: ClosedHead) -> list[bytes]:
+    """Return the pieces of the compacted object."""
+    slots, pieces = old.slots()[new.has].astype(np.intp), [new.dump()]
+    for batch in np.split(slots, np.flatnonzero(np.diff(slots // READ_BLOCKS)) + 1):
+        data = await stored.read(int(batch[0]) * BLOCK_BYTES, int(batch[-1] + 1) * BLOCK_BYTES)
+        rows = np.frombuffer(data, np.uint8).reshape(-1, BLOCK_BYTES)
+        for start in range(0, len(batch), PIECE_BLOCKS):
+            pieces.append(rows[batch[start : start + PIECE_BLOCKS] - batch[0]].tobytes())
+            await trio.lowlevel.checkpoint()
+    return pieces
