@@ -13,6 +13,7 @@ import signal
 import socket
 import sys
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -192,7 +193,8 @@ class RoleProcess:
                 self._context.stop_deadline_s = float(message["stop"])
                 self._stop()
             elif "idle" in message:
-                set_idle(idle=message["idle"] and activity_count() == self._reported_activity)
+                is_idle = message["idle"] and activity_count() == self._reported_activity
+                set_idle(idle=is_idle, on_activity=self._wake_supervisor)
             elif "reload" in message:
                 adopt_log_files(message["reload"], message.get(DESCRIPTORS, ()))
                 nursery.start_soon(self._reload, channel)
@@ -202,6 +204,11 @@ class RoleProcess:
         if not self._context.stopping.is_set():
             log.warning("the supervisor is gone; stopping")
         self._stop()
+
+    def _wake_supervisor(self) -> None:
+        """Do not wait for the next status: a hung disk may block the event loop before that."""
+        with suppress(OSError):
+            self._channel_socket.send(encode_message({"active": True}), socket.MSG_DONTWAIT)
 
     async def _reload(self, channel: Channel) -> None:
         """Have the role read files again that people edit."""

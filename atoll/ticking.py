@@ -11,6 +11,7 @@ never be what keeps a lease or meets a deadline, unless that work counts as acti
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Final
 
@@ -33,6 +34,7 @@ class _Ticks:
     def __init__(self, phase_s: float) -> None:
         self.activity = 0
         self.is_idle = False
+        self.on_activity: Callable[[], None] = lambda: None
         self._idle_sleep = trio.CancelScope()
         self._idle_waiting: trio.lowlevel.ParkingLot | None = None
         self._phase_s = phase_s
@@ -101,6 +103,7 @@ def note_activity() -> None:
         ticks.activity += 1
         if ticks.is_idle:
             ticks.wake()
+            ticks.on_activity()
 
 
 def activity_count() -> int | None:
@@ -108,9 +111,9 @@ def activity_count() -> int | None:
     return ticks.activity if (ticks := _ticks.get()) else None
 
 
-def set_idle(*, idle: bool) -> None:
-    """Follow the supervisor's decision."""
+def set_idle(*, idle: bool, on_activity: Callable[[], None] = lambda: None) -> None:
+    """Follow the supervisor's decision. `on_activity` is called when activity ends idleness."""
     if ticks := _ticks.get():
-        ticks.is_idle = idle
+        ticks.is_idle, ticks.on_activity = idle, on_activity
         if not idle:
             ticks.wake()

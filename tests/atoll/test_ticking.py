@@ -79,13 +79,15 @@ async def test_an_idle_process_pauses_longer_until_its_next_activity(autojump_cl
             woken.append(trio.current_time())
 
     share_ticks(random.Random(7))
-    set_idle(idle=True)
-    woken = []
+    woken, reports = [], []
+    set_idle(idle=True, on_activity=lambda: reports.append("active"))
     async with trio.open_nursery() as nursery:
         for interval_s in (0.25, 5, 60):
             nursery.start_soon(poll, interval_s)
         await trio.sleep(IDLE_TICK_S + 1)
         note_activity()
+        note_activity()
+        assert reports == ["active"]
         await trio.sleep(1)
         nursery.cancel_scope.cancel()
     assert woken[:4] == [IDLE_TICK_S] * 2 + [IDLE_TICK_S + 1] * 2
