@@ -328,6 +328,7 @@ FEATURES: Sequence[str] = (
 METRIC_TABLES: Sequence[str] = (
     "atoll.metrics.table:METRICS",
     "storage.metrics:METRICS",
+    "storage.volume.metrics:METRICS",
 )
 """Tables of `atoll.metrics.Metric`, all shown in docs/reference/metrics.md."""
 

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from atoll.metrics.hot import Counter, Labels, Metrics
+from atoll.metrics.snapshots import SUFFIX, SnapshotCollector
 from atoll.metrics.table import Metric
 from atoll.world.ownership import open_shared
 
@@ -27,7 +28,7 @@ def clear(folder: Path) -> None:
         OSError: the disk failed.
     """
     folder.mkdir(parents=True, exist_ok=True, mode=0o700)
-    for file in folder.glob("*.db"):
+    for file in [*folder.glob("*.db"), *folder.glob(f"*{SUFFIX}")]:
         file.unlink()
 
 
@@ -42,6 +43,7 @@ def exposition(folder: Path) -> bytes:
 
     registry = CollectorRegistry()
     MultiProcessCollector(registry, path=str(folder))  # type: ignore[no-untyped-call]
+    registry.register(SnapshotCollector(folder))
     return generate_latest(registry)
 
 

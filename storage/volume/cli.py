@@ -5,8 +5,10 @@ from __future__ import annotations
 import json
 import os
 import re
+import shutil
 import signal
 import sys
+import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import asdict, astuple
@@ -17,7 +19,7 @@ from typing import TYPE_CHECKING, BinaryIO, TypeVar
 import click
 
 from atoll.commands import data_option
-from atoll.console import progress
+from atoll.console import print_table, progress
 from atoll.errors import OperatorError
 from storage.volume.errors import InUseError, MissingError, NoRoomError
 from storage.volume.model import DEFAULT_ATTACHMENT, Limits, Mode, Rate, VolumeInfo
@@ -124,6 +126,44 @@ def list_volumes(data: Path, as_json: bool) -> None:
     found = _do(data, lambda client: client.volumes())
     lines = [line for one in found for line in volume_lines(one)]
     _print([facts(one) for one in found], lines, as_json)
+
+
+@volume_group.command()
+@data_option
+@click.option(
+    "--interval",
+    "interval_s",
+    type=click.IntRange(1, 3600),
+    default=2,
+    show_default=True,
+    metavar="SECONDS",
+    help="Time that each report covers.",
+)
+@click.option(
+    "--count",
+    type=click.IntRange(min=1),
+    metavar="N",
+    help="Number of reports; by default one, but a table on a terminal refreshes until Ctrl-C.",
+)
+@_json_option
+def top(data: Path, interval_s: int, count: int | None, as_json: bool) -> None:
+    """Show the I/O rates, latency and cleaning debt of this node's volumes, the busiest first."""
+    from storage.volume.top import HEADER, rates, table_row
+
+    is_live = count is None and not as_json and sys.stdout.isatty()
+    before, before_s = _do(data, lambda client: client.activity()), time.monotonic()
+    for _ in range(sys.maxsize if is_live else count or 1):
+        time.sleep(interval_s)
+        after, after_s = _do(data, lambda client: client.activity()), time.monotonic()
+        views = rates(before, after, after_s - before_s)
+        before, before_s = after, after_s
+        if is_live:
+            click.clear()
+            views = views[: max(1, shutil.get_terminal_size().lines - 2)]
+        if as_json:
+            click.echo(json.dumps(views))
+        else:
+            print_table(HEADER, map(table_row, views), right=HEADER[1:])
 
 
 @volume_group.command()

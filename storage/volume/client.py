@@ -12,6 +12,7 @@ import trio
 
 from atoll.supervisor.answer import ask
 from atoll.world import Network
+from native.volume_counters import Totals
 from storage.data_folder import StorageFolder
 from storage.volume.errors import UnreachableError, error_named
 from storage.volume.model import (
@@ -27,6 +28,7 @@ from storage.volume.model import (
     Usage,
     VolumeInfo,
 )
+from storage.volume.top import Activity
 
 START_DEADLINE_S: Final = 10.0
 RETRY_S: Final = 0.1
@@ -184,6 +186,13 @@ class VolumeClient:
         """Return the bytes of a volume (under "") and of its snapshots. It reads their maps."""
         told = await self._ask("usage", WALK_DEADLINE_S, name=name)
         return {key: Usage(**one) for key, one in told.items()}
+
+    async def activity(self) -> list[Activity]:
+        """Return the counters of the volumes that this node serves, in all pools."""
+        return [
+            Activity(pool, name, {op: Totals(*fields) for op, fields in totals.items()}, debt_bytes)
+            for pool, name, totals, debt_bytes in await self._ask("activity")
+        ]
 
     async def room(self) -> Room:
         """Return how much is used and free."""

@@ -10,6 +10,7 @@ from typing import Any
 from atoll.log import get_logger
 from storage.volume.catalog.register import PASSING, Attachment, Phase, Register
 from storage.volume.errors import ERRORS
+from storage.volume.hosting.activity import read_activity
 from storage.volume.hosting.doors import Doors
 from storage.volume.model import (
     AttachmentInfo,
@@ -21,6 +22,7 @@ from storage.volume.model import (
     VolumeInfo,
 )
 from storage.volume.nbd.exports import Exports, export_name
+from storage.volume.top import Activity
 from storage.volume.volumes import Volumes, check_name
 
 log = get_logger()
@@ -142,6 +144,9 @@ class Operations:
         open_bytes = self._volumes.open_bytes(await self._volumes.catalog.named(self._key(name)))
         found[""] = replace(found[""], open_bytes=open_bytes)
         return {snapshot: asdict(one) for snapshot, one in found.items()}
+
+    async def _do_activity(self) -> list[Activity]:
+        return await read_activity(self._volumes, self._exports)
 
     async def _do_room(self) -> Json:
         return asdict(await self._volumes.room(self._pool))

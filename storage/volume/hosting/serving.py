@@ -9,6 +9,7 @@ from typing import Final
 import trio
 
 from atoll.config import DeviceSettings, MetricsSettings
+from atoll.data_folder import DataFolder
 from atoll.log import get_logger
 from atoll.metrics import Metrics
 from atoll.node_tls import NodesSettings
@@ -20,6 +21,7 @@ from storage.node.peers import VOLUME_PORT
 from storage.settings import StorageSettings
 from storage.volume.errors import VolumeError
 from storage.volume.hosting import operations
+from storage.volume.hosting.activity import publish_activity
 from storage.volume.hosting.address import reachable
 from storage.volume.hosting.backup_metrics import count_backups
 from storage.volume.hosting.doors import Doors
@@ -83,6 +85,8 @@ async def serve(context: RoleContext, task_status: trio.TaskStatus[Answering]) -
             nursery.start_soon(drop_scratch, volumes, exports)
             if config[MetricsSettings].enabled:
                 nursery.start_soon(count_backups, world, node, context.metrics)
+                folder = DataFolder(data).metrics
+                nursery.start_soon(publish_activity, volumes, exports, folder, context.name)
             if interval_s := settings.volume_rehearsal_interval_s:
                 nursery.start_soon(
                     rehearse_backups, world, node, cluster, interval_s, context.metrics
