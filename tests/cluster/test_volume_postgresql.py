@@ -1,0 +1,150 @@
+"""PostgreSQL on a mounted volume, on nearly full disks, while parts of the cluster are killed."""
+
+import os
+import re
+import shutil
+import subprocess
+import tempfile
+from contextlib import ExitStack, contextmanager
+from itertools import count
+from pathlib import Path
+
+import psycopg
+import pytest
+
+from tests.chassis.postgresql import PROGRAMS, PostgreSQL
+from tests.cloud.running_cloud import RunningCloud, wait_for
+from tests.cloud.volume_commands import ask, options, qemu_io, run
+from tests.cluster.faulty_disk import FaultyDisk
+from tests.cluster.running_cluster import RunningNode
+
+pytestmark = [pytest.mark.long, pytest.mark.sandbox]
+
+MIB = 2**20
+DISK_MIB, VOLUME_MIB = 2048, 512
+FULL = 0.8
+BALANCES = {
+    "accounts": "abalance",
+    "tellers": "tbalance",
+    "branches": "bbalance",
+    "history": "delta",
+}
+
+
+@pytest.fixture
+def nodes(tmp_path):
+    cloud = RunningCloud(tmp_path / "data")
+    nodes = [RunningNode(cloud, index) for index in range(3)]
+    with ExitStack() as stack:
+        for node in nodes:
+            disk = FaultyDisk(tmp_path / f"disk-{node.index}", node.storage.device(node.index))
+            assert disk.mount(DISK_MIB * MIB)
+            stack.callback((tmp_path / f"disk-{node.index}").unlink)
+            stack.callback(disk.unmount)
+        stack.callback(cloud.end)
+        cloud.folder.config_file.write_text("[nodes]\ntls = true\n")
+        cloud.start("--nodes", "3", "--devices", "1")
+        for node in nodes:
+            node.refresh()
+        yield nodes
+    assert cloud.surprises() == []
+
+
+def fullness(nodes):
+    usages = [shutil.disk_usage(node.storage.device(node.index)) for node in nodes]
+    return min(usage.used / usage.total for usage in usages)
+
+
+def fill(nodes):
+    """Write the whole volume, and then objects until each disk is 80 % full without its log."""
+    owner, s3 = nodes[0], nodes[0].s3()
+    ask(owner, lambda client: client.create("disk", VOLUME_MIB * MIB))
+    qemu_io(ask(owner, lambda client: client.attach("disk", "fill")).uri, f"write 0 {VOLUME_MIB}M")
+    ask(owner, lambda client: client.detach("disk", "fill"))
+    wait_for(lambda: not any(owner.storage.devices.glob("*/open/*")), 120)
+    s3.create_bucket(Bucket="filling")
+    body = os.urandom(16 * MIB)
+    for number in count():
+        spare = sum(path.stat().st_size for path in owner.storage.devices.glob("*/spare/*"))
+        if fullness(nodes) - spare / (DISK_MIB * MIB) >= FULL:
+            return
+        s3.put_object(Bucket="filling", Key=str(number), Body=body)
+
+
+@contextmanager
+def exported(node, file):
+    """Attach the volume, and make it the content of a file."""
+    uri = ask(node, lambda client: client.attach("disk", "host")).uri
+    file.touch()
+    export = f"type=fuse,id=disk,node-name=disk,mountpoint={file},writable=on"
+    blockdev = f"{options(uri)},node-name=disk"
+    with subprocess.Popen(
+        ["qemu-storage-daemon", "--blockdev", blockdev, "--export", export]
+    ) as qemu:
+        try:
+            wait_for(lambda: file.stat().st_size)
+            yield file
+        finally:
+            qemu.kill()
+            run("umount", "--lazy", str(file))
+    ask(node, lambda client: client.detach("disk", "host"))
+
+
+@contextmanager
+def database(file):
+    """Run PostgreSQL on a file system. In the end both crash, and lose what they did not sync."""
+    with tempfile.TemporaryDirectory() as scratch, ExitStack() as stack:
+        disk = FaultyDisk(file, Path(scratch))
+        run("mount", "-o", "loop", str(file), scratch)
+        stack.callback(disk.unmount)
+        server = PostgreSQL(disk.folder)
+        if not (disk.folder / "data").exists():
+            server.initialize("--data-checksums")
+        server.start(fsync="on", max_wal_size="64MB")
+        stack.callback(disk.break_down)
+        stack.callback(server.kill)
+        yield server.url()
+
+
+def query(url, text):
+    with psycopg.connect(url) as connection:
+        return connection.execute(text).fetchone()[0]
+
+
+def transactions(url):
+    return query(url, "SELECT count(*) FROM pgbench_history")
+
+
+def pgbench_during(url, fault):
+    """Return how many transactions were committed; some are before the fault, and some after."""
+    before = transactions(url)
+    command = [PROGRAMS / "pgbench", "--no-vacuum", "--client=4", "--transactions=1500", url]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as pgbench:
+        wait_for(lambda: transactions(url) > before + 500, 120)
+        fault()
+        assert pgbench.poll() is None
+        report = pgbench.communicate(timeout=600)[0]
+    assert pgbench.returncode == 0, report
+    return int(re.search(r"actually processed: (\d+)", report)[1])
+
+
+def test_no_committed_transaction_is_lost(nodes, tmp_path):
+    owner, second, third = nodes
+    fill(nodes)
+    faults = (
+        second.kill_node,
+        lambda: owner.kill("nbd"),
+        lambda: (third.kill_node(), owner.kill("nbd")),
+    )
+    with exported(owner, tmp_path / "first") as file:
+        run("mkfs.ext4", "-q", "-E", "nodiscard", str(file))
+        with database(file) as url:
+            run(PROGRAMS / "pgbench", "--initialize", "--scale=8", url, patience_s=600)
+            committed = sum(pgbench_during(url, fault) for fault in faults)
+            assert fullness(nodes) > FULL - 0.05  # blocks of zeroes take no space
+    with exported(second, tmp_path / "second") as file, database(file) as url:
+        assert transactions(url) == committed
+        sums = (f"SELECT sum({column}) FROM pgbench_{table}" for table, column in BALANCES.items())  # noqa: S608
+        assert len({query(url, text) for text in sums}) == 1
+        checks = ("--install-missing", "--heapallindexed", "--parent-check")
+        assert run(PROGRAMS / "pg_amcheck", *checks, url, patience_s=600) == ""
