@@ -200,7 +200,11 @@ class Connection:
         try:
             await self._export.write([(request.offset, data) for request, data in allowed])
         except ERRORS as error:
-            answers += [self._error_reply(request, error) for request, _ in allowed]
+            if isinstance(error, NoRoomError) and len(allowed) > 1:
+                for write in allowed:  # full devices still take the overwrites among them
+                    await self._write([write], answers, nursery)
+            else:
+                answers += [self._error_reply(request, error) for request, _ in allowed]
             return
         self._count(Operation.WRITE, len(allowed), sum(len(data) for _, data in allowed), start_s)
         answers += [simple_reply(one.cookie) for one, _ in allowed if not one.flags & Flag.FUA]

@@ -5,6 +5,7 @@ from __future__ import annotations
 import struct
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from pathlib import Path
 
 import pytest
 import trio
@@ -268,3 +269,19 @@ async def test_leaving_waits_for_what_is_under_way() -> None:
         with pytest.raises(EOFError):
             await client.take(1)
         assert (await node.read(await node.attach()))[0] == 5
+
+
+async def test_an_overwrite_succeeds_beside_a_write_that_finds_no_space(autojump_clock) -> None:
+    async with serving() as node:
+        await node.write(A, 0, 1)
+        await node.close_all()
+        await trio.sleep(40)  # spare files are deleted
+        disk, client = node.machine.disk, await attached(node)
+        disk.size_bytes -= disk.free_bytes(Path()) - 5 * node.fleet.layout.size_bytes
+        heads = (
+            struct.pack(">IHHQQI", 0x25609513, 0, Command.WRITE, at, at * BLOCK_BYTES, BLOCK_BYTES)
+            for at in (1, 0)
+        )
+        await client.stream.send(b"".join(head + block(2) for head in heads))
+        replies = set(struct.iter_unpack(">4xIQ", await client.take(32)))
+        assert (replies, await node.read()) == ({(Errno.ENOSPC, 1), (0, 0)}, [2])
