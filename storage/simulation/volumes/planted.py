@@ -11,7 +11,6 @@ import storage.simulation.volumes.run
 import storage.volume.front.recovery
 import storage.volume.front.service
 from atoll.world.simulated import MemoryDisk
-from native.volume_map import PageMap
 from storage.simulation.planted import Bug, Patch, Real
 from storage.simulation.volumes.faults import Troubles
 from storage.volume.catalog.register import Register
@@ -156,10 +155,6 @@ BUGS = {
     "trusted-count": Bug(
         "a segment is deleted because its count of live blocks is 0",
         (Patch(Garbage, "reconcile", _trust_count), _suffering()),
-    ),
-    "stale-base": Bug(
-        "a changed leaf still refers to the page that a checkpoint has replaced",
-        (Patch(PageMap, "rebase", _do_nothing), _suffering()),
     ),
 }
 """All bugs, by name."""

@@ -156,6 +156,21 @@ async def test_wrong_knowledge_frees_no_live_block(autojump_clock, error):
         assert await node.read() == [2, 3] + [1] * (BLOCKS - 2)
 
 
+async def test_a_write_during_a_checkpoint_outlives_the_old_leaf(autojump_clock):
+    async with nodes() as (node,):
+        await node.write(A, 0, 1, 3)
+        await node.close_all()
+        await node.restart()
+        await node.write(A, 1, 2)
+        (volume,) = node.volumes.owner.open.values()
+        async with volume._storing:
+            await node.volumes.snapshot(A, "s")
+            await node.write(A, 2, 3)
+        await volume.store_snapshots()
+        await node.volumes.cleaner.clean(volume.register.family, 1)
+        assert await node.read() == [1, 2, 3]
+
+
 async def test_a_lost_leaf_keeps_later_writes_and_never_reads_as_zeroes(autojump_clock):
     async with nodes() as (node,):
         await node.write(A, 0, 1, 3)
