@@ -29,6 +29,7 @@ _GAP: Final = np.dtype([("place", "u8"), ("address", "u8"), ("height", "i4")], a
 class Skip(IntEnum):
     """See `enum volume_skip` in native/src/volume_map.h."""
 
+    NOTHING = 0
     COVERED = lib.VOLUME_SKIP_COVERED
     LEAVES = lib.VOLUME_SKIP_LEAVES
     STORED = lib.VOLUME_SKIP_STORED
@@ -146,6 +147,7 @@ class PageMap:
         invariant(len(data) == len(gaps) * BLOCK_BYTES, "each gap has a page")
         view = ffi.from_buffer("struct volume_gap[]", np.ascontiguousarray(gaps, _GAP).data)
         _check(lib.volume_map_load_all(self.pointer, view, len(gaps), data, keeps))
+        self.loaded += len(gaps)
 
     def read(self, address: int, count: int) -> array[int]:
         """Return the places of blocks, 0 where there are zeroes."""

@@ -56,14 +56,15 @@ class Difference:
                 self.is_complete = False
                 continue
             new = await self._read(kept[start : start + step])
+            is_dead = old >= max(self._word_min, np.uint64(1))
             for version in range(new.shape[1]):
-                old *= old != new[:, version, None]
+                is_dead &= old != new[:, version, None]
             await trio.lowlevel.checkpoint()
             if height:
-                for row in range(len(old)):
-                    await self._compare(height - 1, old[row].T, new[row].T)
+                for row, pages in enumerate(old * is_dead):
+                    await self._compare(height - 1, pages.T, new[row].T)
             else:
-                self._on_dead(old[old >= max(self._word_min, np.uint64(1))])
+                self._on_dead(old[is_dead])
 
     async def _read(self, words: Places) -> Places:
         data = await self._reader.pages(words.ravel().tolist())

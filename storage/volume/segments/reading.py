@@ -21,6 +21,7 @@ from typing_extensions import Buffer
 from atoll.locks import Locks
 from native.blocks import LocationTable
 from native.volume import BLOCK_BYTES, SEGMENT_SHIFT, PageMap, Place, count_intact
+from native.volume_map import Skip
 from storage.volume.catalog.catalog import Catalog
 from storage.volume.catalog.register import Listing
 from storage.volume.errors import DamagedError, MissingError, UnreachableError
@@ -37,6 +38,7 @@ SOURCE_S_MAX: Final = 3600.0
 """Then a segment is looked up again, since a nearer device may have it."""
 GAP_BLOCKS_MAX: Final = 16
 """A fallback reads blocks that are no further apart in one call."""
+FILL_PAGES_MAX: Final = 512
 MOVES_MAX: Final = 8
 
 
@@ -118,11 +120,14 @@ class Reader:
         self, page_map: PageMap, address: int, count: int, *, clears: bool = False
     ) -> None:
         """Load the pages that a range needs. Until the next wait, the range has no gap."""
-        while gap := page_map.gap(address, count, clears=clears):
-            page, lost = await self._fetch_pages([gap.place])
-            if not lost:
-                page_map.load(gap, page)
-            elif page_map.gap(address, count, clears=clears) == gap:  # else the map went on
+        skips = Skip.COVERED if clears else Skip.NOTHING
+        while page_map.gap(address, count, clears=clears):
+            gaps = page_map.gaps(address, count, skips, FILL_PAGES_MAX)
+            pages, lost = await self._fetch_pages(gaps["place"].tolist())
+            intact = min(lost, default=len(gaps))
+            page_map.load_all(gaps[:intact], memoryview(pages)[: intact * BLOCK_BYTES], keeps=True)
+            gap = page_map.gap(address, count, clears=clears)
+            if lost and gap and gap == gaps[intact].item():  # else the map went on
                 raise DamagedError(f"a page of the map is damaged: {_name(gap.place)}")
 
     async def read(self, page_map: PageMap, address: int, count: int) -> bytearray:
@@ -156,6 +161,8 @@ class Reader:
         return _whole(words, *await self._fetch_pages(words))
 
     async def _fetch_pages(self, words: Sequence[int]) -> tuple[bytearray, list[int]]:
+        if words and not is_implied(min(words)):
+            return await self.fetch(words)
         data, lost = await self.fetch([0 if is_implied(one) else one for one in words])
         leaves: dict[int, dict[int, int]] = {}
         for index, word in enumerate(words):
