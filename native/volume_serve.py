@@ -126,6 +126,15 @@ class Front:
         """Whether `take_flushes` would return any."""
         return bool(self._front.flush_count)
 
+    @property
+    def has_synced(self) -> bool:
+        """Whether `take_syncs` would return any."""
+        return bool(self._front.sync_count)
+
+    def defer_flushes(self) -> None:
+        """After `begin`: leave this turn's flushes to the caller, who can combine them."""
+        self._front.may_sync = False
+
     def queue_reads(self, reads: ReadQueue | None) -> None:
         """Have reads that miss the cache go to a queue. The caller answers those left there."""
         self._front.reads = reads.pointer if reads else ffi.NULL

@@ -9,6 +9,7 @@ from __future__ import annotations
 import math
 import os
 import sys
+from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -31,6 +32,8 @@ needs several iterations of the event loop."""
 BUSY_BYTES_MIN: Final = 32 * 1024
 """In one turn. For less, a thread costs more than it saves."""
 THREADS_MAX: Final = 16
+GROUP_COMMIT_CONNECTIONS: Final = 6
+"""When so many take turns at flushing, a shared sync in Python beats a native sync for each."""
 
 
 @dataclass(slots=True, eq=False)
@@ -58,6 +61,7 @@ class Rounds:
         self._queue: dict[Member, None] = {}
         self._queued = Signal()
         self._short_until_s = -math.inf
+        self._flushers = deque[int](maxlen=2 * GROUP_COMMIT_CONNECTIONS)
 
     @contextmanager
     def joined(self) -> Iterator[None]:
@@ -111,9 +115,13 @@ class Rounds:
             member.served.notify()
             if finish := member.export.begin(member.front):
                 begun[member] = finish
+                if len(set(self._flushers)) >= GROUP_COMMIT_CONNECTIONS:
+                    member.front.defer_flushes()
         interrupt = _loop_descriptor() if self._count > 1 else -1
         served = run_round([member.front for member in begun], self.threads, budget_us, interrupt)
         for (member, finish), size_bytes in zip(begun.items(), served, strict=True):
+            if member.front.has_flushes or member.front.has_synced:
+                self._flushers.append(id(member))
             member.outcome, member.is_busy = finish(), size_bytes >= BUSY_BYTES_MIN
 
 

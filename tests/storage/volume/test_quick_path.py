@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import random
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 
 import pytest
@@ -151,3 +151,26 @@ async def test_native_code_raises_the_watermark_itself(
             await client.write(0, block(number))
             await client.flush()
     assert seen == {("write", True), ("flush", True)}
+
+
+@pytest.mark.long
+async def test_many_connections_leave_their_flushes_to_a_group_commit(tmp_path, monkeypatch):
+    def count(log, blocks, syncs, **how):
+        native.append(syncs.times)
+        extend(log, blocks, syncs, **how)
+
+    async def native_syncs(writers):
+        native.clear()
+        for client in writers:
+            await client.write(0, block(1))
+            await client.flush()
+        return sum(native)
+
+    extend, native, network = Log.extend, [], real_world().network
+    monkeypatch.setattr(disk_work, "QUICK_SYNC_S", 60)
+    monkeypatch.setattr(Log, "extend", count)
+    async with on_real_files(tmp_path) as (_, uri), AsyncExitStack() as stack:
+        clients = [await stack.enter_async_context(open_export(network, uri)) for _ in range(8)]
+        await native_syncs(clients * 2)
+        assert not await native_syncs(clients)
+        assert await native_syncs(clients[:1] * 20)
