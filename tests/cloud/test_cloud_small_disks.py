@@ -6,6 +6,7 @@ import shutil
 import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 from botocore.exceptions import ClientError
@@ -168,6 +169,8 @@ def test_losing_the_index_disk_is_a_failure_of_its_device(cloud, tmp_path):
         client.put("/c")
         assert {client.put(*item).status for item in stored.items()} == {201}
     assert cloud.stop() == 0
+    assert "reserved space" in cloud.atoll("device", "move-index", "1", str(ssd)).stderr
+    cloud.folder.config_file.write_text(f"[device]\nreserve_size_bytes = {4 * MIB}")
     succeed(cloud, "device", "move-index", 1, ssd)
     subprocess.run(["umount", ssd], check=True)
     assert "its index is missing" in cloud.atoll("doctor").stdout
@@ -182,8 +185,23 @@ def test_losing_the_index_disk_is_a_failure_of_its_device(cloud, tmp_path):
     wait_for(lambda: "device_down" in checks(cloud))
     with SwiftClient(cloud) as client:
         check(client, stored)
-    mount(spare := tmp_path / "spare", tmp_path)
+    mount(spare := Path("/mnt"), tmp_path)  # open to any user
     shutil.rmtree(cloud.storage.device(1))
     succeed(cloud, "device", "replace", 1, "--index-folder", spare)
     assert cloud.fleet()["devices"][1]["index_folder"].startswith(str(spare))
     succeed(cloud, "fsck")
+
+
+def test_listings_move_to_a_new_device_with_its_index_elsewhere(cloud):
+    subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/mnt"], check=True)  # open to any user
+    cloud.start(*STORE, "--device-class", "hdd", "--set", "storage.write_deadline_s=3")
+    with SwiftClient(cloud) as client:
+        client.put("/c")
+        client.put("/c/o", b"data")
+    assert "of class ssd" in cloud.atoll("policy", "listings", "--devices", "ssd").stderr
+    succeed(cloud, "device", "add", "--class", "ssd", "--index-folder", "/mnt")
+    succeed(cloud, "policy", "listings", "--devices", "ssd")
+    assert cloud.fleet()["devices"][1]["index_folder"].startswith("/mnt/")
+    wait_for(lambda: not cloud.role("disk-0")["status"]["containers"])
+    with SwiftClient(cloud) as client:
+        check(client, {"/c/o": b"data"})
