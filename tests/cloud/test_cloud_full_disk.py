@@ -167,14 +167,14 @@ def test_a_full_index_takes_deletions(cloud: RunningCloud) -> None:
     cloud.start("--workers", "1", "--set", f"device.map_size_bytes={16 * MIB}")
     with SwiftClient(cloud) as client:
         client.put("/c")
-        stored = put_until_full(client, "inline", 16_000)
+        stored = put_until_full(client, "inline", 8000)
         stored |= put_until_full(client, "small", 10)
         assert len(stored) > 300
         check(client, stored)
         for path in list(stored):
             assert client.delete(path).status == 204, path
         check(client, {})
-        stored = put_until_full(client, "again", 16_000)
+        stored = put_until_full(client, "again", 8000)
         assert len(stored) > 300
         check(client, stored)
     assert cloud.stop() == 0

@@ -6,7 +6,6 @@ import shutil
 import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
 import pytest
 from botocore.exceptions import ClientError
@@ -161,7 +160,8 @@ def test_a_full_index_disk_warns_refuses_and_gets_its_space_back(cloud, tmp_path
 
 
 def test_losing_the_index_disk_is_a_failure_of_its_device(cloud, tmp_path):
-    flags = (*STORE, "--devices", "3", "--replicas", "3")
+    # Unprivileged roles have their own mounts here, and would not see the disk disappear.
+    flags = (*STORE, "--devices", "3", "--replicas", "3", "--set", "supervisor.user=root")
     command = mount(ssd := tmp_path / "ssd", tmp_path)
     stored = {f"/c/{size_bytes}": os.urandom(size_bytes) for size_bytes in (10, 50_000, 2 * MIB)}
     cloud.start(*flags)
@@ -185,7 +185,7 @@ def test_losing_the_index_disk_is_a_failure_of_its_device(cloud, tmp_path):
     wait_for(lambda: "device_down" in checks(cloud))
     with SwiftClient(cloud) as client:
         check(client, stored)
-    mount(spare := Path("/mnt"), tmp_path)  # open to any user
+    mount(spare := tmp_path / "spare", tmp_path)
     shutil.rmtree(cloud.storage.device(1))
     succeed(cloud, "device", "replace", 1, "--index-folder", spare)
     assert cloud.fleet()["devices"][1]["index_folder"].startswith(str(spare))
