@@ -1,6 +1,7 @@
 """The auditor: reads everything a device holds, and checks it against the device's own sums.
 
-- It reads and verifies every payload and every fragment, and quarantines damaged ones.
+- It reads and verifies every payload and every fragment, and quarantines damaged ones. Packed
+  ones are read pack by pack (`storage.auditor.pack_audit`).
 - The checksums of all entries of a range must add up to the checksum that is stored for the range.
   If they do not, the index has lost a part of its tree, and the auditor fails the device.
 - The directory and the summary of each name must match its records.
@@ -18,6 +19,7 @@ from __future__ import annotations
 import math
 from bisect import bisect_left
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import islice
 
 import trio
@@ -25,25 +27,27 @@ import trio
 from atoll.world import DiskError, UnreadableError, World, wall_s
 from storage.auditor.collection_audit import audit_collections
 from storage.auditor.dates import KINDS, SEALED_TABLES, TABLES, oldest_first, read_dates
+from storage.auditor.pack_audit import PackAudit, next_used_range, range_of_pack
 from storage.auditor.range_audit import next_used, read_range
+from storage.device import pack_index
 from storage.device.folder import DeviceFolder
-from storage.device.ledger import PROOFS, UNSOUND, encode_proofs
-from storage.device.pack_index import find_place
-from storage.device.packed_snapshot import PackedSnapshot
+from storage.device.ledger import PACKS, PROOFS, UNSOUND, encode_proofs
+from storage.device.pack_index import find_place, read_state
+from storage.device.packed_snapshot import PackedSnapshot, read_inline
 from storage.device.payload import LOOK_BLOCKS, PayloadDamagedError, PayloadReader
+from storage.device.references import Reference
 from storage.duties.duty import Duty
 from storage.duties.failures import isolate
 from storage.model.blocks import BLOCK_SIZE_BYTES
 from storage.model.collections import Collections
 from storage.model.fragments import TABLE as FRAGMENTS_TABLE
 from storage.model.fragments import Fragment
-from storage.model.index import Index, IndexCorruptedError, IndexFailedError, lookup
+from storage.model.index import Index, IndexCorruptedError, IndexFailedError, lookup, prove_absent
 from storage.model.mutation import MarkDamaged, MarkFragmentDamaged, Mutation, Prove
 from storage.model.object import (
     POLICY_SIZE_BYTES,
     TABLE,
     ObjectRecord,
-    State,
     Where,
 )
 from storage.model.seal import DamagedError, is_sealed
@@ -107,6 +111,8 @@ class Auditor:
         folder.payloads.index = index
         self._replica = replica
         self._duty = duty
+        self._packs: PackAudit  # of the current pass
+        self._pack_dates: list[int] = []
         self._unsaved: dict[bytes, list[int]] = {}
         self._saved_s = world.clock.monotonic_s()
 
@@ -122,14 +128,19 @@ class Auditor:
             IndexFailedError: the index cannot be read now; this alone is no reason to fail the
                 device.
         """
-        report = AuditReport()
+        report, payloads = AuditReport(), self._folder.payloads
+        quarantine = partial(self._quarantine, report)
+        self._packs = PackAudit(self._threads, self._index, payloads, self._duty, quarantine)
         try:
             proven = read_dates(self._index, self._now_s())
+            self._pack_dates = proven[PACKS]
             due = oldest_first(proven, since_s)
             self._duty.progress.begin(sum(len(numbers) for _, numbers in due))
             for ring, numbers in due:
                 await self._audit_ring(ring, numbers, proven[ring], report)
             await self._save_dates()
+            await self._packs.report_anonymous()
+            report.payload_bytes += self._packs.verified_bytes
         except IndexCorruptedError as error:
             report.failures.append(str(error))
         finally:
@@ -183,6 +194,8 @@ class Auditor:
             return number
         tables = [KINDS[ring].table] if ring in KINDS else [TABLE, FRAGMENTS_TABLE]
         with self._index.snapshot() as snapshot:
+            if ring == PACKS:
+                return next_used_range(snapshot, number)
             return next_used(snapshot, ring, tables, number)
 
     async def _audit_range(self, ring: bytes, number: int, report: AuditReport) -> bool:
@@ -197,6 +210,8 @@ class Auditor:
         try:
             if ring == TABLES:
                 return await self._audit_seals(SEALED_TABLES[number], report)
+            if ring == PACKS:
+                return await self._packs.audit_range(number)
             if ring in KINDS:
                 return await self._audit_collections(KINDS[ring], number, report)
             return await self._audit_objects(int.from_bytes(ring), number, report)
@@ -215,15 +230,36 @@ class Auditor:
             report.failures.append(f"policy {policy}, range {number:03x}: {found.fault}")
             return False
         await self._duty.spend(0, len(found.records) + len(found.fragments))
-        is_settled = not found.damaged
+        is_settled, damaged = not found.damaged, report.entries_damaged
         # File systems allocate the files of a folder together, in the order of their creation.
         path = self._folder.payloads.path
         for prefix, record in sorted(found.records, key=lambda one: path(one[1].payload_id)):
-            if record.state == State.DATA:
+            has_payload = record.location.where in (Where.INLINE, Where.FILE)
+            if has_payload and self._needs_reading(record.payload_id, record.location.seal, report):
                 is_settled &= await self._audit_payload(prefix, record, report)
         for fragment in sorted(found.fragments, key=lambda one: path(one.file_name)):
-            is_settled &= await self._audit_fragment(fragment, report)
-        return is_settled
+            if self._needs_reading(fragment.file_name, fragment.seal, report):
+                is_settled &= await self._audit_fragment(fragment, report)
+        return is_settled and report.entries_damaged == damaged
+
+    def _needs_reading(self, name: bytes, seal: bytes, report: AuditReport) -> bool:
+        """Tell whether a payload can be located, but the audit of packs does not cover it."""
+        try:
+            with self._index.snapshot() as snapshot:
+                place = find_place(snapshot, name)
+                return (
+                    place is None
+                    or seal not in (b"", place.seal)
+                    or self._pack_dates[range_of_pack(place.pack)] == UNSOUND
+                    or not read_state(snapshot, place.pack).live_bytes
+                )
+        except DamagedError:
+            report.entries_damaged += 1
+            return False
+
+    async def _quarantine(self, report: AuditReport, reference: Reference) -> bool:
+        report.payloads_damaged += 1
+        return await self._commit([reference.mark])
 
     async def _audit_payload(
         self, prefix: bytes, record: ObjectRecord, report: AuditReport
@@ -255,11 +291,15 @@ class Auditor:
         return await self._commit([ask])
 
     def _verify_inline(self, prefix: bytes, record: ObjectRecord, report: AuditReport) -> None:
-        """Check a payload in the index; if it is missing, the index has lost an entry."""
+        """Check an inline payload; without a value or a place, the index has lost an entry."""
+        name = record.payload_id
         with self._index.snapshot() as snapshot:
-            name, view = record.payload_id, PackedSnapshot(snapshot, self._folder.payloads)
-            if lookup(view, "inline", name) is not None or find_place(snapshot, name):
+            if read_inline(PackedSnapshot(snapshot, self._folder.payloads), name) is not None:
                 return
+            if find_place(snapshot, name) is not None:
+                return  # it was deleted after the snapshot began
+            prove_absent(snapshot, "inline", name)
+            prove_absent(snapshot, pack_index.TABLE, pack_index.NAMES + name)
             if find_write(snapshot, prefix, record.write_id) == record:
                 report.failures.append(f"inline: payload {record.payload_id.hex()} is missing")
 

@@ -8,7 +8,7 @@ from itertools import groupby
 
 from atoll.ticking import rest
 from atoll.world import Clock, wall_s
-from storage.device.ledger import UNSOUND, read_proofs
+from storage.device.ledger import PACKS, UNSOUND, read_proofs
 from storage.model.collections import Collections
 from storage.model.index import Index, IndexFailedError, Snapshot
 from storage.model.object import POLICY_SIZE_BYTES
@@ -32,7 +32,7 @@ def read_dates(index: Index, now_s: float) -> Dates:
     """Return when each range of each ring was verified; 0 for never."""
     proven: Dates = {}
     with index.snapshot() as snapshot:
-        rings = dict.fromkeys((*_policies(snapshot), *KINDS), RANGES)
+        rings = dict.fromkeys((*_policies(snapshot), *KINDS, PACKS), RANGES)
         for ring, count in (rings | {TABLES: len(SEALED_TABLES)}).items():
             try:
                 proven[ring] = read_proofs(snapshot, ring, count)

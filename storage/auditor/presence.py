@@ -7,34 +7,19 @@ hash, so any page is a random sample; the search continues only while it finds m
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from itertools import islice
-from typing import NamedTuple
 
 from atoll.world import World
 from storage.device.payload import PayloadFolder
+from storage.device.references import TABLES, Reference, references
 from storage.duties.duty import Duty
-from storage.model.fragments import TABLE as FRAGMENTS
-from storage.model.fragments import fragment_of
-from storage.model.index import Index, lookup
-from storage.model.mutation import MarkDamaged, MarkFragmentDamaged
-from storage.model.object import POLICY_SIZE_BYTES, PREFIX_SIZE_BYTES, TABLE, Where
-from storage.model.seal import DamagedError, is_sealed, unpack
-from storage.model.versions import decode_entry
+from storage.model.index import Index
+from storage.model.mutation import Status
 from storage.replica.interface import Replica
 from storage.writer.client import COMMIT_DEADLINE_S, CommitUnknownError, DeviceUnavailableError
 
 ENTRIES_A_ROUND = 20_000
 ENTRIES_A_SNAPSHOT = 250
-
-
-class _Named(NamedTuple):
-    """A file to which an entry of the index refers."""
-
-    file_name: bytes
-    table: str
-    key: bytes
-    ask: MarkDamaged | MarkFragmentDamaged
 
 
 class Presence:
@@ -57,7 +42,7 @@ class Presence:
         self._payloads = payloads
         self._replica = replica
         self._duty = duty
-        self._starts = {TABLE: b"", FRAGMENTS: b""}
+        self._starts = dict.fromkeys(TABLES, b"")
         self.is_searching = False
 
     async def run_once(self) -> int:
@@ -71,7 +56,7 @@ class Presence:
             IndexFailedError: the index cannot be read.
         """
         gone = 0
-        for table in (TABLE, FRAGMENTS):
+        for table in TABLES:
             for _ in range(0, ENTRIES_A_ROUND, ENTRIES_A_SNAPSHOT):
                 gone += await self._check_page(table)
                 if not (gone or self.is_searching) or not self._starts[table]:
@@ -82,42 +67,21 @@ class Presence:
     async def _check_page(self, table: str) -> int:
         with self._index.snapshot() as snapshot:
             page = list(islice(snapshot.scan(table, self._starts[table]), ENTRIES_A_SNAPSHOT))
-            named = list(_files(table, page))
+            named = list(references(table, page))
             self._starts[table] = b"" if len(page) < ENTRIES_A_SNAPSHOT else page[-1][0] + b"\0"
         await self._duty.spend(0, len(page))
         missing = await self._world.threads.run(self._missing, named)
         return sum([await self._report(one) for one in missing])
 
-    def _missing(self, named: list[_Named]) -> list[_Named]:
-        return [one for one in named if not self._payloads.has(one.file_name)]
+    def _missing(self, named: list[Reference]) -> list[Reference]:
+        payloads = self._payloads
+        outside_index = (one for one in named if one.seal or payloads.place(one.name))
+        return [one for one in outside_index if not payloads.has(one.name)]
 
-    async def _report(self, one: _Named) -> bool:
-        """Have the device record that a payload is missing, unless its entry is gone as well."""
+    async def _report(self, reference: Reference) -> bool:
+        """Have the device record that a payload is missing, unless it was deleted meanwhile."""
         try:
-            with self._index.snapshot() as snapshot:
-                if lookup(snapshot, one.table, one.key) is None:
-                    return False
-        except DamagedError:
-            return False  # damaged; the audit counts it
-        try:
-            await self._replica.commit([one.ask], COMMIT_DEADLINE_S)
+            (outcome,) = await self._replica.commit([reference.mark], COMMIT_DEADLINE_S)
         except (DeviceUnavailableError, CommitUnknownError):
-            return False  # a later round finds it again
-        return True
-
-
-def _files(table: str, page: list[tuple[bytes, bytes]]) -> Iterator[_Named]:
-    """Yield the files to which the entries of a page refer."""
-    for key, value in page:
-        if not is_sealed(key, value):
-            continue  # damaged; the audit counts it
-        if table == FRAGMENTS:
-            fragment = fragment_of(key, value)
-            if not fragment.is_damaged:
-                yield _Named(fragment.file_name, table, key, MarkFragmentDamaged(*fragment[1:5]))
-            continue
-        record = decode_entry(key, unpack(table, key, value))
-        if record is not None and record.location.where == Where.FILE:
-            policy, name_hash = key[:POLICY_SIZE_BYTES], key[POLICY_SIZE_BYTES:PREFIX_SIZE_BYTES]
-            ask = MarkDamaged(int.from_bytes(policy), name_hash, record.write_id)
-            yield _Named(record.payload_id, table, key, ask)
+            return True  # so that another round follows
+        return outcome.status == Status.ACCEPTED

@@ -21,6 +21,7 @@ import msgpack
 import xxhash
 
 from storage.device.comparison import NAMES_MAX, in_range, leading_bytes, range_of
+from storage.device.pack_index import read_totals
 from storage.model.index import Snapshot, lookup, walk
 from storage.model.object import (
     DAMAGES,
@@ -42,6 +43,8 @@ from storage.model.versions import decode_entry
 
 TABLE = "ledger"
 PROOFS = b"proof"
+PACKS = b"packs"
+"""The key of the ring under which the audit of packs stores its dates."""
 UNSOUND = 1
 """Stored instead of a time: the range was read, and index entries in it are damaged."""
 _DATE_SIZE_BYTES = 4
@@ -152,12 +155,15 @@ def range_states(
         fields = found.setdefault(number_of(key[len(DAMAGES) + len(ring) :]), {})
         fields["damaged"] = fields.get("damaged", 0) + 1
     proofs = read_proofs(snapshot, ring)
+    packs_s = []  # the payloads of a range may be in any pack
+    if len(ring) == POLICY_SIZE_BYTES and read_totals(snapshot).live_bytes:
+        packs_s = sorted(set(read_proofs(snapshot, PACKS)) - {UNSOUND})[:1]
     for number, fields in found.items():  # empty ranges are left out, even if found damaged
         proven_s = proofs[position_of(number, RANGES)]
         if proven_s == UNSOUND:
             fields["damaged"] = fields.get("damaged", 0) + 1
         else:
-            fields["proven_s"] = proven_s
+            fields["proven_s"] = min([proven_s, *packs_s])
     states = [RangeState(number, **found[number]) for number in sorted(found)]
     seal = xxhash.xxh3_128_digest(msgpack.packb(states))
     return States(seal, [] if seal == known else states)

@@ -436,16 +436,21 @@ def payload_size(image: Buffer) -> int:
 def is_intact(image: Buffer, seal: bytes) -> bool:
     """Return whether an image has this seal, and matches all its checksums."""
     view = memoryview(image)
-    if len(view) < _TAIL_SIZE_BYTES or bytes(view[-_SEAL_SIZE_BYTES:]) != seal:
+    if not has_trailer(view, seal):
         return False
     size_bytes = payload_size(view)
-    checked = bytes(view[size_bytes:-_SEAL_SIZE_BYTES])
-    is_sealed = xxhash.xxh3_128_digest(checked) == seal
-    return is_sealed and checked.startswith(_block_table(view[:size_bytes]))
+    return bytes(view[size_bytes:]).startswith(_block_table(view[:size_bytes]))
+
+
+def has_trailer(image: memoryview, seal: bytes) -> bool:
+    """Return whether an image has this seal, and its block table and description are intact."""
+    if len(image) < _TAIL_SIZE_BYTES or bytes(image[-_SEAL_SIZE_BYTES:]) != seal:
+        return False
+    return xxhash.xxh3_128_digest(image[payload_size(image) : -_SEAL_SIZE_BYTES]) == seal
 
 
 def describe_image(image: Buffer) -> dict[str, Any]:
-    """Return the description in an intact image."""
+    """Return the description in an image whose trailer is intact."""
     start = -_TAIL_SIZE_BYTES - _TAIL.unpack_from(image, -_TAIL_SIZE_BYTES)[2]
     description: dict[str, Any] = msgpack.unpackb(memoryview(image)[start:-_TAIL_SIZE_BYTES])
     return description

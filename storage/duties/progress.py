@@ -55,7 +55,8 @@ class Progress:
             return {}
         spent_s = self._clock.monotonic_s() - self._begun_s
         left = self._total - self._done
-        facts: dict[str, object] = {"percent": round(100 * self._done / self._total)}
+        percent = min(round(100 * self._done / self._total), 99) if left else 100
+        facts: dict[str, object] = {"percent": percent}
         if self._done:
             facts["remaining_s"] = round(spent_s * left / self._done)
         return facts

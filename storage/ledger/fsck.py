@@ -19,7 +19,7 @@ from typing import NamedTuple, TypeVar, TypeVarTuple
 from blake3 import blake3
 
 from atoll.world import DiskError
-from storage.device.packed_snapshot import PackedSnapshot
+from storage.device.pack_index import find_place
 from storage.device.payload import PayloadDamagedError, PayloadFolder
 from storage.ledger.copy_count import RingStock, Stock
 from storage.ledger.remote_devices import Elsewhere
@@ -316,10 +316,7 @@ class Fsck:
         if device not in self._devices:
             return device in self._others and where != Where.DAMAGED
         if where == Where.INLINE:
-            with self._devices[device].index.snapshot() as snapshot:
-                view = PackedSnapshot(snapshot, self._devices[device].payloads)
-                value = view.get("inline", record.payload_id)
-                damaged = None if value is not None and is_sealed(record.payload_id, value) else 0
+            damaged = self._find_inline_damage(device, record.payload_id)
         elif where == Where.FILE:
             size_bytes, seal = record.stored_size_bytes, record.location.seal
             damaged = self._find_damage(device, record.payload_id, size_bytes, seal)
@@ -330,6 +327,17 @@ class Fsck:
             ask = MarkDamaged(policy, prefix[POLICY_SIZE_BYTES:], record.write_id, damaged)
             self._damages.append((device, ask))
         return damaged is None
+
+    def _find_inline_damage(self, device: int, name: bytes) -> int | None:
+        """Like `_find_damage`, for a payload that is in the index or in a pack."""
+        with self._devices[device].index.snapshot() as snapshot:
+            if (value := snapshot.get("inline", name)) is not None:
+                return None if is_sealed(name, value) else 0
+            try:
+                place = find_place(snapshot, name)
+            except DamagedError:
+                return 0
+        return 0 if place is None else self._find_damage(device, name, place.size_bytes, place.seal)
 
     def _is_fragment_whole(self, device: int, fragment: Fragment) -> bool:
         if fragment.is_damaged or device not in self._devices:

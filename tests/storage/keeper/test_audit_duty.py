@@ -11,8 +11,10 @@ from atoll.world.simulated import simulated_world
 from storage.auditor.auditor import Auditor
 from storage.auditor.dates import AuditAges
 from storage.auditor.duty import AuditDuty
+from storage.auditor.pack_audit import PackAudit
 from storage.device import probe as probes
 from storage.device.folder import DeviceFolder
+from storage.device.payload import describe_image
 from storage.duties.budget import Budget
 from storage.duties.duty import Duties, Duty, free_duty
 from storage.settings import StorageSettings
@@ -73,8 +75,8 @@ async def slow_audits(env, seconds, restarts=1):
     return failures, progress
 
 
-@pytest.fixture
-async def filled(monkeypatch):
+@pytest.fixture(params=["files", "packs"])
+async def filled(monkeypatch, request):
     """Three devices with six payloads each, and the list of the payloads that were audited."""
     audited, audit = [], Auditor._audit_payload
 
@@ -85,9 +87,19 @@ async def filled(monkeypatch):
         audited.append((self._replica.number, record.name))
         return is_settled
 
+    def record_span(self, span):
+        description = describe_image(self._payloads.read_image(span[0][1]))
+        audited.append((int(self._payloads.root.parent.name[1:]), description["name"]))
+        return []
+
+    if request.param == "files":
+        monkeypatch.setattr("storage.proxy.objects.stored.PACKED_BYTES_MAX", 0)
+    monkeypatch.setattr(PackAudit, "_find_damage", record_span)
     monkeypatch.setattr(Auditor, "_audit_payload", record_audit)
     async with memory_store(devices=3, replicas=3) as env:
         container = await made(env)
+        for device in env.devices.values():
+            device.writer.appender.size_bytes_max = 1
         for name in "abcdef":
             await put(env, container, name, LARGE)
         yield env, container, audited

@@ -12,33 +12,34 @@ from atoll.world import DiskError, UnreadableError
 from storage.auditor.auditor import Auditor, AuditReport
 from storage.device.folder import DeviceFolder
 from storage.device.memory_index import MemorySnapshot
-from storage.device.payload import PayloadReader
 from storage.duties.duty import free_duty
 from storage.model.index import IndexCorruptedError, IndexFailedError
 from tests.storage.keeper.test_ledger import LARGE, made, put
 from tests.storage.memory_store import MemoryStore, memory_store
 
-
-def failing(error: type[DiskError]) -> Callable[..., PayloadReader]:
-    def open_payload(name: bytes, size_bytes: int, seal: bytes) -> PayloadReader:
-        raise error("open", Path(name.hex()), "injected")
-
-    return open_payload
+IN_PACKS_AND_FILES = pytest.mark.parametrize("times", [4, 16])
 
 
-async def audit(env: MemoryStore, open_payload: Callable[..., PayloadReader] | None) -> AuditReport:
+def failing(error: type[DiskError]) -> Callable[[str, Path], None]:
+    def before(operation: str, path: Path) -> None:
+        if operation == "open":
+            raise error(operation, path, "injected")
+
+    return before
+
+
+async def audit(env: MemoryStore, before: Callable[[str, Path], None] | None) -> AuditReport:
     device, duty = env.devices[0], free_duty(env.world.clock)
-    folder = DeviceFolder(env.disk, Path("/d0"))
-    if open_payload is not None:
-        folder.payloads.open = open_payload  # type: ignore[method-assign]
+    folder = DeviceFolder(env.disk.seen_by(before or env.disk.before), Path("/d0"))
     return await Auditor(env.world, device.index, folder, device.replica, duty).run_once(1.0)
 
 
+@IN_PACKS_AND_FILES
 @pytest.mark.parametrize(("devices", "policy"), [(1, "1"), (3, "ec:2+1")])
-async def test_a_file_that_cannot_be_opened_now_is_read_later(devices: int, policy: str) -> None:
+async def test_a_file_that_cannot_be_opened_now_is_read_later(devices, policy, times) -> None:
     """As when too many files are open: to set it aside could take the last copy away."""
     async with memory_store(devices=devices, policies=[policy]) as env:
-        await put(env, await made(env), "o", LARGE * 4)
+        await put(env, await made(env), "o", LARGE * times)
         report = await audit(env, failing(DiskError))
         assert (report.payloads_damaged, report.payload_bytes) == (0, 0)
         report = await audit(env, None)
@@ -46,9 +47,10 @@ async def test_a_file_that_cannot_be_opened_now_is_read_later(devices: int, poli
         assert report.payload_bytes > 0
 
 
-async def test_what_a_disk_has_lost_is_set_aside() -> None:
+@IN_PACKS_AND_FILES
+async def test_what_a_disk_has_lost_is_set_aside(times) -> None:
     async with memory_store() as env:
-        await put(env, await made(env), "o", LARGE)
+        await put(env, await made(env), "o", LARGE * times)
         assert (await audit(env, failing(UnreadableError))).payloads_damaged == 1
 
 
