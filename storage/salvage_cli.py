@@ -19,14 +19,20 @@ EXIT_SALVAGED = 3
 @device_group.command()
 @data_option
 @click.argument("device", type=click.IntRange(min=0))
+@click.option(
+    "--lost-index",
+    is_flag=True,
+    help="The index is gone for good: extract all payloads into files, and empty the device.",
+)
 @progress("Salvaging the device")
-def salvage(data: Path, device: int) -> None:
+def salvage(data: Path, device: int, lost_index: bool) -> None:
     """Recover what is intact on a damaged DEVICE, and list what is lost.
 
     On a stopped node, it rebuilds the index or journal, and keeps the originals. On a running one,
     it recovers the volumes whose open segments are damaged. An interrupted salvage can be repeated.
     Exits with 0 if nothing is damaged, and with 3 if something was salvaged: data may be lost.
     """
+    from atoll.errors import OperatorError
     from atoll.world import real_world
     from storage.device.folder import DeviceFolder
     from storage.node.stopped import keep_stopped
@@ -34,16 +40,20 @@ def salvage(data: Path, device: int) -> None:
 
     world = real_world()
     if (root := _running_node(data)) is not None:
+        if lost_index:
+            raise OperatorError("--lost-index needs a stopped node; first run: atoll down")
         _salvage_volumes(root, device)
         return
     with keep_stopped(world.disk, data.absolute()):
-        kept = salvage_device(world, data.absolute(), device)
+        kept = salvage_device(world, data.absolute(), device, is_index_lost=lost_index)
     if kept is None:
         click.echo(f"the index of device {device} is not damaged")
         click.echo("to check its open volume segments, start the node and repeat this command")
         return
     click.echo((kept / REPORT).read_text(encoding="utf-8"), nl=False)
     click.echo(f"device {device} is salvaged; the originals and this report are in {kept}")
+    if (listing := kept / "payloads.jsonl").exists() and listing.stat().st_size:
+        click.echo(f"payloads without a record are listed in {listing}")
     folder = DeviceFolder(world.disk, kept.parents[1])
     if (original := folder.index_link / "salvage" / kept.name).exists():
         click.echo(f"the original index is in {original}")

@@ -21,9 +21,11 @@ from storage.model.object import (
     POLICY_SIZE_BYTES,
     PREFIX_SIZE_BYTES,
     TABLE,
+    Location,
     ObjectRecord,
     Where,
     digest_key,
+    encode_object,
     object_prefix,
     record_digest,
 )
@@ -124,7 +126,8 @@ def check_objects(
         ranges.add(digest_key(key))
         name = f"{record.account}/{record.container}/{record.name}"
         if _lacks_payload(view, payloads, record):
-            lost(name)
+            lost(name)  # the audit would take an unmarked one for new damage, and fail the device
+            yield TABLE, key, encode_object(key, record._replace(location=Location(Where.DAMAGED)))
         elif has_all and record.container_id not in containers:
             lost(f"{name} (its container is lost)")
     for subject in ranges:

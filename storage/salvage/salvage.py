@@ -7,7 +7,7 @@ The work happens in the device's folder `salvage/pending`, and resumes after a c
 3. The device is marked as failed. It gets a new id, because its commits are counted anew, and loses
    its vote if it has peers, because it may have forgotten writes and promises.
 4. The originals move to `index`, and the new index takes their place.
-5. Payload files without a record move to `payloads`; the disk process would delete them.
+5. Payloads without a record move to `payloads`; the disk process would delete them.
 6. The mark is removed, and `pending` is renamed to the next free number.
 
 An index on another disk stays there: `rebuilt` and `index` are in a `salvage` folder beside it.
@@ -18,33 +18,40 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Iterable
 from contextlib import closing
+from dataclasses import replace
 from functools import partial
-from math import inf
 from pathlib import Path
 
 from atoll.cluster import read_cluster
-from atoll.errors import OperatorError
+from atoll.errors import OperatorError, RefusedError
 from atoll.world import World
 from storage.data_folder import StorageFolder
 from storage.device.folder import DeviceDescription, DeviceFolder
 from storage.device.journal import Change
 from storage.device.lmdb_index import LmdbIndex
+from storage.device.recovery import DATA_FILE
 from storage.model.index import Index, IndexFailedError, IndexFullError, Snapshot
 from storage.model.path import PathHasher
 from storage.placement.rings import read_rings
 from storage.placement.rollback import SET_BACK
-from storage.salvage import repairs
+from storage.salvage import packs, repairs
 from storage.salvage.originals import read_changes
-from storage.writer.leftovers import Leftovers
+from storage.salvage.orphans import keep_orphans
 
 REPORT = "report.txt"
 REPORT_LINES_MAX = 1_000_000
 BATCH_BYTES_MAX = 4 * 1024 * 1024
+_LOST = "its index is lost"
 _UNFINISHED = "its salvage was interrupted"
 
 
-def salvage_device(world: World, data: Path, number: int) -> Path | None:
+def salvage_device(
+    world: World, data: Path, number: int, *, is_index_lost: bool = False
+) -> Path | None:
     """Salvage a device of a stopped node.
+
+    Args:
+        is_index_lost: confirms that a missing index will not return, as an unmounted disk would.
 
     Returns:
         The folder with the report and the originals; None if nothing is damaged.
@@ -62,6 +69,8 @@ def salvage_device(world: World, data: Path, number: int) -> Path | None:
     if SET_BACK in (device.failure() or ""):
         raise OperatorError(f"{device.root} is outdated; run: atoll device replace {number}")
     rings, pending = read_rings(disk, node.rings), device.root / "salvage" / "pending"
+    if is_index_lost and REPORT not in disk.entries(pending):
+        description = _give_up_index(world, device, description)
     device.check_index(description)
     index_folder = device.index_folder(description)
     beside = index_folder.parent / "salvage" / "pending"
@@ -85,7 +94,8 @@ def salvage_device(world: World, data: Path, number: int) -> Path | None:
             _move(world, index_folder, beside / "index")
         _move(world, beside / "rebuilt", index_folder)
     if device.failure() == _UNFINISHED:
-        _keep_orphans(world, device, description, pending / "payloads")
+        with closing(device.open_index(description, writable=True)) as index:
+            keep_orphans(world, index, device.payloads, pending / "payloads")
         device.clear_failure()
     taken = [int(name) for name in disk.entries(pending.parent) if name.isdecimal()]
     done = pending.with_name(str(max(taken, default=0) + 1))
@@ -93,6 +103,25 @@ def salvage_device(world: World, data: Path, number: int) -> Path | None:
         _move(world, beside, beside.with_name(done.name))
     _move(world, pending, done)
     return done
+
+
+def _give_up_index(
+    world: World, device: DeviceFolder, description: DeviceDescription
+) -> DeviceDescription:
+    """Put an empty file in the place of a lost index; on the device, if its disk is gone too."""
+    try:
+        device.check_index(description)
+    except RefusedError:
+        description = replace(description, index_id="")
+    folder = device.index_folder(description)
+    if DATA_FILE not in world.disk.entries(folder):
+        device.fail(_LOST)  # first, or LMDB would take the file for a new index
+        world.disk.make_folder(folder)
+        world.disk.replace(folder / DATA_FILE, b"")
+    elif device.read_failure() != _LOST:
+        raise OperatorError(f"{folder}: the index exists; salvage it without --lost-index")
+    device.set_index_id(description.index_id)
+    return description
 
 
 def _rebuild(
@@ -125,7 +154,8 @@ def _rebuild(
         try:
             _apply(index, read_changes(world.disk, device.index_folder(description), damaged))
         except FileNotFoundError as error:
-            raise OperatorError(f"{device.root}: there is no index to salvage") from error
+            remedy = "to extract the payloads without it, add --lost-index"
+            raise OperatorError(f"{device.root}: there is no index to salvage; {remedy}") from error
         _repair(index, partial(repairs.drop_damaged_payloads, note=damaged))
         if not lines and _opens(device, description, damaged):
             return []
@@ -133,6 +163,9 @@ def _rebuild(
         if hasher is not None:
             _repair(index, partial(repairs.match_listings, hasher=hasher, lost=lost))
             _repair(index, repairs.repair_versions)
+        _repair(index, partial(packs.find_candidates, payloads=device.payloads))
+        packs.index_candidates(index, device.payloads)
+        _repair(index, packs.find_orphans)
         check = partial(repairs.check_objects, payloads=device.payloads, lost=lost)
         _repair(index, partial(check, has_all=hasher is not None))
         _repair(index, repairs.recount_rows)
@@ -172,17 +205,6 @@ def _apply(index: Index, changes: Iterable[Change]) -> None:
                 size_bytes += len(key) + len(value or b"")
                 if size_bytes >= BATCH_BYTES_MAX:
                     break
-
-
-def _keep_orphans(
-    world: World, device: DeviceFolder, description: DeviceDescription, target: Path
-) -> None:
-    def keep(name: bytes) -> None:
-        _move(world, device.payloads.path(name), target / name.hex())
-
-    world.disk.make_folder(target)
-    with closing(device.open_index(description)) as index:
-        Leftovers(index, device.payloads, world, -inf, keep).run_once(256)
 
 
 def _empty(world: World, folder: Path) -> None:

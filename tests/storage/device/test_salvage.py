@@ -27,14 +27,19 @@ WORLD = real_world()
 BODIES = {f"name-{number}": f"<body {number}>".encode() * 150 for number in range(6)}
 
 
-def damaged_device(data, file, needle, settings=""):
-    """Return a device with a bit flipped wherever a file of its index has the needle."""
+def empty_device(data, settings=""):
+    """Create a node whose hashes are those of `Samples`."""
     (data / "atoll.toml").write_text(settings)
     prepare(read_config(data), data, WORLD)
     cluster = read_cluster(WORLD.disk, data)
     fields = cluster.cluster_id, bytes(range(32)).hex(), cluster.token_secret
     write_cluster(WORLD.disk, data, type(cluster)(*fields, cluster.encryption_secrets))
-    device, samples = DeviceFolder(WORLD.disk, data / "devices/d0"), Samples()
+    return DeviceFolder(WORLD.disk, data / "devices/d0")
+
+
+def damaged_device(data, file, needle, settings=""):
+    """Return a device with a bit flipped wherever a file of its index has the needle."""
+    device, samples = empty_device(data, settings), Samples()
     with closing(device.open_index(device.read(), writable=True)) as index:
         writer = Writer(index, device.payloads, reclaim_age_s=3600, reserve_bytes=0)
         writer.apply([[samples.account()], [samples.container()], samples.put("name-2", b"old")])
