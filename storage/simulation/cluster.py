@@ -12,10 +12,12 @@ import trio
 from atoll.cluster import Cluster as Identity
 from atoll.cluster import write_cluster
 from atoll.config import Config, DeviceSettings, SupervisorSettings
-from atoll.feature_record import activate_all
+from atoll.feature_record import FeatureRecord, activate_all, extend_record
+from atoll.features import Scope, all_features
 from atoll.world import Random
 from atoll.world.simulated import simulated_world
 from ring.builder import Builder
+from storage.model.features import PACKS
 from storage.model.path import PathHasher
 from storage.model.policies import Policies, first_policies, write_policies
 from storage.placement.node_file import NodeIdentity, write_node
@@ -41,7 +43,9 @@ SHARD_ROWS_MAX = 2
 DELAYS_S_MAX = (0.0, 0.001, 0.02)
 SETTINGS = (
     SupervisorSettings(hang_s_max=0),  # simulated disks fail, but never hang
-    DeviceSettings(inline_size_bytes_max=1024, reserve_size_bytes=4096),
+    DeviceSettings(
+        inline_size_bytes_max=1024, reserve_size_bytes=4096, pack_size_bytes_max=200_000
+    ),
     StorageSettings(
         write_deadline_s=WRITE_DEADLINE_S,
         request_deadline_s=REQUEST_DEADLINE_S,
@@ -72,6 +76,7 @@ class Shape:
         coded: data and parity fragments of the erasure coded policy; None if there is none.
         has_tiers: whether a further policy stores a storage class, and objects have transitions.
         has_shards: whether containers are split and merged.
+        has_packs: whether it starts with packs; otherwise it converts to them on the last day.
     """
 
     nodes: int
@@ -81,6 +86,7 @@ class Shape:
     coded: tuple[int, int] | None = None
     has_tiers: bool = False
     has_shards: bool = False
+    has_packs: bool = True
 
     @property
     def devices_of_all(self) -> int:
@@ -224,12 +230,20 @@ class Cluster:
         self.abandoned: set[int] = set()
         for machine in self.machines:
             self._furnish(machine, files)
+        if shape.has_packs:
+            self.finish_upgrade()
+
+    def finish_upgrade(self) -> None:
+        """Activate packs. Each process notices that at another time."""
+        for machine in self.machines:
+            activate_all(machine.disk, DATA.root)
 
     def _furnish(self, machine: Machine, files: dict[str, bytes]) -> None:
         """Create a node's data folder."""
         disk, number = machine.disk, machine.number
         write_cluster(disk, DATA.root, IDENTITY)
-        activate_all(disk, DATA.root)
+        features = [one for one in all_features() if one.scope is Scope.CLUSTER and one != PACKS]
+        extend_record(disk, DATA.root, FeatureRecord.of(features))
         node_id = f"{number:032x}"
         write_node(disk, DATA.root, NodeIdentity(node_id, number, address_of(number)))
         write_policies(disk, DATA.rings, self.shape.policies)

@@ -53,6 +53,17 @@ KINDS = (
     "an operator cancels a change",
     "an operator removes a dead device",
 )
+TORN_APPEND = "an append to a pack is torn"
+FAILED_SYNC = "the sync of a pack fails"
+POWER_IN_MOVE = "power goes out during compaction or conversion"
+FULL_IN_MOVE = "a disk fills up during compaction or conversion"
+PACK_KINDS = {
+    TORN_APPEND: "disk process dies at a step",
+    FAILED_SYNC: "disk fails",
+    POWER_IN_MOVE: "power goes out at a step",
+    FULL_IN_MOVE: "a disk fills up",
+}
+"""The faults of `storage.simulation.pack_faults`, and the general kind that enables each."""
 DATA = StorageFolder(Path("/data"))
 _DEVICES = DATA.devices.name
 _INDEX = "index"
@@ -88,13 +99,16 @@ class FaultInjector:
         counts: how often each fault happened.
         is_quiet: whether no faults may happen now.
         cut_power: cuts the power of a process's machine; set by the simulation.
+        writer_step: may cause further faults in disk processes; set by the simulation.
     """
 
     def __init__(self, random: Random, devices: int, note: Callable[[str, str], None]) -> None:
         self._random = random
         self.note = note
         self.kinds = {kind for kind in KINDS if random.random() < 0.5}
-        self.counts = Counter(dict.fromkeys(KINDS, 0))
+        self.kinds |= {kind for kind, general in PACK_KINDS.items() if general in self.kinds}
+        self.counts = Counter(dict.fromkeys((*KINDS, *PACK_KINDS), 0))
+        self.writer_step: Callable[[Process, str, Path], None] = lambda *_: None
         self.is_quiet = True
         self._troubles = dict.fromkeys(range(devices), "")
         self.cut_power: Callable[[Process], None] = _nobody
@@ -143,6 +157,8 @@ class FaultInjector:
             raise ProcessDiedError(process.name)
         if process.device < 0 and self.happens("worker dies at a step", self._step_rate):
             self._kill(process)
+        if process.device >= 0:
+            self.writer_step(process, operation, path)
         device = device_of(path)
         if not self._troubles.get(device):
             return

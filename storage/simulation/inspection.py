@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator
 from itertools import groupby
 
-from storage.device.pack_index import walk_entries, walk_packs
+from storage.device import pack_index
+from storage.device.payload import is_intact
+from storage.device.references import all_references
 from storage.model.account import DIGEST_KEY as ACCOUNTS
 from storage.model.account import read_account
 from storage.model.container import DIGEST_KEY as CONTAINERS
@@ -17,7 +19,6 @@ from storage.model.object import (
     POLICY_SIZE_BYTES,
     PREFIX_SIZE_BYTES,
     ObjectRecord,
-    State,
     Where,
 )
 from storage.model.path import COLLECTION_ID_SIZE_BYTES
@@ -28,8 +29,9 @@ from storage.model.version_rows import versions_id
 from storage.model.versions import decode_entry, find_fault
 from storage.placement.voters import Placement
 from storage.simulation.checker import ViolationError
-from storage.simulation.cluster import CODED, REPLICATED, WEIGHT, Cluster
+from storage.simulation.cluster import CODED, WEIGHT, Cluster
 from storage.simulation.machine import Machine
+from storage.simulation.rot import stored_bytes
 from storage.writer.recount import count_sums
 
 
@@ -97,6 +99,43 @@ def inspect_indexes(cluster: Cluster) -> None:
             with index.snapshot() as snapshot:
                 _check_sums(snapshot, f"device {device}")
                 _check_counters(snapshot, f"device {device}")
+            if device not in cluster.drained:
+                inspect_packs(cluster, device)
+
+
+def inspect_packs(cluster: Cluster, device: int) -> None:
+    """Check that every payload would survive a power cut now, and that packs are counted right.
+
+    Other replicas would hide most losses from clients.
+
+    Raises:
+        ViolationError: that is not so.
+    """
+    machine, where = cluster.machine_of(device), f"device {device}"
+    payloads, may_rot = machine.folder(device).payloads, cluster.faults.counts["bits rot"]
+    with machine.indexes[device].snapshot() as snapshot:
+        states, packed = dict(pack_index.walk_packs(snapshot)), set()
+        for pack, state in states.items():
+            entries = dict(pack_index.walk_entries(snapshot, pack))
+            live_bytes = sum(place.entry_bytes for place in entries.values())
+            expect(live_bytes == state.live_bytes, f"{where}: pack {pack.hex()} is miscounted")
+            path = payloads.pack_path(pack)
+            file = machine.disk.durable.get(path) if path in machine.disk.files else None
+            durable = memoryview(file.on_disk if file and entries else b"")
+            for name, place in entries.items():
+                is_whole = may_rot or is_intact(durable[place.offset : place.end], place.seal)
+                expect(file and is_whole, f"{where}: {name.hex()} is not durable in {path}")
+            packed.update(entries)
+        totals, held_bytes = (
+            pack_index.read_totals(snapshot),
+            [s.held_bytes for s in states.values()],
+        )
+        expect(totals.size_bytes == sum(held_bytes), f"{where}: the total of its packs is wrong")
+        names = {reference.name for reference in all_references(snapshot)}
+        expect(packed <= names, f"{where}: entries {sorted(packed - names)} without records")
+        for name in sorted(names - packed):
+            is_there = snapshot.get("inline", name) or payloads.path(name) in machine.disk.files
+            expect(is_there or may_rot, f"{where}: payload {name.hex()} is gone")
 
 
 def _objects(snapshot: Snapshot) -> Iterator[tuple[bytes, ObjectRecord]]:
@@ -143,27 +182,22 @@ def _check_payloads(
     machine: Machine, device: int, snapshot: Snapshot, where: str, may_rot: bool
 ) -> None:
     payloads = machine.folder(device).payloads
-    payloads.index = machine.indexes[device]
-    packed = {name for pack, _ in walk_packs(snapshot) for name, _ in walk_entries(snapshot, pack)}
     inline, files, waiting = set(), set(), set()
+    for name, size_bytes, seal, _ in all_references(snapshot):
+        if seal:
+            payloads.open(name, size_bytes, seal).close()
+        if seal or payloads.place(name):
+            files.add(payloads.locate(name)[0])
+        else:
+            inline.add(name)
     for _, record in _objects(snapshot):
-        if record.state != State.DATA:
-            continue
-        if record.location.where == Where.INLINE:
-            inline.add(record.payload_id)
-        elif record.location.where == Where.FILE:
-            files.add(payloads.path(record.payload_id))
-            payloads.open(record.payload_id, record.stored_size_bytes, record.location.seal).close()
-        elif record.location.where == Where.DAMAGED:
+        if record.location.where == Where.DAMAGED:
             waiting.add(payloads.path(record.payload_id))  # the replicator will still use it
-    for policy in (REPLICATED, CODED):
-        for fragment in scan_fragments(snapshot, policy, b"", b""):
-            files.add(payloads.path(fragment.file_name))
-    kept = {key for key, _ in snapshot.scan("inline", b"")} | (packed & inline)
+    damaged = [one for one in scan_fragments(snapshot, CODED, b"", b"") if one.is_damaged]
+    expect(not damaged, f"{where}: fragments {damaged} are still damaged")
+    kept = {key for key, _ in snapshot.scan("inline", b"")}
     expect(kept == inline, f"{where}: inline payloads {kept ^ inline} without records")
     found = {path for path in machine.disk.files if payloads.root in path.parents}
-    found = {path for path in found if path.parent != payloads.packs}
-    found.update(map(payloads.path, packed - inline))
     expect(files <= found, f"{where}: files {files - found} are gone")
     expect(found <= files | waiting, f"{where}: files {found - files - waiting} without records")
     aside = [path for path in machine.disk.files if payloads.quarantine in path.parents]
@@ -186,10 +220,9 @@ def _check_quarantines(cluster: Cluster) -> None:
         for device in machine.devices
     ]
     served = {
-        path.name: bytes(file.written)
-        for files, payloads in folders
-        for path, file in files.items()
-        if payloads.root in path.parents
+        name.hex(): stored
+        for device in cluster.devices
+        for name, stored in stored_bytes(cluster.machine_of(device), device).items()
     }
     for files, payloads in folders:
         for path, file in files.items():

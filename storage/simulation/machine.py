@@ -450,7 +450,9 @@ class Machine:
 
     def folder(self, number: int) -> DeviceFolder:
         """Return the folder of a device; access through it never suffers faults."""
-        return DeviceFolder(self.disk, DATA.device(number))
+        folder = DeviceFolder(self.disk, DATA.device(number))
+        folder.payloads.index = self.indexes.get(number)
+        return folder
 
 
 async def _survive(device: Path) -> None:

@@ -8,12 +8,13 @@ modules call each other's functions directly.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import storage.container.server
+import storage.device.pack_appender
 import storage.fleet.healer
 import storage.fleet.mover
 import storage.object.effects
@@ -21,15 +22,19 @@ import storage.object.server
 import storage.proxy.agreement.voters
 import storage.proxy.registers.registers
 import storage.sharder.copier
+import storage.simulation.pack_faults
 import storage.simulation.run
+import storage.writer.conversion
 from atoll.errors import OperatorError
-from atoll.world import Random
+from atoll.world import DiskError, Random
 from atoll.world.memory_disk import MemoryBlockFile, MemoryDisk, MemoryFile
 from ring import Device
 from storage.auditor.auditor import Auditor
+from storage.auditor.pack_audit import PackAudit
 from storage.device.checkpoints import Checkpoints
 from storage.device.folder import DeviceFolder
 from storage.device.journal import Journal
+from storage.device.pack_appender import PackAppender
 from storage.device.transaction import Transaction
 from storage.ledger.copy_count import RangeStock
 from storage.ledger.copy_count import Shape as CodedShape
@@ -45,8 +50,15 @@ from storage.replicator.obsolete import ObsoleteRecords
 from storage.sharder.copier import ShardCopier
 from storage.simulation.cluster import Shape
 from storage.simulation.deaths import DEVICE_DIES, RETURNS
-from storage.simulation.faults import FaultInjector
+from storage.simulation.faults import (
+    FAILED_SYNC,
+    FULL_IN_MOVE,
+    POWER_IN_MOVE,
+    TORN_APPEND,
+    FaultInjector,
+)
 from storage.simulation.workload import PAUSES_S_MAX, RACE, Mixture
+from storage.writer.compaction import Compaction
 from storage.writer.writer import Writer
 
 Real = Callable[..., Any]
@@ -162,6 +174,34 @@ def _append_unsynced(real: Real, journal: Any, record: Any) -> None:
 def _clear_unsynced(real: Real, checkpoints: Any) -> None:
     checkpoints._data.sync = lambda: None
     real(checkpoints)
+
+
+# Bugs in packs
+
+
+def _sync_again(real: Real, appender: Any) -> None:
+    if appender._file is not None:
+        with suppress(DiskError):
+            appender._file.sync()
+    real(appender)
+
+
+def _move_unsynced(real: Real, compaction: Any, *arguments: Any) -> None:
+    real(compaction, *arguments)
+    compaction._appender._is_synced = True
+
+
+def _delete_first(real: Real, compaction: Any, entries: Any, txn: Any) -> None:
+    txn.payloads.disk.unlink(txn.payloads.pack_path(entries[0].place.pack))
+    with Patch(storage.simulation.pack_faults, "inspect_packs", _do_nothing).applied():
+        real(compaction, entries, txn)  # only a fault may reveal it
+        compaction._appender.sync()
+
+
+def _convert_at_once(real: Real, txn: Any, name: bytes, seal: bytes) -> Any:
+    size_bytes = real(txn, name, seal)
+    txn.payloads.remove(name)
+    return size_bytes
 
 
 # Bugs in decisions
@@ -288,7 +328,17 @@ def _shaped(shape: Shape) -> Patch:
     return Patch(storage.simulation.run, "draw_shape", lambda *_: shape)
 
 
+def _churn(real: Real, random: Random, shape: Shape) -> Mixture:
+    names = tuple((max(shape.containers), str(number)) for number in range(12))
+    sizes = (900, 3000, 20_000, 150_000)
+    return Mixture(("put", "put", "get", "delete"), names, False, sizes, max(PAUSES_S_MAX))
+
+
+CHURN = Patch(storage.simulation.run, "draw_mixture", _churn)
+"""A workload that keeps compaction busy, erasure coded if the cluster can be."""
 _SMALL = _shaped(Shape(1, 3, 3, 2))
+_ALONE = _shaped(Shape(1, 1, 1, 2))
+_WITHOUT_PACKS = _shaped(Shape(1, 1, 1, 2, has_packs=False))
 _WITH_SPARE = _shaped(Shape(1, 4, 3, 1))
 _SHARDED = _shaped(Shape(1, 4, 3, 2, has_shards=True))
 _SHARDED_NODES = _shaped(Shape(4, 1, 3, 1, has_shards=True))
@@ -323,12 +373,12 @@ _CODED = _drawn(lambda mixture, shape: shape.coded is None or ("coded", "a") in 
 BUGS = {
     "unsynced-payload": Bug(
         "a payload's bytes are not synced",
-        (Patch(MemoryFile, "sync", _do_nothing), _FILES, _POWER_CUTS),
+        (Patch(MemoryFile, "sync", _do_nothing), _WITHOUT_PACKS, _FILES, _POWER_CUTS),
         seed=1,
     ),
     "unsynced-name": Bug(
         "a payload's name is not synced",
-        (Patch(MemoryDisk, "sync_folder", _forget_payloads), _FILES, _POWER_CUTS),
+        (Patch(MemoryDisk, "sync_folder", _forget_payloads), _WITHOUT_PACKS, _FILES, _POWER_CUTS),
         seed=4,
     ),
     "unsynced-index": Bug(
@@ -337,6 +387,53 @@ BUGS = {
     "unsynced-checkpoint": Bug(
         "the journal is cleared although the index is not synced",
         (Patch(Checkpoints, "make", _clear_unsynced), _FREQUENT_CHECKPOINTS, _POWER_CUTS),
+    ),
+    "trusted-tail": Bug(
+        "recovery indexes a torn fragment at the end of a pack",
+        (
+            Patch(storage.device.pack_appender, "is_intact", lambda *_: True),
+            _shaped(Shape(1, 3, 3, 1, coded=(2, 1))),
+            CHURN,
+            _suffering(TORN_APPEND, rate=0.05),
+        ),
+        seed=6,
+        is_rare=True,
+    ),
+    "repeated-sync": Bug(
+        "a failed sync of a pack is repeated, and then believed",
+        (
+            Patch(PackAppender, "sync", _sync_again),
+            _ALONE,
+            _FILES,
+            _suffering(FAILED_SYNC, rate=0.1),
+        ),
+    ),
+    "unsynced-move": Bug(
+        "compaction does not sync its copies",
+        (
+            Patch(Compaction, "_move", _move_unsynced),
+            _ALONE,
+            CHURN,
+            _suffering(POWER_IN_MOVE, rate=0.5),
+        ),
+    ),
+    "deleted-source": Bug(
+        "compaction deletes a pack before it writes the copies, to have space for them",
+        (
+            Patch(Compaction, "_move", _delete_first),
+            _ALONE,
+            CHURN,
+            _suffering(FULL_IN_MOVE),
+        ),
+    ),
+    "hasty-conversion": Bug(
+        "conversion deletes a file before its entry is committed",
+        (
+            Patch(storage.writer.conversion, "_convert_file", _convert_at_once),
+            _WITHOUT_PACKS,
+            CHURN,
+            _suffering(POWER_IN_MOVE, rate=0.5),
+        ),
     ),
     "early-acknowledgement": Bug(
         "a write is acknowledged before its quorum",
@@ -462,7 +559,12 @@ BUGS = {
     ),
     "unread-payloads": Bug(
         "the audit does not read payloads",
-        (Patch(Auditor, "_audit_payload", _believe), _FILES, _suffering("bits rot")),
+        (
+            Patch(Auditor, "_audit_payload", _believe),
+            Patch(PackAudit, "audit_range", _believe),
+            _FILES,
+            _suffering("bits rot"),
+        ),
         nodes=3,
         is_rare=True,
     ),

@@ -16,6 +16,7 @@ from atoll.branch import branches
 from atoll.world import wall_s
 from atoll.world.interface import T
 from atoll.world.simulated import simulated_world
+from storage.device.pack_index import walk_sparse_packs
 from storage.ledger.copy_count import Stock
 from storage.ledger.fsck import Findings, Fsck, OpenDevice
 from storage.ledger.ledger import Ledger
@@ -38,7 +39,10 @@ from storage.simulation.cluster import (
 from storage.simulation.doors.exchange import ACCOUNT
 from storage.simulation.inspection import expect, inspect_cluster, inspect_indexes
 from storage.simulation.workload import Client
+from storage.writer.compaction import BUSY_LEVEL
+from storage.writer.conversion import is_converted
 from storage.writer.leftovers import Leftovers
+from storage.writer.pack_upkeep import RETRY_S
 
 SETTLE_S = WRITE_DEADLINE_S + WITHDRAWAL_S
 """After this time, every write that was in progress has ended."""
@@ -151,6 +155,7 @@ class Quiet:
                 while self._owes_rows():
                     await trio.sleep(1)
                 await trio.sleep(HEAL_S)
+        await self._wait_for_packs()
         self._checker.check_histories()
         damaged = branches()[DAMAGED] - self._damaged_before
         damaged -= sum(machine.lost_payload_opens for machine in self._cluster.machines)
@@ -158,6 +163,18 @@ class Quiet:
         await self._stop()
         self._sweep()
         inspect_cluster(self._cluster, may_rot=may_rot)
+
+    async def _wait_for_packs(self) -> None:
+        """Check that all devices end up converted and compacted."""
+        for _ in range(int(RETRY_S) + HEAL_S_MAX):
+            if not (busy := [one for one in self._cluster.devices if self._has_pack_work(one)]):
+                return
+            await trio.sleep(1)
+        raise ViolationError(f"devices {busy} do not finish conversion or compaction")
+
+    def _has_pack_work(self, device: int) -> bool:
+        with self._cluster.machine_of(device).indexes[device].snapshot() as snapshot:
+            return any(walk_sparse_packs(snapshot, BUSY_LEVEL)) or not is_converted(snapshot)
 
     def _owes_rows(self) -> bool:
         """Tell whether a device still has to check that what it holds is listed.

@@ -3,50 +3,28 @@
 from __future__ import annotations
 
 from collections import Counter
-from pathlib import Path
 
 from atoll.world import Random
-from storage.model.fragments import scan_fragments
-from storage.model.object import Where
-from storage.model.seal import unpack
-from storage.model.versions import decode_entry
-from storage.simulation.cluster import CODED, Cluster
+from storage.device.references import all_references
+from storage.model.fragments import FILE_NAME_SIZE_BYTES
+from storage.model.timestamp import TIMESTAMP_SIZE_BYTES
+from storage.simulation.cluster import Cluster
 from storage.simulation.machine import Machine
 
 
-def _copies(machine: Machine, device: int) -> dict[tuple[int, bytes], bytes]:
-    """Return the stored bytes of each payload that a device should have."""
-    payloads = machine.folder(device).payloads
-    found: dict[tuple[int, bytes], bytes] = {}
-    if device not in machine.indexes:
-        return found
-    with machine.indexes[device].snapshot() as snapshot:
-        for key, value in snapshot.scan("objects", b""):
-            record = decode_entry(key, unpack("objects", key, value))
-            if record is None:
-                continue
-            where, write_id = record.location.where, record.payload_id
-            inline = snapshot.get("inline", write_id)
-            file = machine.disk.files.get(payloads.path(write_id))
-            if where == Where.INLINE and inline is not None:
-                found[where, write_id] = bytes(inline)
-            elif where == Where.FILE and file is not None:
-                found[where, write_id] = bytes(file.written)
-    return found
-
-
-def _fragments(machine: Machine, device: int) -> dict[tuple[bytes, int], Path]:
-    """Return the files of a device's fragments, by write and fragment number."""
+def stored_bytes(machine: Machine, device: int) -> dict[bytes, bytes]:
+    """Return the image, or the value in the index, of each payload that a device serves."""
     if device not in machine.indexes:
         return {}
-    payloads = machine.folder(device).payloads
+    payloads, stored = machine.folder(device).payloads, {}
     with machine.indexes[device].snapshot() as snapshot:
-        found = {
-            (one.write_id, one.number): payloads.path(one.file_name)
-            for one in scan_fragments(snapshot, CODED, b"", b"")
-            if not one.is_damaged
-        }
-    return {key: path for key, path in found.items() if path in machine.disk.files}
+        for name, *_ in all_references(snapshot):
+            place, (path, offset) = payloads.place(name), payloads.locate(name)
+            if (value := snapshot.get("inline", name)) is not None:
+                stored[name] = bytes(value)
+            elif (file := machine.disk.files.get(path)) is not None:
+                stored[name] = bytes(file.written[offset : place.end if place else None])
+    return stored
 
 
 def flip_a_bit(cluster: Cluster, number: int, random: Random) -> bool:
@@ -57,46 +35,32 @@ def flip_a_bit(cluster: Cluster, number: int, random: Random) -> bool:
     if cluster.shape.replicas == 1:
         return False
     machine = cluster.machine_of(number)
+    own = stored_bytes(machine, number)
     others = [
-        (one, device) for one in cluster.machines for device in one.devices if device != number
+        stored_bytes(cluster.machine_of(one), one) for one in cluster.devices if one != number
     ]
-    copies = [_copies(*one) for one in others]
-    whole = [
-        (key, stored)
-        for key, stored in sorted(_copies(machine, number).items())
-        if stored and any(other.get(key) == stored for other in copies)
-    ]
+    fragments = {name for other in others for name in other if len(name) == FILE_NAME_SIZE_BYTES}
+    left = Counter(name[:TIMESTAMP_SIZE_BYTES] for name in fragments)
+    data_count, _ = cluster.shape.coded or (1, 0)
+    whole = [name for name in own if any(other.get(name) == own[name] for other in others)]
     # Fragments are rare. They are drawn separately, or bits would hardly ever rot in one.
-    coded = _replaceable_fragments(cluster, number, others)
-    if coded and (not whole or random.random() < 0.5):
-        _flip_file(machine, coded[random.randrange(len(coded))], random)
-    elif whole:
-        (where, write_id), stored = whole[random.randrange(len(whole))]
-        if where == Where.INLINE:
-            machine.indexes[number].tables["inline"].put(write_id, _flipped(stored, random))
-        else:
-            _flip_file(machine, machine.folder(number).payloads.path(write_id), random)
-    return bool(whole or coded)
+    coded = [name for name in own if left[name[:TIMESTAMP_SIZE_BYTES]] >= data_count]
+    names = coded if coded and (not whole or random.random() < 0.5) else whole
+    if names:
+        name = names[random.randrange(len(names))]
+        _flip(machine, number, name, own[name], random)
+    return bool(names)
 
 
-def _replaceable_fragments(
-    cluster: Cluster, number: int, others: list[tuple[Machine, int]]
-) -> list[Path]:
-    if cluster.shape.coded is None:
-        return []
-    data_count, _ = cluster.shape.coded
-    left = Counter(write_id for write_id, _ in {key for one in others for key in _fragments(*one)})
-    own = sorted(_fragments(cluster.machine_of(number), number).items())
-    return [path for (write_id, _), path in own if left[write_id] >= data_count]
-
-
-def _flip_file(machine: Machine, path: Path, random: Random) -> None:
+def _flip(machine: Machine, device: int, name: bytes, stored: bytes, random: Random) -> None:
+    inline, payloads = machine.indexes[device].tables["inline"], machine.folder(device).payloads
+    at, mask = random.randrange(len(stored)), 1 << random.randrange(8)
+    if name in inline.values:
+        inline.put(name, stored[:at] + bytes([stored[at] ^ mask]) + stored[at + 1 :])
+        return
+    if random.random() < 0.2:  # the description of a large image would hardly ever be hit
+        at = len(stored) - 1
+    path, offset = payloads.locate(name)
     file = machine.disk.files[path]
-    file.synced = _flipped(file.written, random)  # the damage survives a power cut
-    file.written = bytearray(file.synced)
-
-
-def _flipped(stored: bytes | bytearray, random: Random) -> bytes:
-    damaged = bytearray(stored)
-    damaged[random.randrange(len(damaged))] ^= 1 << random.randrange(8)
-    return bytes(damaged)
+    file.written[offset + at] ^= mask
+    file.synced = bytes(file.written)  # the damage survives a power cut

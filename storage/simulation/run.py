@@ -21,6 +21,7 @@ from storage.simulation.disasters import Disasters
 from storage.simulation.doors.exchange import ACCOUNT
 from storage.simulation.faults import FaultInjector
 from storage.simulation.operators import Operators
+from storage.simulation.pack_faults import PackFaults
 from storage.simulation.quiet import Quiet
 from storage.simulation.reshards import Reshards
 from storage.simulation.seeded import run_seeded
@@ -32,6 +33,8 @@ TIERS_EVERY = 5
 """One of so many seeds has storage classes and transitions."""
 SHARDS_EVERY = 3
 """One of so many seeds splits and merges containers."""
+UPGRADES_EVERY = 4
+"""One of so many seeds starts without packs."""
 RUN_S_MAX = 3600.0
 STEP_S_MAX = 30.0
 REPAIR_DAY_S = 40.0
@@ -85,7 +88,8 @@ def simulate(seed: int, steps: int, nodes: int | None = None, day_s: float = mat
     random = simulated_world(seed).random
     shape = replace(draw_shape(random, nodes), has_tiers=seed % TIERS_EVERY == TIERS_EVERY - 1)
     has_shards = shape.has_shards or seed % SHARDS_EVERY == SHARDS_EVERY - 1
-    report = Report(seed, replace(shape, has_shards=has_shards))
+    has_packs = shape.has_packs and seed % UPGRADES_EVERY != 1
+    report = Report(seed, replace(shape, has_shards=has_shards, has_packs=has_packs))
     run = _Run(report, random, steps, day_s)
     try:
         run_seeded(seed, run.main)
@@ -130,6 +134,7 @@ class _Run:
         self._faults = FaultInjector(random, shape.devices_of_all, self._note)
         report.faults = self._faults.counts
         self._cluster = Cluster(shape, random, self._faults)
+        self._faults.writer_step = PackFaults(self._cluster, random).step
         self._deaths = Deaths(self._cluster, random)
         self._disasters = Disasters(self._cluster, self._deaths, random)
         self._operators = Operators(self._cluster, random)
@@ -157,6 +162,8 @@ class _Run:
                 nursery.start_soon(self._cluster.run)
                 await self._prepare()
                 for day in range(DAYS):
+                    if day == DAYS - 1:
+                        self._cluster.finish_upgrade()
                     await self._live_a_day(self._steps * (day + 1) // DAYS)
                     await self._rest()
                 if await self._deaths.bring_back_late():

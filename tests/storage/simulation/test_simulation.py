@@ -25,9 +25,9 @@ from storage.simulation import cli
 from storage.simulation.checker import Checker, ViolationError, payload_bytes
 from storage.simulation.cluster import HOUR_S, SHAPES, Cluster
 from storage.simulation.doors.exchange import ACCOUNT
-from storage.simulation.faults import DATA, FaultInjector
+from storage.simulation.faults import DATA, PACK_KINDS, FaultInjector
 from storage.simulation.operators import Operators
-from storage.simulation.planted import BUGS, Patch, PlantedError, planted
+from storage.simulation.planted import BUGS, CHURN, Patch, PlantedError, planted
 from storage.simulation.quiet import SETTLE_S, Quiet
 from storage.simulation.run import Report, simulate
 from storage.simulation.seeded import run_seeded
@@ -70,6 +70,17 @@ def test_nodes_split_and_merge_shards_under_faults(seed: int) -> None:
     assert report.faults.total()
     for branch in ("shards: a shard was split", "shards: shards were merged"):
         assert branches()[branch] > before[branch]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", range(40))
+def test_packs_survive_all_their_faults_under_churn(seed: int) -> None:
+    def add_kinds(real, faults, *arguments):
+        real(faults, *arguments)
+        faults.kinds |= PACK_KINDS.keys()
+
+    with CHURN.applied(), Patch(FaultInjector, "__init__", add_kinds).applied():
+        assert not simulate(seed, 2 * STEPS).violation
 
 
 @pytest.mark.long
@@ -225,6 +236,18 @@ def test_the_run_that_finds_a_bug_of_sharding_passes_without_it(bug: str) -> Non
         report = simulate(BUGS[bug].seed, STEPS)
     assert not report.violation
     assert report.outcomes["reshard started"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "bug", ["trusted-tail", "repeated-sync", "unsynced-move", "deleted-source", "hasty-conversion"]
+)
+@pytest.mark.sample(bug=["unsynced-move", "deleted-source"])
+def test_the_run_that_finds_a_bug_of_packs_passes_without_it(bug: str) -> None:
+    with replace(BUGS[bug], patches=BUGS[bug].patches[1:]).planted():
+        report = simulate(BUGS[bug].seed, STEPS)
+    assert not report.violation
+    assert report.faults.total()
 
 
 def test_a_bug_is_taken_out_again() -> None:
