@@ -3,6 +3,7 @@
 import json
 import os
 import signal
+import subprocess
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import ExitStack, closing, suppress
 from ipaddress import IPv4Address
@@ -22,7 +23,7 @@ from storage.placement.rings import Rings, read_rings
 from storage.placement.rings_file import read_epoch
 from storage.processes.local_cluster import prepare
 from storage.proxy.store import Store
-from tests.cloud.running_cloud import RunningCloud
+from tests.cloud.running_cloud import ATOLL, RunningCloud
 from tests.model_checker.client import DEADLINE_S, RETRY_S, Client
 from tests.model_checker.webhook import serve_webhook
 
@@ -52,6 +53,15 @@ SETTINGS = {
     "s3.inventory_interval_s": 5,
     "s3.access_log_interval_s": 10,
 }
+SMALL_PACKS = ("--set", "device.pack_size_bytes_max=300000")
+_PREPARE = """
+import json, pathlib, sys
+from atoll.config import load_config
+from atoll.world import real_world
+from storage.processes.local_cluster import prepare
+path, root = map(pathlib.Path, sys.argv[1:3])
+prepare(load_config(path, flags={"layout": json.loads(sys.argv[3])}), root, real_world())
+"""
 
 
 class Node(RunningCloud):
@@ -85,20 +95,21 @@ class Cluster(ExitStack):
     def __init__(self, folder: Path, *, is_forked: bool = True) -> None:
         super().__init__()
         self._world = real_world()
-        self._site = RunningCloud(folder / "cluster")
+        self.site = RunningCloud(folder / "cluster")
         self.remote = RunningCloud(folder / "remote")
-        self._site.is_forked = self.remote.is_forked = is_forked
+        self.site.is_forked = self.remote.is_forked = is_forked
         self.nodes: list[Node] = []
         self.moves: dict[str, str] = {}
         self.notified: set[str] = set()
 
-    def start(self, node_count: int, settings: dict | None = None) -> None:
-        root = self._site.folder.root
+    def start(self, node_count: int, settings: dict | None = None, program=ATOLL) -> None:
+        """Create and start the nodes; `program` may be that of an earlier release."""
+        root = self.site.folder.root
         root.mkdir(mode=0o700)
         webhook = self.enter_context(serve_webhook(self.notified))
         settings = (settings or {}) | {f's3.notification_targets."{WEBHOOK_ARN}"': webhook}
         _write_settings(
-            self._site.folder, COMMON_SETTINGS | SETTINGS | settings | self._start_remote()
+            self.site.folder, COMMON_SETTINGS | SETTINGS | settings | self._start_remote()
         )
         # On an address of its own, no other test can take the ports of a node that is down.
         host = IPv4Address("127.64.0.0") + os.getpid()
@@ -108,18 +119,21 @@ class Cluster(ExitStack):
             "device.count": 1,
             "placement.policies": POLICIES,
         }
-        path = self._site.folder.config_file
-        prepare(load_config(path, flags={"layout": layout}), root, self._world)
-        for index, addresses in enumerate(read_nodes(self._site.folder.nodes)):
-            self.nodes.append(
-                Node(self._site.folder.node(index).root, addresses.listen, self._site)
-            )
+        path = self.site.folder.config_file
+        if program is ATOLL:
+            prepare(load_config(path, flags={"layout": layout}), root, self._world)
+        else:
+            python = Path(program[0]).with_name("python")
+            subprocess.run([python, "-Ic", _PREPARE, path, root, json.dumps(layout)], check=True)
+        for index, addresses in enumerate(read_nodes(self.site.folder.nodes)):
+            self.nodes.append(Node(self.site.folder.node(index).root, addresses.listen, self.site))
+            self.nodes[-1].program = program
             self.callback(self.nodes[-1].end)
         self.start_nodes()
 
     def _start_remote(self) -> dict[str, object]:
         """Start the second site, and return the settings that refer to it."""
-        realms = self._site.folder.root.with_name("realms.conf")
+        realms = self.site.folder.root.with_name("realms.conf")
         realms.write_text("[realm]\nkey = shared\n")
         settings = {"swift.sync_realms_file": str(realms)}
         self.remote.folder.root.mkdir(mode=0o700)
@@ -136,7 +150,7 @@ class Cluster(ExitStack):
         """Start all nodes that are down."""
         stopped = [node for node in self.nodes if not node.is_up]
         for node in stopped:
-            node.launch(*node.flags)
+            node.launch(*node.flags, *(SMALL_PACKS if node.program is ATOLL else ()))
         for node in stopped:
             assert node.comes_up(), node.errors[-4000:]
             node.is_up = True
@@ -145,7 +159,7 @@ class Cluster(ExitStack):
         return [node for node in self.nodes if node.is_up]
 
     def client(self) -> Client:
-        return self.enter_context(closing(Client(self.running, self._site.credentials())))
+        return self.enter_context(closing(Client(self.running, self.site.credentials())))
 
     def remote_client(self) -> Client:
         return self.enter_context(closing(Client(lambda: [self.remote], self.remote.credentials())))

@@ -12,7 +12,7 @@ from functools import partial
 
 from storage.fleet.move_orders import open_orders
 from storage.placement.rings_file import Stage
-from tests.model_checker import imports, reads, verification, writes
+from tests.model_checker import devices, imports, reads, verification, writes
 from tests.model_checker.buckets import FEATURES, SEGMENTS, SLOW_FEATURES, Bucket
 from tests.model_checker.client import RETRY_S, retry
 from tests.model_checker.cluster import Cluster
@@ -110,6 +110,8 @@ class Run:
             for feature, check in verification.FEATURE_CHECKS.items():
                 if feature in bucket.features:
                     check(bucket, self._remote)
+        if self._is_long:
+            devices.check(self._cluster)
 
 
 def _operate(bucket: Bucket, count: int) -> None:

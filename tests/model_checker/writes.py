@@ -12,8 +12,8 @@ from tests.model_checker.client import parse_xml
 from tests.model_checker.model import ENABLED, NULL, SUSPENDED, Version, current
 from tests.model_checker.reads import key_headers, md5
 
-SIZES_BYTES = (1, 200, 200, 200, 5000, 70_000, 140_000)
-"""Inline and in files; within one block, and across several."""
+SIZES_BYTES = (1, 200, 200, 5000, 20_000, 70_000, 140_000)
+"""In the index and in packs; within one block, and across several."""
 
 
 def _data(bucket: Bucket) -> bytes:
