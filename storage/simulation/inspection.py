@@ -114,7 +114,7 @@ def inspect_packs(cluster: Cluster, device: int) -> None:
     machine, where = cluster.machine_of(device), f"device {device}"
     payloads, may_rot = machine.folder(device).payloads, cluster.faults.counts["bits rot"]
     with machine.indexes[device].snapshot() as snapshot:
-        states, packed = dict(pack_index.walk_packs(snapshot)), set()
+        states, packed = dict(pack_index.walk_packs(snapshot)), set[bytes]()
         for pack, state in states.items():
             entries = dict(pack_index.walk_entries(snapshot, pack))
             live_bytes = sum(place.entry_bytes for place in entries.values())

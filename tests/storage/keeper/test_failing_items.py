@@ -13,6 +13,7 @@ import trio
 from storage.duties.failures import FailureLog
 from storage.fleet.container_mover import ContainerMover
 from storage.fleet.move_orders import Order, give_order
+from storage.model.mutation import DropFragments
 from storage.placement.epochs import Epochs
 from storage.proxy.engine import Attributes, BytesBody
 from storage.reaper import due
@@ -235,8 +236,9 @@ async def test_the_reconstructor_counts_failing_objects_as_incomplete(autojump_c
     async with coded() as store:
         for name in NAMES:
             record = await store.put(name, some_bytes(5000))
-            with store.memory.devices[store.devices(name)[0]].index.batch() as batch:
-                batch.delete("fragments", store.prefix(name) + record.write_id + b"\0")
+            prefix = store.prefix(name)
+            drop = DropFragments(int.from_bytes(prefix[:2]), prefix[2:], record.write_id, 0)
+            await store.memory.devices[store.devices(name)[0]].replica.commit([drop], 5)
         monkeypatch.setattr("storage.proxy.erasure.repair.Repairs.repair", broken)
         assert (await failed_items(store.memory, sweep)).count("item-") == len(NAMES)
 
