@@ -5,10 +5,8 @@ from __future__ import annotations
 import json
 import os
 import re
-import shutil
 import signal
 import sys
-import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import asdict, astuple
@@ -148,18 +146,22 @@ def list_volumes(data: Path, as_json: bool) -> None:
 @_json_option
 def top(data: Path, interval_s: int, count: int | None, as_json: bool) -> None:
     """Show the I/O rates, latency and cleaning debt of this node's volumes, the busiest first."""
-    from storage.volume.top import HEADER, rates, table_row
+    import trio
+
+    from storage.volume.top import HEADER, Json, rates, table_row
 
     is_live = count is None and not as_json and sys.stdout.isatty()
-    before, before_s = _do(data, lambda client: client.activity()), time.monotonic()
+
+    async def report(client: VolumeClient) -> list[Json]:
+        before, start_s = await client.activity(), trio.current_time()
+        await trio.sleep(interval_s)
+        return rates(before, await client.activity(), trio.current_time() - start_s)
+
     for _ in range(sys.maxsize if is_live else count or 1):
-        time.sleep(interval_s)
-        after, after_s = _do(data, lambda client: client.activity()), time.monotonic()
-        views = rates(before, after, after_s - before_s)
-        before, before_s = after, after_s
+        views = _do(data, report)
         if is_live:
             click.clear()
-            views = views[: max(1, shutil.get_terminal_size().lines - 2)]
+            views = views[: max(1, (os.get_terminal_size().lines or 24) - 2)]
         if as_json:
             click.echo(json.dumps(views))
         else:
