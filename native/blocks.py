@@ -59,10 +59,10 @@ class BlockClient:
     def __init__(self) -> None:
         self._descriptors = ffi.new("struct block_descriptor[]", DESCRIPTORS_MAX)
         self._epolls: tuple[select.epoll, ...] = ()
-        self.pointer: Any = ffi.new(
+        pointer: Any = ffi.new(
             "struct block_client *", (LEVEL, -1, ffi.NULL, self._descriptors, DESCRIPTORS_MAX)
         )
-        self.pointer.unpolled = -1
+        self.pointer, pointer.unpolled = pointer, -1
 
     def descriptor(self) -> int:
         """Return a descriptor that is readable when `receive` has work."""
@@ -150,11 +150,11 @@ class Location:
         invariant(0 < len(files) * piece_bytes < 1 << 62, "a stripe has a size")
         self._referenced: list[object] = list(files)
         entries = [self._entry(one) if one else (ffi.NULL,) for one in files]
-        self.pointer: Any = ffi.new(
+        pointer: Any = ffi.new(
             "struct block_location *",
             (0, len(files), self._new("struct block_file[]", entries), size_bytes, piece_bytes),
         )
-        self.pointer.offset = offset
+        self.pointer, pointer.offset = pointer, offset
         if bitmap is not None:
             invariant(len(bitmap) * 8 == SEGMENT_BLOCKS_MAX, "each block has a bit")
             counts = np.unpackbits(np.frombuffer(bitmap, np.uint8)).reshape(-1, 64).sum(axis=1)

@@ -34,10 +34,11 @@ from storage.volume.errors import ERRORS
 from storage.volume.segments.block_server import IDLE_S, LOCATE, SERVICE, BlockServer
 from storage.volume.segments.copies import Copies
 
-DEADLINE_S: Final = 2.0
+DEADLINE_S: Final = 1.0
 """A device hangs if it has answered none of its requests between two checks, this far apart."""
 RETRY_S: Final = 2.0
-RETRY_HUNG_S: Final = 30.0
+RETRY_S_MAX: Final = 60.0
+"""For a device that hangs again and again. The first time, it may only be busy."""
 
 log = get_logger()
 
@@ -48,6 +49,7 @@ class _Device:
     connecting: trio.Lock = field(default_factory=trio.Lock)
     stream: NativeStream | None = None
     retry_at: float = -math.inf
+    backoff_s: float = RETRY_S
 
 
 @dataclass(slots=True)
@@ -125,10 +127,14 @@ class Devices:
             return not self.is_avoided(site)
         async with device.connecting:
             if not device.channel.is_connected and not self.is_avoided(site):
+                start_s = trio.current_time()
                 try:
                     await self._nursery.start(self._run_channel, site)
                 except (OSError, *ERRORS):
-                    device.retry_at = trio.current_time() + RETRY_S
+                    if trio.current_time() >= start_s + DEADLINE_S:
+                        self._avoid_hung(site)
+                    else:
+                        device.retry_at = trio.current_time() + RETRY_S
         return device.channel.is_connected
 
     async def _open(self, site: Site) -> NativeStream:
@@ -168,9 +174,14 @@ class Devices:
             idle_s = idle_s + DEADLINE_S if is_silent and not channel.is_waiting else 0.0
 
     def _avoid_hung(self, site: Site) -> None:
-        if not self.is_avoided(site):
+        if self.is_avoided(site):
+            return
+        device, now_s = self._devices[site], trio.current_time()
+        is_repeated = now_s < device.retry_at + RETRY_S_MAX
+        device.backoff_s = min(4 * device.backoff_s, RETRY_S_MAX) if is_repeated else RETRY_S
+        device.retry_at = now_s + device.backoff_s
+        if device.backoff_s == RETRY_S_MAX:
             log.warning("a device does not answer block reads; will retry", **site._asdict())
-        self._devices[site].retry_at = trio.current_time() + RETRY_HUNG_S
 
     async def _receive(self) -> None:
         try:

@@ -20,7 +20,7 @@ from typing_extensions import Buffer
 
 from atoll.locks import Locks
 from native.blocks import LocationTable
-from native.volume import BLOCK_BYTES, SEGMENT_SHIFT, PageMap, Place, count_intact
+from native.volume import BLOCK_BYTES, PAGE_WORDS, SEGMENT_SHIFT, PageMap, Place, count_intact
 from native.volume_map import Skip
 from storage.volume.catalog.catalog import Catalog
 from storage.volume.catalog.register import Listing
@@ -33,13 +33,15 @@ from storage.volume.segments.sources import ClosedSource, ImageSource, OpenSourc
 from storage.volume.waiting import gather
 
 BUDGET_BYTES_PER_SOURCE: Final = 2**16
-"""Locations get a sixteenth of the memory budget. Each takes about 4 KiB, and no descriptor."""
+"""Locations get a sixteenth of the memory budget. Each takes a few KiB, and no descriptor."""
 SOURCE_S_MAX: Final = 3600.0
 """Then a segment is looked up again, since a nearer device may have it."""
 GAP_BLOCKS_MAX: Final = 16
 """A fallback reads blocks that are no further apart in one call."""
 FILL_PAGES_MAX: Final = 512
 MOVES_MAX: Final = 8
+AROUND_BLOCKS: Final = 32 * PAGE_WORDS
+"""The leaves for so many blocks are loaded together: most of the cost is for each call."""
 
 
 class Readers:
@@ -132,6 +134,8 @@ class Reader:
 
     async def read(self, page_map: PageMap, address: int, count: int) -> bytearray:
         """Return blocks of a volume."""
+        if self._devices.is_native and page_map.gap(address, 1):
+            await self._fill_around(page_map, address)
         while True:
             await self.fill(page_map, address, count)
             places = page_map.read(address, count)
@@ -142,6 +146,26 @@ class Reader:
             block, place = address + lost[0], places[lost[0]]
             if page_map.read(block, 1)[0] == place:  # else it was overwritten, and cleaned away
                 raise DamagedError(f"block {block} is damaged: {_name(place)}")
+
+    async def _fill_around(self, page_map: PageMap, address: int) -> None:
+        """While memory is plentiful, load a leaf and those neighbours that native code can read."""
+        if page_map.size_bytes // BLOCK_BYTES > self._copies.budget.pages_max // 2:
+            return
+        first = address - address % AROUND_BLOCKS
+        async with self._locks[f"{id(page_map)}/{first}"]:
+            if not page_map.gap(address, 1):
+                return
+            await self.fill(page_map, address, 1)
+            found = (page_map.gap(at, 1) for at in range(first, first + AROUND_BLOCKS, PAGE_WORDS))
+            gaps = [one for one in found if one and not is_implied(one.place)]
+            places, data = (
+                array("Q", (one.place for one in gaps)),
+                bytearray(len(gaps) * BLOCK_BYTES),
+            )
+            missing = await self._devices.read(self.files, places, data)
+            for index, gap in enumerate(gaps):
+                if index not in missing:
+                    page_map.load(gap, _block(data, index))
 
     def read_now(self, page_map: PageMap, address: int, count: int) -> bytearray | None:
         """Return blocks if memory has them, and they are what they should be; else None."""

@@ -10,7 +10,7 @@ import trio
 
 from atoll.world import real_world
 from native.crc import crc32c
-from native.volume import BLOCK_BYTES
+from native.volume import BLOCK_BYTES, PAGE_WORDS, PageMap
 from storage.model import fragments
 from storage.proxy.erasure.codec import split
 from storage.simulation.volumes import machine, objects
@@ -22,7 +22,7 @@ from storage.volume.nbd.server import serve
 from storage.volume.segments import block_client, reading
 from storage.volume.segments.block_server import SERVICE
 from storage.volume.segments.layout import Layout
-from tests.storage.volume.volume_rig import SIZE_BYTES, nodes
+from tests.storage.volume.volume_rig import SIZE_BYTES, A, nodes
 
 WORLD = real_world()
 PIECE_BYTES = 4 * BLOCK_BYTES
@@ -128,6 +128,20 @@ async def test_only_the_first_read_of_a_segment_needs_python(tmp_path, monkeypat
             await read_all(client)
         assert rig.calls["python"] <= 1
         assert rig.calls["store"] == 0
+
+
+@pytest.mark.slow
+async def test_a_read_loads_the_neighbouring_leaves(tmp_path, monkeypatch):
+    async with striped(tmp_path, monkeypatch) as rig:
+        await rig.owner.volumes.resize(A, 4 * PAGE_WORDS * BLOCK_BYTES)
+        for leaf in range(4):
+            await rig.owner.write(A, leaf * PAGE_WORDS, leaf + 1)
+        await rig.owner.close_all()
+        register = await rig.owner.register()
+        reader, page_map = rig.owner.volumes.readers.of(register.family), PageMap(register.root)
+        for leaf in range(4):
+            assert (await reader.read(page_map, leaf * PAGE_WORDS, 1))[0] == leaf + 1
+            assert not page_map.gap(0, 4 * PAGE_WORDS)
 
 
 @pytest.mark.slow
