@@ -45,6 +45,7 @@ class Bucket:
 WRITES = {
     "small": Bucket.put,
     "large": lambda bucket: bucket.put(bytes(100_000)),
+    "packed": lambda bucket: bucket.put(bytes(100_000), size_bytes=100_000),
     "conditional": lambda bucket: bucket.put(condition=lambda _: None),
     "metadata": lambda bucket: bucket.store.amend_object(
         bucket.container, "o", lambda _: Attributes("text/html", {}, {})
@@ -67,7 +68,7 @@ async def test_a_refused_write_changes_nothing(bucket, write, past):
     if past == "version":
         bucket.versioned = Versioning.ENABLED
     if past != "nothing" or write == "metadata":
-        await bucket.put(b"old" * (30_000 if write == "large" else 1))
+        await bucket.put(b"old" * (30_000 if write in ("large", "packed") else 1))
     if "version" in past:
         bucket.versioned = Versioning.ENABLED
     before = await bucket.state()
