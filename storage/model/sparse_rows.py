@@ -10,6 +10,8 @@ the size and the fields of a deleted one. The order of all keys is checked, whic
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import islice
+from operator import itemgetter
 from typing import Final
 
 from storage.model.index import Snapshot
@@ -24,6 +26,8 @@ _DELETED_FIELDS: Final = frozenset(
     pack(b"", Row(ZERO, deleted=True, objects=0, policy=policy))[_FIELDS_OFFSET:]
     for policy in range(256)
 )
+_KEY: Final = itemgetter(0)
+_VALUE: Final = itemgetter(1)
 Entries = Iterator[tuple[bytes, bytes]]
 
 
@@ -56,22 +60,26 @@ class SparseSnapshot:
 
 def _sparse(entries: Entries, backwards: bool) -> Entries:
     """Skip deleted rows, in runs that grow, so that a short walk does not read far past its end."""
-    last_key = last_value = b""
-    interval = to_skip = 0
-    was_skipped = False
-    for key, value in entries:
-        if (key < last_key) != backwards:  # the walk finds out which of the two is damaged
-            if was_skipped:
-                yield last_key, last_value
-            was_skipped = False
-        elif value[_FIELDS_OFFSET:] not in _DELETED_FIELDS:
-            was_skipped = False
-        elif to_skip:
-            was_skipped = True
-            to_skip -= 1
-        else:
-            was_skipped = False
-            to_skip = interval = min(16 * interval + 15, SAMPLE_INTERVAL - 1)
-        if not was_skipped:
-            yield key, value
-        last_key, last_value = key, value
+    interval = 1
+    for last in entries:
+        yield last
+        while last[1][_FIELDS_OFFSET:] in _DELETED_FIELDS:
+            interval = min(16 * interval, SAMPLE_INTERVAL)
+            run = list(islice(entries, interval))
+            if not run:
+                return
+            keys = [last[0], *map(_KEY, run)]
+            deleted, last = last[1], run.pop()
+            if keys != sorted(keys, reverse=backwards):
+                yield from run  # the walk finds out which one is damaged
+            elif not _are_like(run, deleted):
+                yield from [one for one in run if one[1][_FIELDS_OFFSET:] not in _DELETED_FIELDS]
+            yield last
+
+
+def _are_like(run: list[tuple[bytes, bytes]], deleted: bytes) -> bool:
+    """Return whether all values have the fields of a deleted row, without a loop over them."""
+    values, size = b"".join(map(_VALUE, run)), len(deleted)
+    return len(values) == size * len(run) and all(
+        values[at::size] == deleted[at : at + 1] * len(run) for at in range(_FIELDS_OFFSET, size)
+    )
