@@ -7,16 +7,21 @@ device refuses like the write itself.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
-from typing import Final
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from contextlib import suppress
+from typing import Final, TypeVar
 
+import trio
+
+from atoll.together import together
 from storage.model.errors import StoreFullError
 from storage.model.mutation import AmendObject, Mutation, Status
 from storage.model.object import POLICY_SIZE_BYTES, PREFIX_SIZE_BYTES, tombstone
 from storage.model.timestamp import ZERO
-from storage.proxy.agreement.quorum import Tally, majority
-from storage.proxy.agreement.voters import Voters
+from storage.proxy.agreement.quorum import majority
+from storage.proxy.agreement.voters import GRACE_S_MAX, Voters
 
+T = TypeVar("T")
 NEW_DATA: Final = AmendObject(
     0, bytes(PREFIX_SIZE_BYTES - POLICY_SIZE_BYTES), tombstone("", "", "", b"", ZERO), ZERO
 )
@@ -34,15 +39,29 @@ class Capacity:
         self._voters = voters
         self.full: set[int] = set()
 
-    async def require(self, numbers: Sequence[int], probe: Mutation = NEW_DATA) -> None:
+    async def require(self, numbers: Sequence[int]) -> None:
         """Probe all voters, for a rare write; raise StoreFullError if too few have space."""
-        await self._probe(self._reachable(numbers), len(numbers), probe)
+        await self._probe(self._reachable(numbers), len(numbers), NEW_DATA)
 
-    async def recheck(self, numbers: Collection[int], voter_count: int) -> None:
-        """Do the same for a frequent write to some voters, but only if too many were full."""
+    async def probe_during(self, numbers: Sequence[int], step: Callable[[], Awaitable[T]]) -> T:
+        """Return the result of a step, and update `full` in the same round trip."""
+        if len(numbers) == 1:
+            return await step()
+        async with together() as nursery:
+            nursery.start_soon(self._refresh, numbers)
+            return await step()
+
+    async def _refresh(self, numbers: Sequence[int]) -> None:
+        with suppress(StoreFullError):  # the write may be one that full devices accept
+            await self.require(numbers)
+
+    async def recheck(
+        self, numbers: Collection[int], voter_count: int, probe: Mutation = NEW_DATA
+    ) -> None:
+        """Do `require` for a write to some voters, but only if too many were full."""
         reachable = self._reachable(numbers)
         if len(reachable - self.full) < majority(voter_count):
-            await self._probe(reachable, voter_count, NEW_DATA)
+            await self._probe(reachable, voter_count, probe)
 
     def _reachable(self, numbers: Collection[int]) -> set[int]:
         replicas = self._voters.replicas
@@ -51,8 +70,21 @@ class Capacity:
     async def _probe(self, numbers: set[int], voter_count: int, probe: Mutation) -> None:
         if voter_count == 1 or len(numbers) < majority(voter_count):
             return  # the write itself finds the right error
-        votes = await self._voters.write({one: [probe] for one in sorted(numbers)}, Tally(numbers))
-        full = set(votes.refused_by(Status.FULL))
-        self.full = (self.full - votes.answers.keys()) | full
-        if full and len(numbers - full - votes.unsent) < majority(voter_count):
+        needed, free, full, unsent = majority(voter_count), set[int](), set[int](), set[int]()
+
+        async def probe_one(number: int, scope: trio.CancelScope) -> None:
+            votes = await self._voters.write({number: [probe]}, [number])
+            (full if votes.refusal is Status.FULL else free).update(votes.answers)
+            unsent.update(votes.unsent)
+            if len(free) >= needed:
+                scope.cancel()
+            elif len(free | full) >= needed:
+                scope.deadline = min(scope.deadline, trio.current_time() + GRACE_S_MAX)
+
+        # One write to all would count each answer as a refusal, and so wait for a slow voter.
+        async with together() as nursery:
+            for number in sorted(numbers):
+                nursery.start_soon(probe_one, number, nursery.cancel_scope)
+        self.full = (self.full - free) | full
+        if full and len(numbers - full - unsent) < needed:
             raise StoreFullError("the devices are full")

@@ -10,7 +10,7 @@ done can always finish it.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
-from functools import reduce
+from functools import partial, reduce
 
 import trio
 
@@ -60,7 +60,6 @@ class ContainerRegisters:
         self._hasher = context.hasher
         self._placement = context.placement
         self._voters = context.voters
-        self._capacity = Capacity(context.voters)
         self._ballots = ballots
         self._attempts_max = context.settings.attempts_max
         self._questions = Coalescing(self._newest)
@@ -193,10 +192,12 @@ class ContainerRegisters:
             return await self._swap(name_hash, numbers[0], change)
         sent: ContainerRecord | None = None
         before: ContainerRecord | None = None
+        capacity = Capacity(self._voters)
+        prepare = partial(self._ballots.prepare, name_hash, numbers, is_deletion=is_deletion)
         for attempt in range(self._attempts_max):
             began = trio.current_time()
             try:
-                ballot = await self._ballots.prepare(name_hash, numbers, is_deletion=is_deletion)
+                ballot = await capacity.probe_during(numbers, prepare)
                 held = await self._see(name_hash, numbers, ballot, is_change=True)
                 if ballot.is_spent or (held is not None and held.latest >= ballot.timestamp):
                     raise OutvotedError("another change had to be finished first")
@@ -207,7 +208,7 @@ class ContainerRegisters:
                 except ContainerNotEmptyError:
                     await self._release(name_hash, held, numbers, ballot)
                     raise
-                await self._require_space(name_hash, record)
+                await self._require_space(capacity, name_hash, record)
                 before = held
                 votes = await self._tell(name_hash, record, numbers, ballot)
                 if votes.verdict is Verdict.ENOUGH:
@@ -228,10 +229,13 @@ class ContainerRegisters:
             raise OutcomeUnknownError("too few devices confirmed the change")
         raise UnavailableError("too many writers at once")
 
-    async def _require_space(self, name_hash: bytes, record: ContainerRecord) -> None:
+    async def _require_space(
+        self, capacity: Capacity, name_hash: bytes, record: ContainerRecord
+    ) -> None:
         if record.alive:  # no device accepts a record under a ballot that it has not promised
             probe = PutContainer(self._hasher(record.account), name_hash, record, ballot=b"probe")
-            await self._capacity.require(self._placement.container(name_hash), probe)
+            numbers = self._placement.container(name_hash)
+            await capacity.recheck(numbers, len(numbers), probe)
 
     async def release(self, name_hash: bytes) -> None:
         """Lift the ban on new rows that an abandoned deletion left behind.

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Collection, Mapping, Sequence
-from functools import reduce
+from functools import partial, reduce
 
 import trio
 
@@ -155,7 +155,7 @@ class Accounts:
 
     async def update(self, account: str, values: Mapping[str, str]) -> None:
         """Merge metadata into an account or create it. On return, new quotas hold everywhere."""
-        held = await self.newest(self._hasher(account))
+        held = await self._prepare_update(account)
         now = self._now(held)
         if held is not None and held.alive:
             record = held._replace(changed=now, metadata=stamp(values, now))
@@ -165,17 +165,20 @@ class Accounts:
             record = AccountRecord(
                 RECORD_VERSION, account, own_id, generation, now, now, ZERO, stamp(values, now)
             )
-        await self._require_space(account, held)
         await self._write(record)
         is_leased = held is not None and len(self._placement.account(self._hasher(account))) > 1
         if is_leased and any(name.startswith(ACCOUNT_QUOTAS) for name in values):
             await run_out()
 
-    async def _require_space(self, account: str, held: AccountRecord | None) -> None:
+    async def _prepare_update(self, account: str) -> AccountRecord | None:
+        """Return an account's newest record; raise StoreFullError if it cannot be replaced."""
+        name_hash, capacity = self._hasher(account), Capacity(self._voters)
+        numbers = self._placement.account(name_hash)
+        held = await capacity.probe_during(numbers, partial(self.newest, name_hash))
         if account != SYSTEM_ACCOUNT:
-            name_hash = self._hasher(account)
             probe = PutAccount(name_hash, held) if held is not None and held.alive else NEW_DATA
-            await Capacity(self._voters).require(self._placement.account(name_hash), probe)
+            await capacity.recheck(numbers, len(numbers), probe)
+        return held
 
     async def ensure(self, account: str) -> None:
         """Create an account unless it is there."""

@@ -1,9 +1,11 @@
 """Users can read and delete while some or all of a container's devices are full."""
 
+from functools import partial
 from pathlib import Path
 from unittest.mock import AsyncMock
 
 import pytest
+import trio
 
 from storage.model.errors import StoreError, StoreFullError
 from storage.proxy.agreement.capacity import Capacity
@@ -90,3 +92,20 @@ async def test_a_refused_creation_is_invisible(memory, kind, is_raced, monkeypat
     assert await find(*names) is None
     fill(memory, 2, 0)
     assert (await find(*names) is not None) == is_raced
+
+
+@pytest.mark.parametrize(("change", "without_probe_s"), [("container", 0.6), ("account", 0.3)])
+async def test_the_probe_adds_no_round_trip_and_skips_a_slow_voter(
+    autojump_clock, memory, change, without_probe_s
+):
+    async def delayed(delay_s, call, *arguments, **options):
+        await trio.sleep(delay_s)
+        return await call(*arguments, **options)
+
+    for number, device in memory.devices.items():
+        replica, delay_s = device.replica, 0.1 if number < 2 else 4
+        replica.start_commit = lambda *_: None
+        replica.commit = partial(delayed, delay_s, replica.commit)
+    memory.voters.read = partial(delayed, 0.1, memory.voters.read)
+    with trio.fail_after(without_probe_s + 0.05):
+        await CHANGES[change](memory.store)
