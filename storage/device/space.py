@@ -7,6 +7,7 @@ write                               leaves free
 ==================================  =============================================================
 new data of objects and volumes     the *floor*: the reserve, and headroom for closing segments
 index entries of repairs            the reserve
+objects that a deletion moves       the reserve
 trims and maps of volumes           three quarters of the reserve
 changes of containers and accounts  half of the reserve
 closed segments, rings, commit log  an eighth of the reserve
@@ -104,6 +105,12 @@ def may_use_reserve(account: str, container: str) -> bool:
     if account == CONTROL_ACCOUNT:
         return True
     return account == SYSTEM_ACCOUNT and container in _EXEMPT
+
+
+def is_new_data(description: dict[str, str]) -> bool:
+    """Return whether a payload with this description stops at the floor."""
+    owner = description.get("account", ""), description.get("container", "")
+    return "moved" not in description and not may_use_reserve(*owner)
 
 
 def check_upload(disk: Disk, path: Path, reserve_bytes: int, *, is_data: bool) -> None:

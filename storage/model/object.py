@@ -50,6 +50,8 @@ WRITTEN_ELSEWHERE: Final = "x-atoll-written-elsewhere"
 TIMES: Final = "x-atoll-times"
 """In system metadata of an object that was stored while timestamps were ahead of the clock: when it
 was written and last changed, in hex."""
+MOVED_TO: Final = "x-atoll-moved-to"
+"""In system metadata: "container/name", if a deletion moved the object there on full devices."""
 OF_PAYLOAD: Final = (STORED_SIZE, SEAL, PARTS, FRAGMENTS, PAYLOAD, TIER)
 """System metadata that is needed to read a payload; amendments never change it."""
 
@@ -360,6 +362,12 @@ def record_digest(prefix: bytes, record: ObjectRecord) -> int:
     return xxhash.xxh3_128_intdigest(pack(key, record[:LOCATION_FIELD]))
 
 
+def is_moved(record: ObjectRecord) -> bool:
+    """Return whether a record has `MOVED_TO`, and has not just inherited it as a copy."""
+    target = record.system.get(MOVED_TO)
+    return target is not None and target == f"{record.container}/{record.name}"
+
+
 def describe_payload(prefix: bytes, record: ObjectRecord) -> dict[str, str]:
     """Return the description inside a payload file, for rescue and for handling leftover files.
 
@@ -374,4 +382,6 @@ def describe_payload(prefix: bytes, record: ObjectRecord) -> dict[str, str]:
     }
     if PAYLOAD in record.system:
         about["write"] = record.write_id.hex()
+    if is_moved(record):
+        about["moved"] = "1"
     return about

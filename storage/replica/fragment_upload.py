@@ -8,7 +8,7 @@ from typing_extensions import Buffer
 
 from atoll.world import DiskFullError
 from storage.device.payload import build_trailer
-from storage.device.space import may_use_reserve
+from storage.device.space import is_new_data
 from storage.model.fragments import Fragment
 from storage.model.mutation import PackFragment, PutFragment, Status
 from storage.replica.interface import Replica, ReplicaFailedError, Upload, UploadMode
@@ -27,7 +27,7 @@ async def pack_fragment(
 ) -> None:
     """Append a fragment to a pack; see `publish_fragment` and `PackFragment`."""
     trailer, seal = build_trailer(archive, _describe(fragment, description))
-    is_data = not may_use_reserve(description.get("account", ""), description.get("container", ""))
+    is_data = is_new_data(description)
     ask = PackFragment(
         fragment._replace(seal=seal), memoryview(archive), is_data, may_defer, trailer
     )

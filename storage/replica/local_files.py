@@ -10,7 +10,7 @@ from typing_extensions import Buffer
 
 from atoll.world import DiskError, ExhaustedError, World
 from storage.device.payload import PayloadFolder, PayloadReader, PayloadWriter
-from storage.device.space import SEGMENT_BYTES_MAX, check_upload, may_use_reserve
+from storage.device.space import SEGMENT_BYTES_MAX, check_upload, is_new_data
 from storage.model.object import Location, Where
 from storage.replica.interface import ReplicaFailedError, UploadMode
 from storage.replica.page_cache import CachedReads
@@ -123,8 +123,7 @@ class LocalUpload:
         self, description: dict[str, str], last: Buffer = b""
     ) -> tuple[Location, bytes]:
         """Make the payload durable under its final name."""
-        owner = description.get("account", ""), description.get("container", "")
-        is_data = not may_use_reserve(*owner)
+        is_data = is_new_data(description)
         seal, identity = await self._do(lambda writer: writer.publish(description, last), is_data)
         return Location(Where.FILE, seal), identity
 

@@ -15,7 +15,7 @@ from atoll.world import Clock, wall_s
 from storage.model.container import ContainerRecord
 from storage.model.link import is_static
 from storage.model.lock import HOLD, MODE, UNTIL
-from storage.model.object import OF_PAYLOAD, WRITTEN_ELSEWHERE, ObjectRecord
+from storage.model.object import MOVED_TO, OF_PAYLOAD, WRITTEN_ELSEWHERE, ObjectRecord
 from storage.model.row import RESTORED
 from storage.proxy.content.reading import verbatim
 from storage.proxy.engine import Attributes, Body, Condition, Deletion, Engine, Versioning
@@ -31,7 +31,9 @@ from storage.swift.response import SwiftError, refuse
 from storage.swift.selection import select_all
 
 INLINE: Final = "Inline data cannot be kept where objects are encrypted by default; use an object"
-_NOT_COPIED: Final = frozenset((*OF_PAYLOAD, MODE, UNTIL, HOLD, RESTORED, WRITTEN_ELSEWHERE))
+_NOT_COPIED: Final = frozenset(
+    (*OF_PAYLOAD, MODE, UNTIL, HOLD, RESTORED, WRITTEN_ELSEWHERE, MOVED_TO)
+)
 
 
 class Writes:
@@ -140,6 +142,7 @@ class Writes:
         condition: Condition | None = None,
         *,
         restores: str = "",
+        marks: dict[str, str] | None = None,
     ) -> ObjectRecord:
         """Store a copy of an object with all its metadata, but with the new place's protection.
 
@@ -152,6 +155,7 @@ class Writes:
             condition: the condition on the existing object at that name.
             restores: if the copy is stored as the null version in place of a restored version, the
                 id of that version; see `storage.swift.restored`.
+            marks: further system metadata.
 
         Raises:
             ObjectMissingError: the source was deleted in the meantime.
@@ -160,7 +164,7 @@ class Writes:
         versioned = Versioning.SUSPENDED if restores else None
         if restores:
             system[RESTORED] = restores
-        attributes = Attributes(record.content_type, record.metadata, system)
+        attributes = Attributes(record.content_type, record.metadata, system | (marks or {}))
         if is_static(record):
             manifest = await self._engine.manifest(source, record)
             if manifest is not None:

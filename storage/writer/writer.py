@@ -73,7 +73,7 @@ from storage.model.mutation import (
     WithdrawObject,
     WithdrawRow,
 )
-from storage.model.object import State
+from storage.model.object import State, is_moved
 from storage.model.reserved import SYSTEM_ACCOUNT, is_uploads
 from storage.model.seal import DamagedError, pack
 from storage.model.shards import is_shard
@@ -183,6 +183,8 @@ def frees_space(group: Sequence[Mutation]) -> bool:
 
 
 def _grows(mutation: Mutation) -> bool:
+    if isinstance(mutation, PutObject):
+        return is_moved(mutation.record) and _stores_object(mutation)
     if isinstance(mutation, PutContainer):  # deletions and purges need the records of shards
         return mutation.record.alive and not is_shard(mutation.record.name)
     if isinstance(mutation, PutAccount):
@@ -195,10 +197,7 @@ def _grows(mutation: Mutation) -> bool:
 def _adds_data(mutation: Mutation) -> bool:
     """Tell whether a mutation stops at the floor; see `storage.device.space`."""
     if isinstance(mutation, PutObject):
-        if mutation.ballot and mutation.authority == Authority.PEER:
-            return False  # a round settles an earlier write, which a deletion may be waiting for
-        record = mutation.record
-        return record.state == State.DATA and not may_use_reserve(record.account, record.container)
+        return _stores_object(mutation) and not is_moved(mutation.record)
     if isinstance(mutation, PutContainer):
         return mutation.record.account != SYSTEM_ACCOUNT and _grows(mutation)
     if isinstance(mutation, PutAccount):
@@ -208,6 +207,13 @@ def _adds_data(mutation: Mutation) -> bool:
     if isinstance(mutation, PackFragment):
         return mutation.is_data
     return isinstance(mutation, CopyRows)
+
+
+def _stores_object(put: PutObject) -> bool:
+    if put.ballot and put.authority == Authority.PEER:
+        return False  # a round settles an earlier write, which a deletion may be waiting for
+    record = put.record
+    return record.state == State.DATA and not may_use_reserve(record.account, record.container)
 
 
 def _has_bytes(mutation: Mutation) -> bool:
@@ -237,7 +243,7 @@ def _replaces_record(txn: Transaction, group: Sequence[Mutation]) -> bool:
         return False
     ask = group[0]
     with suppress(DamagedError):
-        if isinstance(ask, PutContainer) and ask.expected is None:  # set if there is one replica
+        if isinstance(ask, PutContainer):
             container = read_container(txn.batch, ask.name_hash)
             return container is not None and container.alive
         if isinstance(ask, PutAccount):

@@ -31,7 +31,7 @@ from storage.model.mutation import (
     WithdrawObject,
     WithdrawRow,
 )
-from storage.model.object import ObjectRecord, Where
+from storage.model.object import ObjectRecord, Where, is_moved
 from storage.model.timestamp import ZERO
 from storage.proxy.agreement.capacity import Capacity
 from storage.proxy.agreement.container_registers import ContainerRegisters
@@ -230,7 +230,11 @@ class Writes:
     async def _check_space(self, target: Target, asks: Mapping[int, Mutation]) -> None:
         """Raise StoreFullError if too few voters have space, as far as that is worth a probe."""
         ask = next(iter(asks.values()), None)
-        if ask is None or frees_space([ask]):
+        if (
+            ask is None
+            or frees_space([ask])
+            or (isinstance(ask, PutObject) and is_moved(ask.record))
+        ):
             return
         is_packed = (
             isinstance(ask, PutObject) and ask.payload and ask.record.location.where == Where.FILE

@@ -13,15 +13,16 @@ could be lost between the two.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
+from functools import partial
 
 from atoll.world import Clock
 from storage.model.container import ContainerRecord
-from storage.model.errors import ObjectMissingError, StoreError, UnavailableError
+from storage.model.errors import ObjectMissingError, StoreError, StoreFullError, UnavailableError
 from storage.model.header_text import decode, is_utf8
 from storage.model.listing import Entry, Query
-from storage.model.object import ObjectRecord
+from storage.model.object import MOVED_TO, ObjectRecord
 from storage.model.reserved import is_reserved
 from storage.model.swift_times import decimal
 from storage.proxy.engine import (
@@ -49,7 +50,6 @@ from storage.swift.version_names import (
 from storage.swift.versions.versioning import DELETE_MARKER_TYPE, VERSIONS_ENABLED
 from storage.swift.writes import Writes
 
-_MARKER = Attributes(DELETE_MARKER_TYPE, {}, {})
 _PAGE_ENTRIES = 100
 _COUNTERS_SHOWN = 100
 _NS_PER_STEP = 10_000
@@ -170,9 +170,9 @@ class ArchivingWrites(Writes):
             return await super().delete(container, name, condition)
         if not location.keeps_history:
             return await self._bring_back(container, name, location, condition)
-        current = await self._keep(container, name, location, condition)
+        current = await self._keep(container, name, location, condition, is_deletion=True)
         at = self._time_after(current)
-        await self._archive(container, location, _archived_name(name, at), None)
+        await self._archive(container, location, _archived_name(name, at), None, is_deletion=True)
         return await super().delete(container, name, _unless_overtaken(current, condition))
 
     async def _keep(
@@ -181,6 +181,8 @@ class ArchivingWrites(Writes):
         name: str,
         location: Location,
         condition: Condition | None,
+        *,
+        is_deletion: bool = False,
     ) -> ObjectRecord | None:
         """Copy the current object to the archive, and return it.
 
@@ -192,9 +194,8 @@ class ArchivingWrites(Writes):
         if condition is not None:
             condition(current)
         if current is not None:
-            await self._archive(
-                container, location, _archived_name(name, current.modified), current
-            )
+            archived = _archived_name(name, current.modified)
+            await self._archive(container, location, archived, current, is_deletion=is_deletion)
         return current
 
     async def _find_archive(
@@ -210,6 +211,8 @@ class ArchivingWrites(Writes):
         location: Location,
         name: str,
         record: ObjectRecord | None,
+        *,
+        is_deletion: bool,
     ) -> None:
         """Store an object in the archive; for None, the marker of a deletion.
 
@@ -219,17 +222,23 @@ class ArchivingWrites(Writes):
         archive = await self._find_archive(container, location)
         if archive is None or len(name.encode()) > self._name_bytes_max:
             raise SwiftError(412)
+        store = partial(self._put_marker, archive, name)
+        if record is not None:
+            store = partial(self._plain.put_again, container, record, archive, name)
         try:
-            if record is None:
-                await self._plain.put(archive, name, _MARKER, BytesBody(), size_bytes=0)
-            else:
-                await self._plain.put_again(container, record, archive, name)
+            await (_move(store, archive, name) if is_deletion else store())
         except ObjectMissingError as error:
             raise _overtaken(name) from error
         except StoreError as error:
             if of_store_error(error).status >= 500:
                 raise
             raise SwiftError(412) from error
+
+    async def _put_marker(
+        self, archive: ContainerRecord, name: str, marks: dict[str, str] | None = None
+    ) -> ObjectRecord:
+        attributes = Attributes(DELETE_MARKER_TYPE, {}, marks or {})
+        return await self._plain.put(archive, name, attributes, BytesBody(), size_bytes=0)
 
     async def _bring_back(
         self,
@@ -281,8 +290,9 @@ class ArchivingWrites(Writes):
         if record is None:
             return None
         condition = _unless_overtaken(current, None)
+        store = partial(self._plain.put_again, archive, record, container, name, condition)
         try:
-            restored = await self._plain.put_again(archive, record, container, name, condition)
+            restored = await _move(store, container, name)
         except ObjectMissingError:
             return None
         with suppress(ObjectMissingError):
@@ -322,6 +332,15 @@ class _Pile:
                 self._query = self._query._replace(marker=page[-1].name)
             self._entries = page[::-1]
         return self._entries.pop() if self._entries else None
+
+
+async def _move(
+    store: Callable[..., Awaitable[ObjectRecord]], container: ContainerRecord, name: str
+) -> ObjectRecord:
+    """Store what a deletion moves. Full devices lend it space, since the original is deleted."""
+    with suppress(StoreFullError):
+        return await store()
+    return await store(marks={MOVED_TO: f"{container.name}/{name}"})
 
 
 def _is_marker(entry: Entry) -> bool:

@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from storage.swift.versions.location import FLAGS, VERSIONS
-from tests.storage.swift.swift_harness import Client, Swift
+from tests.storage.swift.swift_harness import Client, Swift, swift_api
 
 MARKER = "application/x-deleted;swift_versions_deleted=1"
 STACK, HISTORY = "x_versions_location", "x_history_location"
@@ -251,3 +251,27 @@ async def test_of_writes_at_once_each_is_kept_or_refused(tester: Client, flag: s
 async def test_info_tells_of_them(swift: Swift) -> None:
     about = (await swift.anonymous.request("GET", "/info")).json
     assert about["versioned_writes"] == {"allowed_flags": [VERSIONS, "x-history-location"]}
+
+
+@both
+@pytest.mark.parametrize("size_bytes", [1, 5000])
+@pytest.mark.parametrize(
+    ("policy", "devices", "full"), [("1", 1, 1), ("3", 3, 2), ("ec:2+1", 3, 3)]
+)
+async def test_deletions_work_on_full_devices(flag, size_bytes, policy, devices, full):
+    async with swift_api(devices=devices, replicas=devices, policies=[policy]) as api:
+        tester, versions = api.clients["test:tester"], [b"1" * size_bytes, b"2" * size_bytes]
+        await keep(tester, flag)
+        await put(tester, *versions)
+        writers = [device.writer for device in api.memory.devices.values()][:full]
+        for writer in writers:
+            writer._floor_bytes = 2**62
+        assert (await tester("PUT", "c", "é", body=b"3")).status == 507
+        assert (await tester("DELETE", "c", "é")).status == 204
+        current = await tester("GET", "c", "é")
+        if flag == HISTORY:
+            assert (current.status, await bodies(tester)) == (404, [*versions, b""])
+        else:
+            assert (current.body, await bodies(tester)) == (versions[0], [])
+            assert (await tester("COPY", "c", "é", destination="c/copy")).status == 507
+        assert (await tester("POST", "c", x_remove_versions_location="1")).status == 204
