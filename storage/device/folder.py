@@ -52,6 +52,8 @@ class DeviceDescription:
             vote.
         has_index: false until the index is created; if the index is missing later, it was lost.
         index_id: set if the index is on another disk; see `storage.device.index_home`.
+        index_commits: how many commits such an index had a moment ago. An older copy of it would
+            take all newer payloads for garbage, so it is refused.
     """
 
     cluster_id: str
@@ -62,6 +64,7 @@ class DeviceDescription:
     is_filled: bool = True
     format_version: int = FORMAT_VERSION
     index_id: str = ""
+    index_commits: int = 0
 
     @property
     def label(self) -> Label:
@@ -83,6 +86,11 @@ def _parse(text: bytes) -> DeviceDescription:
 def _with_index(description: DeviceDescription) -> DeviceDescription:
     version = max(description.format_version, FORMAT_VERSION)
     return replace(description, has_index=True, format_version=version)
+
+
+def _with_commits(device_id: str, commits: int, old: DeviceDescription) -> DeviceDescription:
+    is_tracked = old.index_id and old.device_id == device_id
+    return replace(old, index_commits=commits) if is_tracked else old
 
 
 def remedy(number: int) -> str:
@@ -143,7 +151,7 @@ class DeviceFolder:
     def _describe(self, description: DeviceDescription) -> None:
         fields = asdict(description)
         if not description.index_id:
-            del fields["index_id"]  # 0.3.0 refuses unknown fields
+            del fields["index_id"], fields["index_commits"]  # 0.3.0 refuses unknown fields
         text = json.dumps(fields, indent=2) + "\n"
         self._disk.replace(self._description, text.encode())
 
@@ -211,11 +219,15 @@ class DeviceFolder:
         """Record that the index is in the home with this id; without one, on the device."""
         self._update(partial(replace, index_id=index_id))
 
+    def record_commits(self, device_id: str, commits: int) -> None:
+        """Store `index_commits`, unless another device has taken this one's place. Blocks."""
+        self._update(partial(_with_commits, device_id, commits))
+
     def open_index(self, description: DeviceDescription, *, writable: bool = False) -> Index:
         """Open the index. The writer creates it if the device is new.
 
         Raises:
-            RefusedError: the index is lost.
+            RefusedError: the index is lost or outdated.
             IndexFailedError: it cannot be opened.
         """
         self.check_index(description)
@@ -234,6 +246,12 @@ class DeviceFolder:
             writable=writable,
             create=not description.has_index,
         )
+        if description.index_commits and (commits := index.commits()) < description.index_commits:
+            index.close()
+            raise RefusedError(
+                f"{path}: the index is outdated: it has {commits} of {description.index_commits} "
+                "commits; mount the current one and restart the node, or replace the device"
+            )
         if writable and description != _with_index(description):
             self._update(_with_index)
         self.payloads.index = index
@@ -270,7 +288,7 @@ class DeviceFolder:
     def renew(self, world: World, *, is_filled: bool) -> None:
         """Give the device a new id, so that nodes forget how many commits it had made."""
         device_id = world.random.randbytes(16).hex()
-        self._update(partial(replace, device_id=device_id, is_filled=is_filled))
+        self._update(partial(replace, device_id=device_id, is_filled=is_filled, index_commits=0))
 
     def clear_failure(self) -> None:
         """Allow the use of a failed device again, after it was salvaged."""

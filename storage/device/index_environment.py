@@ -113,7 +113,8 @@ class Environment:
             open_lmdb(folder, map_size_bytes, create=True).close()
         with lock_folder(folder, TURN_MS_MAX), ExitStack() as stack:
             # Only the writer enforces a limit; readers and recovery follow what it has written.
-            ample_bytes = max(map_size_bytes, self.file.stat().st_size + MAP_MARGIN_BYTES)
+            # A reader maps all indexes of its node, and may have only 512 GiB of addresses.
+            ample_bytes = 2 * (self.file.stat().st_size + MAP_MARGIN_BYTES)
             unsynced = partial(open_lmdb, folder, ample_bytes, sync=False)
             open_env = partial(open_lmdb, folder, map_size_bytes if writable else ample_bytes)
             self._presence = stack.enter_context(enter(world, folder, unsynced, writable=writable))

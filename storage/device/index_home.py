@@ -54,6 +54,11 @@ def read_label(disk: Disk, home: Path) -> Label | None:
         raise RefusedError(f"{home / _LABEL}: damaged: {error}") from error
 
 
+def write_label(disk: Disk, home: Path, label: Label) -> None:
+    """Store the label of a home, durably."""
+    disk.replace(home / _LABEL, json.dumps(label._asdict(), indent=2).encode() + b"\n")
+
+
 def check_home(disk: Disk, link: Path, expected: Label) -> None:
     """Raise RefusedError unless a link points to the expected home."""
     label = read_label(disk, link)
@@ -69,7 +74,7 @@ def create_home(disk: Disk, parent: Path, label: Label, owner: Path) -> Path:
     """Create a home without an index, which belongs to the same user as the folder `owner`."""
     home = parent.absolute() / label.home_name
     disk.make_folder(home, [INDEX])
-    disk.replace(home / _LABEL, json.dumps(label._asdict(), indent=2).encode() + b"\n")
+    write_label(disk, home, label)
     if not os.geteuid():
         status = owner.stat()
         for path in (home / _LABEL, home / INDEX, home):

@@ -256,7 +256,7 @@ class LmdbIndex:
 
     Args:
         folder: the folder of the environment; `create` creates it.
-        map_size_bytes: the initial size of the map.
+        map_size_bytes: the initial size of the writer's map.
         writable: only for the disk process.
         create: whether to create missing tables.
 
@@ -449,6 +449,8 @@ class LmdbIndex:
 
     def is_half_full(self) -> bool:
         """Tell whether the file has grown to half the initial size of the map."""
+        if not self._writable:
+            self._grow(0)  # readers poll this; later, a request would wait for all other snapshots
         return self._info()["last_pgno"] * self._environment.page_bytes * 2 > self._map_size_bytes
 
     def commits(self) -> int:

@@ -49,6 +49,7 @@ PACKS = ReleaseFeature("packs", "0.4.0", Scope.CLUSTER, "pack files")
 SEPARATE_INDEXES = ReleaseFeature(
     "separate-indexes", "0.4.0", Scope.CLUSTER, "indexes on other disks"
 )
+GROWING_INDEXES = ReleaseFeature("growing-indexes", "0.4.0", Scope.CLUSTER, "indexes that grow")
 LISTING_CLASSES = ReleaseFeature(
     "listing-classes", "0.4.0", Scope.CLUSTER, "device classes for listings"
 )

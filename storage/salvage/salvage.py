@@ -94,6 +94,7 @@ def salvage_device(
             _move(world, index_folder, beside / "index")
         _move(world, beside / "rebuilt", index_folder)
     if device.failure() == _UNFINISHED:
+        description = replace(description, index_commits=0)
         with closing(device.open_index(description, writable=True)) as index:
             keep_orphans(world, index, device.payloads, pending / "payloads")
         device.clear_failure()
@@ -180,7 +181,7 @@ def _opens(
     """Tell whether LMDB accepts an index whose entries are all intact."""
     try:
         device.open_index(description).close()
-    except IndexFailedError as error:
+    except (IndexFailedError, RefusedError) as error:
         note(f"index: {error}")
         return False
     return True

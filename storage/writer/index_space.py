@@ -6,17 +6,21 @@ substitute: LMDB reuses its oldest free pages first, so every commit fills some 
 
 from __future__ import annotations
 
-from contextlib import closing
+from collections.abc import Callable
+from contextlib import ExitStack, closing
 from enum import Enum
+from pathlib import Path
 from typing import Final
 
 import lmdb
 import trio
 
+from atoll.config import DeviceSettings
 from atoll.log import get_logger
 from atoll.roles import RoleContext
 from atoll.ticking import rest
 from atoll.world import DiskError, World
+from atoll.world.file_lock import lock_folder
 from storage.device.index_compaction import Compaction, CompactionError, is_open
 from storage.device.index_environment import IndexUsage, delete_index, spare_folder
 from storage.device.lmdb_index import LmdbIndex
@@ -62,20 +66,40 @@ def choose_action(
 class IndexSpace:
     """Keeps the index of one device small.
 
+    Args:
+        may_grow: returns whether the index may exceed its first map, which 0.3.0 cannot enlarge.
+        turns: a folder whose lock lets indexes that share a disk take turns. Their copies might
+            each fit, and together fill it.
+
     Attributes:
         error: why the last attempt failed; empty if it did not.
     """
 
-    def __init__(self, world: World, index: LmdbIndex, reserve_bytes: int) -> None:
+    def __init__(
+        self,
+        world: World,
+        index: LmdbIndex,
+        settings: DeviceSettings,
+        may_grow: Callable[[], bool],
+        turns: Path | None = None,
+    ) -> None:
+        self._turns = turns
         self._world = world
         self._index = index
-        self._reserve_bytes = reserve_bytes
+        self._reserve_bytes = settings.reserve_size_bytes
+        self._size_bytes_max = settings.map_size_bytes
+        self._may_grow = may_grow
         self._spare = spare_folder(index.folder)
         self._has_spare = True  # a crash may have left one
         self._commits = index.commits()
         self._compact_after_s = 0.0
         self._interval_s = INTERVAL_S
         self.error = ""
+        self._raise_limit()
+
+    def _raise_limit(self) -> None:
+        if self._index.size_bytes_max < self._size_bytes_max and self._may_grow():
+            self._index.size_bytes_max = self._size_bytes_max
 
     async def run(self) -> None:
         """Run until cancelled; raises IndexFailedError. On cancel: the spare folder may remain."""
@@ -91,6 +115,7 @@ class IndexSpace:
 
     async def run_once(self) -> None:
         """Do what the index needs now."""
+        self._raise_limit()
         await self._delete_spare()
         before, self._commits = self._commits, self._index.commits()
         space, may_compact = self._space(), trio.current_time() >= self._compact_after_s
@@ -99,10 +124,16 @@ class IndexSpace:
         usage = self._index.usage()
         action = choose_action(usage, space, is_quiet=is_quiet, may_compact=may_compact)
         if action is Action.COMPACT:
-            await self._compact()
-            after_bytes = self._index.usage().file_bytes
-            log.info("index compacted", before_bytes=usage.file_bytes, after_bytes=after_bytes)
-            await self._delete_spare()
+            with ExitStack() as stack:
+                try:
+                    if self._turns is not None:
+                        stack.enter_context(lock_folder(self._turns, 0))
+                except TimeoutError:
+                    return
+                await self._compact()
+                after_bytes = self._index.usage().file_bytes
+                log.info("index compacted", before_bytes=usage.file_bytes, after_bytes=after_bytes)
+                await self._delete_spare()
         elif action is Action.PUNCH:
             while await self._world.threads.run(self._index.punch_holes):
                 pass
@@ -117,7 +148,10 @@ class IndexSpace:
             ratio = space.available_bytes / space.total_bytes
             warning = f"{ratio:.1%} of the file system of {index.folder} is available"
         elif (ratio := usage.used_bytes / index.size_bytes_max) > WARNING_RATIO:
-            warning = f"it has reached {ratio:.0%} of device.map_size_bytes; raise that setting"
+            remedy = "raise device.map_size_bytes"
+            if index.size_bytes_max < self._size_bytes_max:
+                remedy = "run atoll upgrade finish"
+            warning = f"it has reached {ratio:.0%} of its limit; {remedy}"
         labels = (str(context.index),)
         context.metrics.gauge(INDEX_SIZE)[labels] = usage.allocated_bytes
         context.metrics.gauge(INDEX_NEARLY_FULL)[labels] = int(bool(warning))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 from functools import partial
 from mmap import PAGESIZE
 
@@ -18,7 +19,7 @@ from atoll.ticking import rest
 from atoll.world import DiskError, World
 from storage.data_folder import StorageFolder
 from storage.device.events import has_events
-from storage.device.folder import DeviceFolder, FolderWatch, remedy
+from storage.device.folder import DeviceDescription, DeviceFolder, FolderWatch, remedy
 from storage.device.lmdb_index import AHEAD_SIZE_BYTES, LmdbIndex
 from storage.device.pack_appender import PackAppender, pack_size_bytes
 from storage.device.probe import fail_deadly
@@ -32,7 +33,7 @@ from storage.metrics import (
     OUTBOX_ENTRIES,
     QUARANTINED,
 )
-from storage.model.features import PACKS
+from storage.model.features import GROWING_INDEXES, PACKS
 from storage.model.index import Index, IndexCorruptedError, IndexFailedError, OpenIndex
 from storage.settings import StorageSettings
 from storage.writer.index_space import IndexSpace
@@ -47,6 +48,7 @@ HOUSEKEEPING_INTERVAL_S = 60.0
 QUICK_COMMIT_S = 0.02
 """Above the sync time of a busy disk, because a thread adds wake-ups to each commit."""
 WATCH_INTERVAL_S = 0.5
+RECORD_INTERVAL_S = 5.0
 log = get_logger()
 
 
@@ -74,7 +76,7 @@ async def main(context: RoleContext, open_index: OpenIndex = LmdbIndex) -> None:
         _restore_folders(world, folder)
         if await world.threads.run(upgrade_sums, index):
             log.info("range checksums upgraded to the current format", device=context.index)
-        await _serve(context, folder, index, description.device_id)
+        await _serve(context, folder, index, description)
     except* IndexCorruptedError as errors:
         reason = str(_first(errors))
         folder.fail(reason)
@@ -125,8 +127,10 @@ def _open_writer(context: RoleContext, folder: DeviceFolder, index: Index) -> Wr
     )
 
 
-async def _serve(context: RoleContext, folder: DeviceFolder, index: Index, device_id: str) -> None:
-    world = context.world
+async def _serve(
+    context: RoleContext, folder: DeviceFolder, index: Index, description: DeviceDescription
+) -> None:
+    world, device_id = context.world, description.device_id
     settings = context.config[StorageSettings]
     writer = _open_writer(context, folder, index)
     writer.flush()
@@ -174,9 +178,13 @@ async def _serve(context: RoleContext, folder: DeviceFolder, index: Index, devic
             nursery.start_soon(_keep_house, writer, index, sweep, context)
             if index_space is not None:
                 nursery.start_soon(index_space.run)
+            if description.index_id:
+                nursery.start_soon(_track_commits, world, folder, index, device_id)
             await service.serve(listener, context.stopping)
             nursery.cancel_scope.cancel()
         writer.flush()
+        if description.index_id:
+            _record_commits(folder, index, device_id)
     finally:
         writer.appender.close()
         index.close()
@@ -187,11 +195,13 @@ def _manage_space(context: RoleContext, folder: DeviceFolder, index: Index) -> I
     if not isinstance(index, LmdbIndex):
         return None
     world, settings = context.world, context.config[DeviceSettings]
-    index.size_bytes_max = max(index.size_bytes_max, settings.map_size_bytes)
+    turns = None
     if world.disk.file_system(index.folder) != world.disk.file_system(folder.root):
         space = measure_space(world, index.folder, settings.reserve_size_bytes)
         index.floor_bytes = space.floor_bytes
-    return IndexSpace(world, index, settings.reserve_size_bytes)
+        turns = folder.root.parent
+    may_grow = partial(LocalRecord(world, context.data).is_active, GROWING_INDEXES)
+    return IndexSpace(world, index, settings, may_grow, turns)
 
 
 def _report_space(context: RoleContext, folder: DeviceFolder, index: Index) -> dict[str, object]:
@@ -219,6 +229,18 @@ async def _watch_folder(folder: DeviceFolder, device_id: str) -> None:
     while (reason := watch.look()) is None:
         await rest(WATCH_INTERVAL_S)
     raise RefusedError(f"{folder.root}: the device cannot be used: {reason}")
+
+
+async def _track_commits(world: World, folder: DeviceFolder, index: Index, device_id: str) -> None:
+    while True:
+        await world.threads.run(_record_commits, folder, index, device_id)
+        await rest(RECORD_INTERVAL_S)
+
+
+def _record_commits(folder: DeviceFolder, index: Index, device_id: str) -> None:
+    # A full disk must still delete, and `_watch_folder` reports one that has failed.
+    with suppress(DiskError, RefusedError):
+        folder.record_commits(device_id, index.commits())
 
 
 async def _keep_house(

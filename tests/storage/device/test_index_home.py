@@ -1,5 +1,6 @@
 """An index on another disk is found, moved, and never replaced by an empty or foreign one."""
 
+import shutil
 from contextlib import closing
 from itertools import count
 from types import SimpleNamespace
@@ -18,7 +19,9 @@ from storage.node.running import read_config
 from storage.preflight import conditions
 from storage.processes.bootstrap import prepare
 from storage.salvage_cli import device_group
-from tests.storage.device.test_salvage import BODIES, WORLD, damaged_device, readable
+from storage.writer.writer import Writer
+from tests.storage.device.test_salvage import BODIES, WORLD, damaged_device, empty_device, readable
+from tests.storage.storage_samples import Samples
 
 pytestmark = pytest.mark.slow
 
@@ -127,3 +130,28 @@ def test_salvage_and_the_upgrade_gate(folders):
     assert readable(device).keys() == BODIES.keys() - {"name-2"}
     assert (device.index_link / "salvage/1/index/data.mdb").exists()
     assert not list(device.root.rglob("data.mdb"))
+
+
+def test_an_old_copy_is_refused_and_salvage_keeps_the_newer_payloads(folders):
+    data, ssd, other = folders
+    device, samples = empty_device(data, f'device.index_folders = ["{ssd}"]'), Samples()
+    for name in ("old", "new"):
+        shutil.copytree(ssd, other, dirs_exist_ok=True)
+        with opened(device) as index:
+            writer = Writer(index, device.payloads, reclaim_age_s=3600, reserve_bytes=0)
+            writer.appender.is_active = True
+            if name == "old":
+                writer.apply([[samples.account()], [samples.container()]])
+            writer.apply([samples.put(name, name.encode() * 5000)])
+            writer.appender.close()
+            device.record_commits(device.read().device_id, index.commits())
+    shutil.copytree(other, ssd, dirs_exist_ok=True)
+    for writable in (False, True):
+        with pytest.raises(RefusedError, match="outdated"):
+            device.open_index(device.read(), writable=writable)
+    with pytest.raises(RefusedError, match="outdated"):
+        move_index(WORLD, data, 0, None, 0)
+    assert run(data, "salvage", "0").exit_code == 3
+    (kept,) = (device.root / "salvage/1/payloads").iterdir()
+    assert kept.read_bytes().startswith(b"new" * 5000)
+    device.open_index(device.read()).close()

@@ -8,8 +8,11 @@ from contextlib import closing, contextmanager
 
 import pytest
 
+from atoll.config import DeviceSettings
 from atoll.world import DiskError, real_world
+from atoll.world.file_lock import lock_folder
 from storage.device import index_compaction, index_environment, lmdb_index
+from storage.device.folder import FIRST_MAP_BYTES_MAX
 from storage.device.index_compaction import Compaction, CompactionError, is_open
 from storage.device.index_environment import IndexUsage, spare_folder
 from storage.device.lmdb_index import LmdbIndex
@@ -113,6 +116,12 @@ def test_the_map_grows_up_to_the_limit_and_is_recovered(index, tmp_path):
     assert after_crash(index, tmp_path / "crashed") == contents(index)
 
 
+def test_a_reader_of_90_devices_fits_into_39_address_bits(index):
+    index.close()
+    with closing(LmdbIndex(index.folder, map_size_bytes=FIRST_MAP_BYTES_MAX)) as reader:
+        assert 90 * reader._info()["map_size"] < 2**38
+
+
 def test_an_index_above_a_lowered_limit_accepts_deletions(index):
     fill(index)
     index.close()
@@ -149,6 +158,11 @@ def test_compaction_keeps_concurrent_commits(index, seed, monkeypatch, tmp_path)
 def test_another_process_follows_growth_holes_and_compaction(index):
     with reader_of(index) as evaluate:
         assert evaluate("index.measure()['inline']") == "0"
+        fill(index, range(10))
+        assert evaluate("index.measure()['inline']") == "10"
+        evaluate("setattr(sys.modules[LmdbIndex.__module__], 'MAP_MARGIN_BYTES', 2**31)")
+        evaluate("index.is_half_full()")
+        assert int(evaluate("index._info()['map_size']")) > 2**32
         fill(index)
         evaluate("(old := index.snapshot())")
         delete(index)
@@ -223,10 +237,31 @@ def test_holes_spare_all_pages_in_use(index, monkeypatch, tmp_path):
     assert after_crash(index, tmp_path / "crashed") == model
 
 
+async def test_the_map_grows_only_after_the_upgrade_is_finished(index):
+    index.size_bytes_max, is_finished = MIB, False
+    space = IndexSpace(WORLD, index, DeviceSettings(), lambda: is_finished)
+    with pytest.raises(IndexFullError):
+        fill(index)
+    is_finished = True
+    await space.run_once()
+    fill(index)
+
+
+async def test_indexes_that_share_a_disk_take_turns(index, tmp_path):
+    fill(index)
+    delete(index)
+    space = IndexSpace(WORLD, index, DeviceSettings(), lambda: True, tmp_path)
+    with lock_folder(tmp_path, 0):
+        await space.run_once()
+    assert index.usage().file_bytes > MIB
+    await space.run_once()
+    assert index.usage().file_bytes < MIB
+
+
 async def test_the_space_of_deleted_entries_returns(index):
     fill(index)
     delete(index, range(98))
-    await IndexSpace(WORLD, index, MIB).run_once()
+    await IndexSpace(WORLD, index, DeviceSettings(), lambda: True).run_once()
     assert (index.folder / "data.mdb").stat().st_size < MIB / 4
     assert not spare_folder(index.folder).exists()
     assert len(contents(index)) == 2
