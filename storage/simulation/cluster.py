@@ -17,6 +17,7 @@ from atoll.features import Scope, all_features
 from atoll.world import Random
 from atoll.world.simulated import simulated_world
 from ring.builder import Builder
+from storage.device.index_home import Label, write_label
 from storage.model.features import PACKS
 from storage.model.path import PathHasher
 from storage.model.policies import Policies, first_policies, write_policies
@@ -77,6 +78,7 @@ class Shape:
         has_tiers: whether a further policy stores a storage class, and objects have transitions.
         has_shards: whether containers are split and merged.
         has_packs: whether it starts with packs; otherwise it converts to them on the last day.
+        has_index_disks: whether indexes are on other disks than their devices.
     """
 
     nodes: int
@@ -87,6 +89,7 @@ class Shape:
     has_tiers: bool = False
     has_shards: bool = False
     has_packs: bool = True
+    has_index_disks: bool = False
 
     @property
     def devices_of_all(self) -> int:
@@ -255,9 +258,12 @@ class Cluster:
     def format(self, machine: Machine, device: int, *, is_filled: bool) -> None:
         """Create an empty device."""
         world = replace(simulated_world(0), random=self._random)
-        machine.folder(device).format(
-            world, IDENTITY.cluster_id, device, MAP_SIZE_BYTES, is_filled=is_filled
-        )
+        folder = machine.folder(device)
+        folder.format(world, IDENTITY.cluster_id, device, MAP_SIZE_BYTES, is_filled=is_filled)
+        if self.shape.has_index_disks:  # a folder stands for the link: this disk has none
+            label = Label(IDENTITY.cluster_id, device, self._random.randbytes(16).hex())
+            write_label(machine.disk, folder.index_link, label)
+            folder.set_index_id(label.index_id)
 
     @property
     def alive(self) -> list[Machine]:

@@ -17,6 +17,7 @@ from storage.placement.rollback import CommitHistory
 from storage.simulation.cluster import HOUR_S, Cluster
 from storage.simulation.deaths import Deaths
 from storage.simulation.faults import DATA
+from storage.simulation.index_disks import IndexDisks
 from storage.simulation.machine import DARK_S_MAX, DeviceCopy, Machine
 from storage.simulation.network import Host
 from storage.simulation.rot import flip_a_bit
@@ -50,6 +51,7 @@ class Disasters:
         self._random = random
         paces_s = REPAIR_PACES_S if deaths.are_possible else PACES_S
         self._pace_s = paces_s[random.randrange(len(paces_s))]
+        self._index_disks = IndexDisks(cluster, random)
         self._unlucky = 0
         self._paused: list[Machine] = []
         self._cuts: dict[str, set[tuple[Host, Host]]] = {}
@@ -113,7 +115,7 @@ class Disasters:
         If a device was set back, the operator has noticed it by now, and replaces it with an empty
         one.
         """
-        if self._is_older:
+        if self._index_disks.end() or self._is_older:
             self._empty(dark_s_max=0)
         self._cuts.clear()
         self._cluster.internet.change(set())
@@ -215,6 +217,11 @@ class Disasters:
 
     async def _replace(self) -> None:
         """Replace the unlucky device with an empty one, once; perhaps restore an old copy first."""
+        if self._cluster.shape.has_index_disks and self._copy is None:
+            await self._index_disks.strike(self._unlucky)
+            if self._index_disks.end():
+                self._empty()
+            return
         if self._cluster.shape.replicas == 1:
             return
         if self._copy is not None:

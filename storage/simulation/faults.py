@@ -16,6 +16,7 @@ import trio
 
 from atoll.world import DiskError, DiskFullError, Random
 from storage.data_folder import StorageFolder
+from storage.device.index_home import LINK_SUFFIX
 from storage.model.index import IndexFailedError, IndexFullError
 from storage.simulation.process import Process, ProcessDiedError
 
@@ -64,6 +65,10 @@ PACK_KINDS = {
     FULL_IN_MOVE: "a disk fills up",
 }
 """The faults of `storage.simulation.pack_faults`, and the general kind that enables each."""
+INDEX_DISK_LOST = "the disk of an index is lost"
+INDEX_SET_BACK = "the disk of an index is set back"
+INDEX_KINDS = {INDEX_DISK_LOST: "a device is emptied", INDEX_SET_BACK: "a device is set back"}
+"""The same for `storage.simulation.index_disks`."""
 DATA = StorageFolder(Path("/data"))
 _DEVICES = DATA.devices.name
 _INDEX = "index"
@@ -84,7 +89,7 @@ def device_of(path: Path) -> int:
     parts = path.parts
     if len(parts) <= _DEVICE_PART or parts[_DEVICE_PART - 1] != _DEVICES:
         return -1
-    return int(parts[_DEVICE_PART][1:])
+    return int(parts[_DEVICE_PART][1:].removesuffix(LINK_SUFFIX))
 
 
 class FaultInjector:
@@ -106,8 +111,9 @@ class FaultInjector:
         self._random = random
         self.note = note
         self.kinds = {kind for kind in KINDS if random.random() < 0.5}
-        self.kinds |= {kind for kind, general in PACK_KINDS.items() if general in self.kinds}
-        self.counts = Counter(dict.fromkeys((*KINDS, *PACK_KINDS), 0))
+        special = PACK_KINDS | INDEX_KINDS
+        self.kinds |= {kind for kind, general in special.items() if general in self.kinds}
+        self.counts = Counter(dict.fromkeys((*KINDS, *special), 0))
         self.writer_step: Callable[[Process, str, Path], None] = lambda *_: None
         self.is_quiet = True
         self._troubles = dict.fromkeys(range(devices), "")

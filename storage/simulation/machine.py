@@ -424,9 +424,10 @@ class Machine:
 
     def copy(self, number: int) -> DeviceCopy:
         """Copy a device in the state that it would have after a power cut now."""
-        folder = DATA.device(number)
         durable = self.disk.durable.items()
-        files = {at: one.after_crash(self._random) for at, one in durable if folder in at.parents}
+        files = {
+            at: one.after_crash(self._random) for at, one in durable if device_of(at) == number
+        }
         return DeviceCopy(deepcopy(files), self.indexes.get(number, CachedIndex()).copy())
 
     def set_back(self, number: int, copy: DeviceCopy) -> None:

@@ -35,6 +35,8 @@ SHARDS_EVERY = 3
 """One of so many seeds splits and merges containers."""
 UPGRADES_EVERY = 4
 """One of so many seeds starts without packs."""
+INDEX_DISKS_EVERY = 7
+"""One of so many seeds has its indexes on other disks."""
 RUN_S_MAX = 3600.0
 STEP_S_MAX = 30.0
 REPAIR_DAY_S = 40.0
@@ -87,6 +89,7 @@ def simulate(seed: int, steps: int, nodes: int | None = None, day_s: float = mat
     """
     random = simulated_world(seed).random
     shape = replace(draw_shape(random, nodes), has_tiers=seed % TIERS_EVERY == TIERS_EVERY - 1)
+    shape = replace(shape, has_index_disks=seed % INDEX_DISKS_EVERY == 5)
     has_shards = shape.has_shards or seed % SHARDS_EVERY == SHARDS_EVERY - 1
     has_packs = shape.has_packs and seed % UPGRADES_EVERY != 1
     report = Report(seed, replace(shape, has_shards=has_shards, has_packs=has_packs))

@@ -102,7 +102,9 @@ class Cluster(ExitStack):
         self.moves: dict[str, str] = {}
         self.notified: set[str] = set()
 
-    def start(self, node_count: int, settings: dict | None = None, program=ATOLL) -> None:
+    def start(
+        self, node_count: int, settings: dict | None = None, program=ATOLL, prefix=()
+    ) -> None:
         """Create and start the nodes; `program` may be that of an earlier release."""
         root = self.site.folder.root
         root.mkdir(mode=0o700)
@@ -127,7 +129,7 @@ class Cluster(ExitStack):
             subprocess.run([python, "-Ic", _PREPARE, path, root, json.dumps(layout)], check=True)
         for index, addresses in enumerate(read_nodes(self.site.folder.nodes)):
             self.nodes.append(Node(self.site.folder.node(index).root, addresses.listen, self.site))
-            self.nodes[-1].program = program
+            self.nodes[-1].program, self.nodes[-1].prefix = program, prefix
             self.callback(self.nodes[-1].end)
         self.start_nodes()
 

@@ -1,0 +1,41 @@
+"""Indexes on other disks are lost or set back amid the simulation's other faults."""
+
+from dataclasses import replace
+
+import pytest
+
+from storage.device.folder import DeviceFolder
+from storage.simulation import run
+from storage.simulation.faults import INDEX_KINDS, FaultInjector
+from storage.simulation.planted import CHURN, Patch
+from storage.writer import process
+
+pytestmark = pytest.mark.long
+SEEDS = range(5, 90, run.INDEX_DISKS_EVERY)
+
+
+@pytest.fixture(autouse=True)
+def frequent_faults(monkeypatch):
+    def add_kinds(real, faults, *arguments):
+        real(faults, *arguments)
+        faults.kinds |= INDEX_KINDS.keys()
+        faults.kinds -= {"a device dies", "a node dies"}
+
+    monkeypatch.setattr(process, "RECORD_INTERVAL_S", 0.5)
+    with CHURN.applied(), Patch(FaultInjector, "__init__", add_kinds).applied():
+        yield
+
+
+def test_every_promise_is_kept():
+    reports = [run.simulate(seed, 150) for seed in SEEDS]
+    assert not {report.seed: report.violation for report in reports if report.violation}
+    for kind in INDEX_KINDS:
+        assert any(report.faults[kind] for report in reports)
+
+
+def test_a_device_that_trusts_an_outdated_index_is_found():
+    def trust(real, folder, description, **options):
+        return real(folder, replace(description, index_commits=0), **options)
+
+    with Patch(DeviceFolder, "open_index", trust).applied():
+        assert any("deleted packs" in run.simulate(seed, 150, 1).violation for seed in SEEDS)
