@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable
 
 from atoll.branch import Branch
 from atoll.world import DiskError, World, wall_ms
+from storage.device.pack_index import find_place
 from storage.device.payload import PayloadDamagedError, PayloadFolder, read_description
 from storage.model.fragments import FILE_NAME_SIZE_BYTES, read_fragment
 from storage.model.index import Index
@@ -91,6 +92,8 @@ class Leftovers:
     def _is_named(self, prefix: bytes, file_name: bytes, write_id: bytes) -> bool:
         """Tell whether a record or the table of fragments names the file."""
         with self._index.snapshot() as snapshot:
+            if find_place(snapshot, file_name) is not None:
+                return False  # an interrupted repair copied what is in a pack
             if len(file_name) == FILE_NAME_SIZE_BYTES:
                 fragment = read_fragment(snapshot, prefix + file_name)
                 return fragment is not None and not fragment.is_damaged

@@ -80,6 +80,14 @@ def test_a_file_without_a_record_goes_when_it_is_old() -> None:
     assert bench.leftovers.removed == 1
 
 
+def test_a_second_copy_of_a_packed_payload_goes() -> None:
+    bench = Bench()
+    [put, row], path = bench.publish("a")
+    bench.apply([put._replace(payload=bytes(bench.disk.files[path].written)), row])
+    assert bench.sweep() == 1
+    assert [path.parent for path in bench.disk.files] == [bench.payloads.packs]
+
+
 def test_a_file_with_a_record_stays() -> None:
     bench = Bench()
     group, path = bench.publish("a")
