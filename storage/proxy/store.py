@@ -92,7 +92,7 @@ class Store:
         self.hasher = hasher
         self._placement = placement
         context = EngineContext(world, clock, hasher, placement, voters, settings)
-        self.records = records = assemble(context)
+        self.records = records = assemble(context, lambda: self.features.is_active(PACKS))
         self.payloads = StoredPayloads(context, lambda: self.features.is_active(PACKS))
         self.containers = Containers(records)
         self.accounts = Accounts(context, records.containers, self.containers)

@@ -144,6 +144,11 @@ class LocalReplica:
         return self.failed is None and self.is_filled
 
     @property
+    def is_writable(self) -> bool:
+        """Whether its disk process is connected."""
+        return self._client.is_connected
+
+    @property
     def has_mail(self) -> bool:
         """False, because no messages are needed."""
         return False

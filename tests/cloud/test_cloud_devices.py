@@ -141,8 +141,7 @@ def test_device_that_takes_no_files(cloud: RunningCloud) -> None:
         shutil.rmtree(cloud.storage.device(0) / "payload")
         _write_and_check(client, "one", written)
         shutil.rmtree(cloud.storage.device(1) / "payload")
-        # Too large for a pack, so it needs files before any device gets its record.
-        assert client.put("/one/large", 3 * LARGE[::-1]).status == 503
+        assert client.put("/one/large", LARGE[::-1]).status == 503
         assert client.get("/one/large").body == LARGE
 
 

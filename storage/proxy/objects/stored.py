@@ -18,6 +18,7 @@ from storage.proxy.payloads.copies import Copies, Spread
 from storage.proxy.payloads.packed_copies import PackedCopies
 from storage.proxy.payloads.reading import OpenPayload
 from storage.proxy.payloads.upload import Intakes
+from storage.replica.local import LocalReplica
 
 UNCODED_BYTES_MAX: Final = 16 * 1024
 
@@ -60,11 +61,27 @@ class StoredPayloads:
         if policy is not None:
             committers = (*name.voters, *row_voters)
             return Striping(context, policy, name, write_id, self._uses_packs(), committers)
-        has_memory = self._collected_bytes < 2 * context.settings.pieces_bytes_max
-        if size_bytes and size_bytes <= PACKED_BYTES_MAX and has_memory and self._uses_packs():
+        if size_bytes and self._may_pack(name, size_bytes):
             self._collected_bytes += size_bytes
             return PackedCopies(name.voters, size_bytes, self._release)
         return Copies(context, name, write_id)
+
+    def _may_pack(self, name: Name, size_bytes: int) -> bool:
+        """Return whether copies may travel with their record.
+
+        While a voter is away, a write that fails on another could be neither undone nor completed.
+        So its files must then be on a majority before any device replaces the old object.
+        """
+        if not self.intakes.inline_size_bytes_max < size_bytes <= PACKED_BYTES_MAX:
+            return False
+        for number in name.voters if len(name.voters) > 1 else ():
+            replica = self._voters.replicas.get(number)
+            if replica is None or not replica.is_reachable:
+                return False
+            if isinstance(replica, LocalReplica) and not replica.is_writable:
+                return False
+        has_memory = self._collected_bytes < 2 * self._context.settings.pieces_bytes_max
+        return has_memory and self._uses_packs()
 
     def _release(self, size_bytes: int) -> None:
         self._collected_bytes -= size_bytes

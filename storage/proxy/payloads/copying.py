@@ -5,13 +5,17 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Protocol
 
-from storage.device.payload import PayloadDamagedError
+from blake3 import blake3
+from typing_extensions import Buffer
+
+from storage.device.payload import PayloadDamagedError, build_image
 from storage.model.blocks import BLOCK_SIZE_BYTES
 from storage.model.mutation import MarkDamaged
 from storage.model.object import (
     POLICY_SIZE_BYTES,
     Location,
     ObjectRecord,
+    Where,
     describe_payload,
 )
 from storage.replica.interface import Replica, StoredPayload, Upload
@@ -26,6 +30,34 @@ class Taker(Protocol):
 
     async def create_payload(self, write_id: bytes) -> Upload:
         """Begin a payload file."""
+
+
+class ImageBuilder:
+    """A `Taker` of one small payload, which builds its image for a pack in memory."""
+
+    def __init__(self) -> None:
+        self._pieces: list[Buffer] = []
+        self.image = b""
+
+    async def create_payload(self, write_id: bytes) -> Upload:
+        """Begin the payload."""
+        return self
+
+    async def write(self, data: Buffer) -> None:
+        """Append data."""
+        self._pieces.append(data)
+
+    async def publish(
+        self, description: dict[str, str], last: Buffer = b""
+    ) -> tuple[Location, bytes]:
+        """Build the image; return its location and the payload's BLAKE3."""
+        payload = b"".join([*self._pieces, last])
+        self.image, seal = build_image(payload, description)
+        return Location(Where.FILE, seal), blake3(payload).digest()
+
+    def abandon(self) -> None:
+        """Discard the data."""
+        self._pieces.clear()
 
 
 async def copy_payload(

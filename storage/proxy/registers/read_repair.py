@@ -7,7 +7,7 @@ noticing.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -15,6 +15,7 @@ import trio
 
 from atoll.branch import Branch
 from atoll.world import DiskError
+from storage.device.pack_format import PACKED_BYTES_MAX
 from storage.device.payload import PayloadDamagedError
 from storage.model.due import owed_row_key
 from storage.model.errors import StoreError, UnavailableError
@@ -37,7 +38,7 @@ from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.name import Name
 from storage.proxy.agreement.quorum import Tally, Verdict, blocking, majority
 from storage.proxy.agreement.voters import Votes
-from storage.proxy.payloads.copying import copy_payload, set_aside
+from storage.proxy.payloads.copying import ImageBuilder, Taker, copy_payload, set_aside
 from storage.proxy.registers.routing import Router
 from storage.proxy.registers.rows import Listing, Rows
 from storage.replica.interface import ReplicaFailedError
@@ -74,8 +75,14 @@ class ReadRepair:
     """Brings records to a majority, or takes them back."""
 
     def __init__(
-        self, context: EngineContext, rows: Rows, containers: ContainerRegisters, router: Router
+        self,
+        context: EngineContext,
+        rows: Rows,
+        containers: ContainerRegisters,
+        router: Router,
+        uses_packs: Callable[[], bool] = bool,
     ) -> None:
+        self._uses_packs = uses_packs
         self._router = router
         self._rows = rows
         self._voters = context.voters
@@ -120,6 +127,8 @@ class ReadRepair:
             if len(targets) - len(asks) >= majority(len(name.voters)):
                 # A majority cannot store the payload. The round keeps its ballot, so it can delete.
                 return unfinished, Votes(unsent=set(found))
+            if len(asks) < len(targets) and (packed := await self._with_image(ask, found)):
+                asks = dict.fromkeys(targets, packed) | asks
         if ballot is not None:
             ballot.is_spent = True
         shared = set(name.voters).intersection(listing.numbers)
@@ -213,7 +222,7 @@ class ReadRepair:
 
         async def bring(target: int) -> None:
             for source, one in files.items():
-                location = await self._copy_file(ask, one, source, target)
+                location = await self._copy_file(ask, one, source, self._voters.replicas[target])
                 if location is not None:
                     asks[target] = ask._replace(record=ask.record._replace(location=location))
                     return
@@ -225,14 +234,27 @@ class ReadRepair:
                         nursery.start_soon(bring, number)
         return asks
 
+    async def _with_image(self, ask: PutObject, found: Found) -> PutObject | None:
+        """Attach a small payload's image. A full device takes that in a round, but never a file."""
+        if ask.record.stored_size_bytes > PACKED_BYTES_MAX or not self._uses_packs():
+            return None
+        builder = ImageBuilder()
+        for source, one in found.items():
+            if one and one.payload_id == ask.record.payload_id and one.location.where == Where.FILE:
+                location = await self._copy_file(ask, one, source, builder)
+                if location is not None:
+                    record = ask.record._replace(location=location)
+                    return ask._replace(record=record, payload=builder.image)
+        return None
+
     async def _copy_file(
-        self, ask: PutObject, record: ObjectRecord, source: int, target: int
+        self, ask: PutObject, record: ObjectRecord, source: int, target: Taker
     ) -> Location | None:
         """Copy a payload file; return its new location, or None if that failed."""
         replicas = self._voters.replicas
         prefix = object_prefix(ask.policy, ask.name_hash)
         try:
-            return await copy_payload(prefix, record, replicas[source], replicas[target])
+            return await copy_payload(prefix, record, replicas[source], target)
         except (ReplicaFailedError, DeviceUnavailableError, DiskError):
             pass  # another source or a later reader may succeed
         return None

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
 
 from storage.proxy.agreement.ballots import Ballots
@@ -47,14 +48,15 @@ class Records:
     recorder: Recorder
 
 
-def assemble(context: EngineContext) -> Records:
+def assemble(context: EngineContext, uses_packs: Callable[[], bool] = bool) -> Records:
     """Make the parts for one store."""
     key_locks = KeyLocks(context.settings.request_deadline_s)
     reachable, ballots = Reachable(context), Ballots(context)
     containers = ContainerRegisters(context, ballots)
     router = Router(context, containers)
     rows = Rows(context, router)
-    registers = Registers(context, rows, ballots, ReadRepair(context, rows, containers, router))
+    repair = ReadRepair(context, rows, containers, router, uses_packs)
+    registers = Registers(context, rows, ballots, repair)
     writes = Writes(context, containers, router)
     agreement = Agreement(context, registers, writes, ballots)
     recorder = Recorder(context, registers, writes, agreement, key_locks)

@@ -1,13 +1,17 @@
 """Which PUTs go into packs, and how their bytes reach the disk process."""
 
+from contextlib import suppress
+
 import pytest
 
 from atoll.features import FixedFeatures
+from storage.model.errors import StoreError
 from storage.model.features import PACKS
 from storage.model.fragments import Fragment
 from storage.model.object import Where
 from storage.replica import reads
 from storage.replica.fragment_upload import pack_fragment
+from storage.replica.local import LocalReplica
 from storage.writer.frame import FrameDecoder, frame, frame_before, split_frame
 from tests.storage.erasure.erasure_env import coded, some_bytes
 from tests.storage.memory_store import memory_store
@@ -44,6 +48,31 @@ async def test_where_a_payload_is_stored(policy, kib, uses_packs, where, entries
         for device in devices:
             device.writer.flush()
         assert sum(len(packed(device.index)) for device in devices) == entries
+
+
+def fill(device):
+    device.writer._floor_bytes = device.replica._reserve_bytes = 2**62
+
+
+@pytest.mark.parametrize("first", ["full", "down", "down unnoticed"])
+async def test_a_put_that_meets_a_second_unusable_voter_leaves_the_name_readable(
+    first, autojump_clock, monkeypatch
+):
+    async with coded("3", devices=3) as env:
+        devices, expected = env.memory.devices, some_bytes(100 * KIB)
+        if first == "full":
+            fill(devices[0])
+        else:
+            devices[0].replica.failed = "injected"
+        if first == "down unnoticed":
+            monkeypatch.setattr(LocalReplica, "is_reachable", True)
+        await env.put("o", expected)
+        fill(devices[1])
+        with suppress(StoreError):
+            await env.put("o", expected[::-1])
+            expected = expected[::-1]
+        assert await env.get("o") == expected
+        await env.memory.store.delete_object(env.container, "o")
 
 
 async def test_readers_find_a_deferred_fragment():
