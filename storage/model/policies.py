@@ -297,7 +297,7 @@ class Policies:
 
     def dump(self) -> bytes:
         """Return the contents of the file."""
-        body = {
+        body: dict[str, Any] = {
             "format_version": FORMAT_VERSION if self.has_tiers else 1,
             "version": self.version,
             "policies": [_encode(one) for one in self.all],

@@ -7,7 +7,6 @@ import pytest
 
 from native.build import COMPILER_FLAGS, LIBRARIES, ffibuilder
 from tests.hosts.fresh_system import DEADLINE_S, base_system, copy_sources
-from tests.native.test_volume_core import CHECK
 from tests.schedule import ROOT
 
 pytestmark = [pytest.mark.long, pytest.mark.process, pytest.mark.root]
@@ -48,10 +47,11 @@ def test_the_native_tests_pass(tmp_path):
     shell(script, tmp_path)
 
 
-def test_the_volume_core_passes_its_check(tmp_path):
+@pytest.mark.parametrize("check", ["volume_check.c", "volume_deferred.c"])
+def test_the_volume_core_passes_its_check(check, tmp_path):
     """It is the test that the other one leaves out, which would call this machine's compiler."""
     system = base_system("arm64")
     flags = "-std=gnu11 -O2 -fsanitize=undefined -fno-sanitize-recover=all"
     program = tmp_path / "check"
-    shell(f"{compiler(system)} {flags} {CHECK} -o {program}", ROOT)
+    shell(f"{compiler(system)} {flags} tests/native/{check} -o {program}", ROOT)
     shell(f"qemu-aarch64 -L {system} {program} 20", ROOT)
