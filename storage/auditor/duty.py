@@ -12,7 +12,7 @@ from atoll.log import get_logger
 from atoll.ticking import rest
 from atoll.world import World, wall_s
 from storage.auditor.auditor import Auditor
-from storage.auditor.dates import POLL_INTERVAL_S
+from storage.auditor.dates import POLL_INTERVAL_S, read_dates
 from storage.auditor.presence import Presence
 from storage.device.probe import Probe
 from storage.duties.duty import Duty
@@ -25,6 +25,8 @@ PRESENCE_INTERVAL_S = 20.0
 PART_OF_INTERVAL = 24
 """After an audit, a device rests for the interval divided by this, whatever the audit found."""
 REST_S_MAX = 3600.0
+NEW_DEVICE_S = 900.0
+"""The first audit of a device waits this long at most: it would read what was just written."""
 PROBES_MAX = 4
 """Each is a process, and all devices of a node tend to be due at the same time."""
 log = get_logger()
@@ -65,6 +67,7 @@ class AuditDuty:
         self._duty = duty
         self._probe = probe
         self._begun_s: dict[int, float] = {}
+        self._first_audit_s = world.clock.monotonic_s() + min(self._rest_s, NEW_DEVICE_S)
         self._running: set[int] = set()
         self._probes = trio.CapacityLimiter(PROBES_MAX)
         self.facts: dict[str, object] = {}
@@ -106,6 +109,9 @@ class AuditDuty:
         auditor = Auditor(self._world, device.index, device.folder, device.replica, duty)
         now_s = wall_s(self._world.clock)
         if not auditor.is_due(now_s - self._interval_s):
+            return
+        is_early = self._world.clock.monotonic_s() < self._first_audit_s
+        if is_early and not any(map(any, read_dates(device.index, now_s).values())):
             return
         self._begun_s[number] = self._world.clock.monotonic_s()
         async with self._probes:

@@ -45,6 +45,22 @@ async def test_an_audit_is_postponed_while_no_process_can_start(autojump_clock):
         assert device.replica.failed is None
 
 
+async def test_only_a_new_device_waits_for_its_audit(autojump_clock):
+    async def probe(_folder):
+        minutes.append(round((trio.current_time() - start_s) / 60))
+
+    minutes, settings = [], StorageSettings()
+    async with memory_store(devices=1, replicas=1) as env:
+        device, node = env.devices[0], SimpleNamespace(devices=env.devices)
+        device.folder = DeviceFolder(env.disk, device.payloads.root.parent)
+        for _ in range(2):
+            start_s, duty = trio.current_time(), free_duty(env.world.clock)
+            with trio.move_on_after(1000):
+                await AuditDuty(env.world, node, settings, lambda *_: None, duty, probe).run()
+            await put(env, await made(env), "small", SMALL)  # its policy was never audited
+    assert minutes == [15, 1]
+
+
 async def test_a_probe_that_gets_no_thread_raises_an_os_error(tmp_path, monkeypatch):
     async def run_sync(*_, **__):
         raise RuntimeError("can't start new thread")
