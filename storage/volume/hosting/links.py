@@ -41,6 +41,8 @@ MEETING_S: Final = 3.0
 _SETTINGS: Final = RpcSettings(patience_s=0.1, reconnect_s_max=0.5, bulk_connections=0)
 CONNECTIONS_MAX: Final = 8192
 """Of channels, and of connections that have said nothing yet."""
+_PERIODIC_CALLS: Final = ("copy.room", "copy.read")
+"""Idle nodes make these too, to watch the free space and to audit open segments."""
 
 log = get_logger()
 
@@ -98,7 +100,9 @@ class Links:
         self, listener: Listener, methods: Mapping[str, Method], channels: Channels
     ) -> None:
         """Answer other nodes, and stay connected to them, until cancelled."""
-        handlers = {name: Handler(partial(_answer, method)) for name, method in methods.items()}
+        handlers = {
+            name: Handler(partial(_answer, name, method)) for name, method in methods.items()
+        }
         peers, tls = self._node.peers, self._tls.server(self._world.clock)
         server = RpcServer(self._world, peers.identity, handlers, _SETTINGS, tls)
         followed: set[str] = set()
@@ -187,9 +191,10 @@ class _Calls:
 
 
 async def _answer(
-    method: Method, _: Session, arguments: tuple[Any, ...], data: bytes | memoryview
+    name: str, method: Method, _: Session, arguments: tuple[Any, ...], data: bytes | memoryview
 ) -> Reply:
-    note_activity()
+    if name not in _PERIODIC_CALLS:
+        note_activity()
     try:
         reply = await method(data, *arguments)
     except ERRORS as error:
