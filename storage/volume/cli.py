@@ -8,7 +8,7 @@ import re
 import signal
 import sys
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import asdict, astuple
 from functools import partial
 from pathlib import Path
@@ -19,7 +19,7 @@ import click
 from atoll.commands import data_option
 from atoll.console import print_table, progress
 from atoll.errors import OperatorError
-from storage.volume.errors import InUseError, MissingError, NoRoomError
+from storage.volume.errors import InUseError, MissingError
 from storage.volume.model import DEFAULT_ATTACHMENT, Limits, Mode, Rate, VolumeInfo
 from storage.volume.offsite.cli import offsite_group
 from storage.volume.printing import (
@@ -28,6 +28,7 @@ from storage.volume.printing import (
     backup_line,
     explained,
     facts,
+    overcommit_error,
     size_text,
     volume_lines,
 )
@@ -98,22 +99,16 @@ volume_group.add_command(offsite_group)
 @_overcommit_option
 @_json_option
 def create(data: Path, name: str, size_bytes: int, overcommit: bool, as_json: bool) -> None:
-    """Create the volume NAME. Space is allocated as it is written."""
-
-    async def work(client: VolumeClient) -> VolumeInfo:
-        if not overcommit:
-            await _check_room(client, size_bytes)
-        return await client.create(name, size_bytes)
-
-    _show(_do(data, work), as_json)
+    """Create the volume NAME. Its space is reserved, unless --overcommit is given."""
+    volume = _do(data, lambda client: client.create(name, size_bytes, reserves=not overcommit))
+    _show(volume, as_json)
 
 
-async def _check_room(client: VolumeClient, size_bytes: int) -> None:
-    if size_bytes > (free_bytes := (await client.room()).free_bytes):
-        raise NoRoomError(
-            f"{size_text(size_bytes)} is more than the free space, {size_text(free_bytes)}; "
-            "--overcommit allows that"
-        )
+def _check_reservation(data: Path, name: str) -> None:
+    """Extend a reservation at once, or warn. If this fails, the cloud does it within seconds."""
+    with suppress(OperatorError):
+        if _do(data, lambda client: client.is_reserved(name)) is False:
+            click.echo(f"warning: {name} is overcommitted; writes may find no space", err=True)
 
 
 @volume_group.command("list")
@@ -179,10 +174,13 @@ def resize(data: Path, name: str, size_bytes: int, overcommit: bool, as_json: bo
 
     async def work(client: VolumeClient) -> VolumeInfo:
         if not overcommit:
-            await _check_room(client, size_bytes - (await client.get(name)).size_bytes)
+            added_bytes = size_bytes - (await client.get(name)).size_bytes
+            if added_bytes > (free_bytes := (await client.room()).free_bytes):
+                raise overcommit_error(added_bytes, free_bytes)
         return await client.resize(name, size_bytes)
 
     _show(_do(data, work), as_json)
+    _check_reservation(data, name)
 
 
 @volume_group.command()
@@ -193,6 +191,7 @@ def resize(data: Path, name: str, size_bytes: int, overcommit: bool, as_json: bo
 def snapshot(data: Path, name: str, snapshot: str, as_json: bool) -> None:
     """Create a snapshot of a volume, which may be in use."""
     _show(_do(data, lambda client: client.snapshot(name, snapshot)), as_json)
+    _check_reservation(data, name)
 
 
 @volume_group.command()
@@ -204,6 +203,7 @@ def clone(data: Path, source: str, new: str, as_json: bool) -> None:
     """Clone a volume or snapshot as NEW."""
     name, kept = _split(source)
     _show(_do(data, lambda client: client.clone(name, new, snapshot=kept)), as_json)
+    _check_reservation(data, name)
 
 
 @volume_group.command()

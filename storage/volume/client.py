@@ -63,9 +63,24 @@ class VolumeClient:
         """Return a volume."""
         return _volume(await self._ask("get", name=name))
 
-    async def create(self, name: str, size_bytes: int, origin: Origin | None = None) -> VolumeInfo:
-        """Make a volume of zeroes, or one that begins with a raw image. Neither takes time."""
-        return _volume(await self._ask("create", name=name, size_bytes=size_bytes, origin=origin))
+    async def create(
+        self, name: str, size_bytes: int, origin: Origin | None = None, *, reserves: bool = False
+    ) -> VolumeInfo:
+        """Make a volume of zeroes, or one that begins with a raw image. Neither takes time.
+
+        Args:
+            reserves: whether to keep enough space free to write all of it.
+        """
+        return _volume(
+            await self._ask(
+                "create", name=name, size_bytes=size_bytes, origin=origin, reserves=reserves
+            )
+        )
+
+    async def is_reserved(self, name: str) -> bool | None:
+        """Update a volume's reservation; return False if it is suspended, None if there is none."""
+        reply: bool | None = await self._ask("is_reserved", name=name)
+        return reply
 
     async def resize(self, name: str, size_bytes: int, *, disconnects: bool = False) -> VolumeInfo:
         """Make a volume larger. Clients see it when they connect anew, which this can force."""

@@ -83,6 +83,7 @@ class Upkeep:
             nursery.start_soon(_every, SWEEP_S, self.sweep)
             nursery.start_soon(_every, SWEEP_S, self.settle)
             nursery.start_soon(_every, CLEAN_S, self.clean)
+            nursery.start_soon(_every, CLEAN_S, self._volumes.accounting.reconcile)
             nursery.start_soon(_every, CLEAN_S, self.copy_bases)
             nursery.start_soon(_every, TIDY_S, self.tidy)
             nursery.start_soon(_every, TIDY_S, self._volumes.owner.sweep_watermarks)
@@ -158,10 +159,13 @@ class Upkeep:
     async def reclaim_trimmed(self) -> None:
         """On full devices, free trimmed blocks at once: objects may be waiting for the space."""
         owner = self._volumes.owner
-        trimmed = [one for one in owner.open.values() if one.log.has_trimmed]
+        trimmed = {v: v.log.trimmed_blocks for v in owner.open.values() if v.log.trimmed_blocks}
         for volume in trimmed:
-            volume.log.has_trimmed = False
-        if trimmed and not await self._volumes.copies.free_bytes():
+            volume.log.trimmed_blocks = 0
+        if trimmed and not await self._volumes.accounting.free_bytes():
+            for volume, blocks in trimmed.items():
+                with retried_later(volume.register.key):
+                    await self._volumes.accounting.check(volume.register.id, blocks * BLOCK_BYTES)
             await owner.reclaimer.settle(trimmed)
 
     async def audit(self) -> None:
@@ -219,6 +223,7 @@ class Upkeep:
             liveness.request(family)  # which forgets it
         if self._cluster.node != min(self._cluster.nodes()):
             return
+        self._catalog.changed.update((await self._volumes.accounting.load()).volumes)
         for key in await self._catalog.registers.names():
             with retried_later(key):
                 if register := await self._catalog.registers.get(key):

@@ -141,11 +141,13 @@ class Room:
     """The room of a pool.
 
     Attributes:
-        free_bytes: how much more guests can write to the devices that answer.
+        free_bytes: how much more guests can write to the devices that answer, without
+            `reserved_bytes`.
         stored_bytes: what the closed segments of all pools take, in one copy.
         provisioned_bytes: the sum of the sizes of the pool's volumes.
         quota_bytes: the limit of that sum; 0 for none.
         open_bytes: what the open segments of the pool's volumes take, in one copy.
+        reserved_bytes: what is kept free for the reserved volumes of all pools.
     """
 
     free_bytes: int
@@ -153,3 +155,4 @@ class Room:
     provisioned_bytes: int
     quota_bytes: int
     open_bytes: int = 0
+    reserved_bytes: int = 0

@@ -12,7 +12,7 @@ from urllib.parse import parse_qs, urlsplit
 from zlib import crc32
 
 from atoll.errors import OperatorError
-from storage.volume.errors import ERRORS
+from storage.volume.errors import ERRORS, NoRoomError
 from storage.volume.model import AttachmentInfo, VolumeInfo
 
 UNITS: Final = {"": 0, "K": 10, "M": 20, "G": 30, "T": 40}
@@ -123,3 +123,11 @@ def attach_lines(name: str, attachment: AttachmentInfo) -> list[str]:
 
 def _option(value: str) -> str:
     return value.replace(",", ",,")
+
+
+def overcommit_error(size_bytes: int, free_bytes: int) -> NoRoomError:
+    """Return the refusal of a size that does not fit."""
+    return NoRoomError(
+        f"{size_text(size_bytes)} is more than the free space, {size_text(free_bytes)}; "
+        "--overcommit allows that"
+    )

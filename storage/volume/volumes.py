@@ -95,6 +95,7 @@ class Volumes:
         self.readers = Readers(self.copies, self.catalog, nursery)
         self.cleaner = Cleaner(self.readers)
         self.owner = Owner(self.readers, self.cleaner, nursery)
+        self.accounting = self.owner.gauge.accounting
         self.deleted: set[Ref] = set()
         self._routes: WeakValueDictionary[Ref, Route] = WeakValueDictionary()
         OwnerService(cluster, self.owner, world.random)
@@ -111,14 +112,19 @@ class Volumes:
 
     # volumes
 
-    async def create(self, key: str, size_bytes: int, origin: Origin | None = None) -> Register:
-        """Make a volume of zeroes, or one that begins with a raw image."""
+    async def create(
+        self, key: str, size_bytes: int, origin: Origin | None = None, *, reserves: bool = False
+    ) -> Register:
+        """Make a volume of zeroes, optionally reserved, or one that begins with a raw image."""
         id_ = self._draw_id()
         with suppress(UnreachableError):  # their processes may be waking up
             if not await self.copies.free_bytes():
                 raise NoRoomError("the devices have no room for a volume")
         new = Register(key, id_, id_, size_bytes, self._now_s())
-        return await (self._add_on(origin, new) if origin else self._add(new))
+        if origin and reserves:
+            raise VolumeError("a volume that begins with an image cannot be reserved")
+        reserve = partial(self.accounting.reserve, new) if reserves else None
+        return await (self._add_on(origin, new) if origin else self._add(new, reserve))
 
     async def _add_on(self, origin: Origin, new: Register) -> Register:
         image = await self.cluster.lender.find(origin)
@@ -304,6 +310,8 @@ class Volumes:
         ref = (await self.catalog.named(key)).ref
         await self.catalog.change(ref, delete)
         self.deleted.add(ref)
+        with suppress(*ERRORS):  # maintenance repeats it
+            await self.accounting.check(ref.id)
 
     async def remove(self, ref: Ref) -> None:
         """Take away what is left of a volume that was deleted, or never became ready."""
@@ -503,11 +511,12 @@ class Volumes:
         """Return how much is used and free."""
         registers = await self.catalog.of_pool(pool)
         return Room(
-            await self.copies.free_bytes(),
+            await self.accounting.free_bytes(),
             await self.cluster.segments.size_bytes(),
             _provisioned_bytes(registers),
             (await self.catalog.pools.get(pool) or Pool()).quota_bytes,
             sum(map(self.open_bytes, registers)),
+            (await self.accounting.load()).held_bytes,
         )
 
     def open_bytes(self, register: Register) -> int:

@@ -20,6 +20,7 @@ from atoll.world import DiskError, World
 from storage.data_folder import StorageFolder
 from storage.device.events import has_events
 from storage.device.folder import DeviceDescription, DeviceFolder, FolderWatch, remedy
+from storage.device.held_space import read_held
 from storage.device.lmdb_index import AHEAD_SIZE_BYTES, LmdbIndex
 from storage.device.pack_appender import PackAppender, pack_size_bytes
 from storage.device.probe import fail_deadly
@@ -163,7 +164,7 @@ async def _serve(
                         measured["events"] = 0  # a drain waits for this
             owed[number] = float(measured["outbox"])
             facts |= {} if index_space is None else index_space.report(context)
-            return {**facts, **_report_space(context, folder, index), **measured}
+            return {**facts, **_report_space(context, folder, index, writer), **measured}
         except (DiskError, IndexFailedError) as error:
             return {**facts, "trouble": str(error)}
 
@@ -174,6 +175,7 @@ async def _serve(
         context.ready()
         async with trio.open_nursery() as nursery:
             nursery.start_soon(_watch_folder, folder, device_id)
+            nursery.start_soon(_follow_held_space, context, writer)
             nursery.start_soon(upkeep.run)
             nursery.start_soon(_keep_house, writer, index, sweep, context)
             if index_space is not None:
@@ -204,10 +206,13 @@ def _manage_space(context: RoleContext, folder: DeviceFolder, index: Index) -> I
     return IndexSpace(world, index, settings, may_grow, turns)
 
 
-def _report_space(context: RoleContext, folder: DeviceFolder, index: Index) -> dict[str, object]:
+def _report_space(
+    context: RoleContext, folder: DeviceFolder, index: Index, writer: Writer
+) -> dict[str, object]:
     """Set the gauges of the device's space, and return the same for `atoll status`."""
     reserve_bytes = context.config[DeviceSettings].reserve_size_bytes
     space = measure_space(context.world, folder.root, reserve_bytes)
+    space = space._replace(floor_bytes=max(space.floor_bytes, writer.data_floor_bytes))
     is_full = space.is_full or index.is_nearly_full()
     for metric, value in (
         (DEVICE_SIZE, space.total_bytes),
@@ -241,6 +246,13 @@ def _record_commits(folder: DeviceFolder, index: Index, device_id: str) -> None:
     # A full disk must still delete, and `_watch_folder` reports one that has failed.
     with suppress(DiskError, RefusedError):
         folder.record_commits(device_id, index.commits())
+
+
+async def _follow_held_space(context: RoleContext, writer: Writer) -> None:
+    folder = StorageFolder(context.data).volumes
+    while True:
+        writer.hold(read_held(context.world.disk, folder, context.index))
+        await rest(WATCH_INTERVAL_S)
 
 
 async def _keep_house(

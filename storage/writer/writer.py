@@ -26,7 +26,7 @@ from storage.device.events import append_event, remove_events, withdraw_event
 from storage.device.pack_appender import PackAppender
 from storage.device.pack_format import Entry
 from storage.device.payload import PayloadFolder
-from storage.device.space import HEADROOM_RATIO_MAX, RESERVE_FILE, may_use_reserve
+from storage.device.space import HEADROOM_BYTES, HEADROOM_RATIO_MAX, RESERVE_FILE, may_use_reserve
 from storage.device.transaction import Decision, Transaction
 from storage.model.account import read_account
 from storage.model.attachments import image_of
@@ -302,6 +302,7 @@ class Writer:
         self._reclaim_age_s = reclaim_age_s
         self._reserve_bytes = reserve_bytes
         self._floor_bytes = floor_bytes
+        self._held_floor_bytes = 0
         self._clock = clock
         self._drift_ms_max = drift_ms_max
         self._reserve = payloads.root.parent / RESERVE_FILE
@@ -322,6 +323,15 @@ class Writer:
         """Whether the disk was almost full when it was last measured."""
         return self._last_room_bytes < self._short_bytes
 
+    def hold(self, size_bytes: int) -> None:
+        """Keep space free for reserved volumes, above the headroom that they need on any disk."""
+        self._held_floor_bytes = size_bytes and self._reserve_bytes + HEADROOM_BYTES + size_bytes
+
+    @property
+    def data_floor_bytes(self) -> int:
+        """With less free space than this, new data is refused."""
+        return max(self._floor_bytes, self._held_floor_bytes)
+
     def apply(self, groups: Sequence[list[Mutation]]) -> list[list[Outcome]]:
         """Apply groups in order, in one transaction; return once it is durable. Blocks.
 
@@ -336,7 +346,7 @@ class Writer:
         is_index_full = self._index.is_nearly_full()
         if is_index_full or room_bytes < self._reserve_bytes:
             verdicts = {n: full for n, group in enumerate(groups) if not frees_space(group)}
-        elif room_bytes < self._floor_bytes:
+        elif room_bytes < self.data_floor_bytes:
             verdicts = {n: full for n, group in enumerate(groups) if any(map(_adds_data, group))}
         if 8 * room_bytes < self._reserve_bytes:
             verdicts |= {n: full for n, group in enumerate(groups) if any(map(image_of, group))}
@@ -368,7 +378,7 @@ class Writer:
     def _room_for(self, groups: Sequence[list[Mutation]]) -> int:
         """Return the free space. Near the floor, writes wait for compaction instead of failing."""
         room_bytes = self._room_bytes()
-        wanted_bytes = self._floor_bytes + 3 * self.appender.size_bytes_max
+        wanted_bytes = self.data_floor_bytes + 3 * self.appender.size_bytes_max
         if room_bytes < wanted_bytes and not all(map(frees_space, groups)):
             until_ms = self._now_ms() + URGENT_MS_MAX
             with suppress(DamagedError, DiskError, IndexFullError):  # the upkeep reports them

@@ -183,6 +183,23 @@ def test_a_full_index_takes_deletions(cloud: RunningCloud) -> None:
 
 @pytest.mark.long
 @pytest.mark.sandbox
+def test_objects_leave_the_space_of_a_reserved_volume(cloud: RunningCloud) -> None:
+    cloud.folder.root.mkdir()
+    run("mount", "-t", "tmpfs", "-o", "size=640m", "tmpfs", str(cloud.folder.root))
+    cloud.start("--workers", "1", "--services", "storage")
+    volume(cloud, "create", "disk", "--size", "200M")
+    assert "--overcommit" in cloud.atoll("volume", "create", "other", "--size", "200M").stderr
+    wait_for(lambda: cloud.fleet()["devices"][0]["available_bytes"] < 200 * MIB)
+    with SwiftClient(cloud) as client:
+        client.put("/c")
+        assert put_until_full(client, "object", 4 * MIB)
+    uri = volume(cloud, "attach", "disk")["uri"]
+    qemu_io(uri, "write -P 1 0 200M", "write -P 2 0 200M", "read -P 2 0 200M")
+    assert "disk is overcommitted" in cloud.atoll("volume", "snapshot", "disk", "s").stderr
+
+
+@pytest.mark.long
+@pytest.mark.sandbox
 def test_a_trim_gives_space_back_to_objects(cloud: RunningCloud) -> None:
     cloud.folder.root.mkdir()
     subprocess.run(

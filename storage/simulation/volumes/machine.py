@@ -271,7 +271,8 @@ class Process:
 
     def is_sound(self, site: Site) -> bool:
         """Tell whether a device takes copies."""
-        return site.node in self.nodes() and not self._fleet.machines[int(site.node)].is_leaving
+        machine = self._fleet.machines[int(site.node)]
+        return site == machine.site and site.node in self.nodes() and not machine.is_leaving
 
     def choose(self, held: Collection[Site], shunned: Collection[Site]) -> Site | None:
         """Return any device of another node."""

@@ -32,10 +32,12 @@ class Catalog:
     Attributes:
         on_drop: gets a family and the roots that a change takes from one of its registers. It is
             called before the change, so that their pages are kept, and again after it.
+        changed: the families whose registers or segments this node has changed; see `Accounting`.
     """
 
     def __init__(self, objects: Objects, random: Random) -> None:
         self.on_drop: Callable[[str, set[int]], None] = lambda _family, _roots: None
+        self.changed: set[str] = set()
         self.registers = Documents(Register, REGISTERS, objects, random)
         self.families = Documents(Family, "families/", objects, random)
         self.pools = Documents(Pool, "pools/", objects, random)
@@ -75,10 +77,12 @@ class Catalog:
             return new
 
         try:
-            return _checked(await self.registers.change(ref.key, apply), ref, tuple(Phase))
+            register = _checked(await self.registers.change(ref.key, apply), ref, tuple(Phase))
         finally:
             for drop in drops:
                 self.on_drop(*drop)
+        self.changed.add(register.family)
+        return register
 
     async def join(self, register: Register, first: Family | None = None) -> None:
         """Make a volume known to the cleaners of its family, with the roots that it has by now.

@@ -50,7 +50,7 @@ class Log:
         changed: no entry from this position on changes the map.
         spans: serial → first and last position of segments that have ended, and last.
         is_short: whether one of them ended with too few copies.
-        has_trimmed: set by each trim; whoever reclaims the space resets it.
+        trimmed_blocks: grows with each trim; whoever reclaims the space resets it.
         page_segments: how many segments the changed pages of the map will fill, roughly.
         grown: signals new entries.
         failure: why it takes nothing any more.
@@ -83,7 +83,7 @@ class Log:
         self.map = page_map
         self.end = self.changed = self._noted = end
         self.spans: dict[int, tuple[int, int]] = {}
-        self.is_short = self.has_trimmed = False
+        self.is_short, self.trimmed_blocks = False, 0
         self._cuts = end, end  # the positions of the last two; what followed them is recent
         self.failure = ""
         self.page_segments = 0
@@ -143,7 +143,7 @@ class Log:
             guard()
             self._mark(segment, Kind.ZEROES, first, some)
             self.map.clear(first, some)
-            self.has_trimmed = True
+            self.trimmed_blocks += some
             self._note_change()
 
     async def store_pages(self, page_map: PageMap) -> None:

@@ -12,6 +12,8 @@ import trio
 
 from atoll.locks import Locks
 from atoll.log import get_logger
+from atoll.ticking import rest
+from storage.volume.accounting import Accounting
 from storage.volume.catalog.register import Ref, Register
 from storage.volume.cluster import NO_DEVICE
 from storage.volume.errors import ERRORS, DamagedError, FailedError, UnreachableError
@@ -53,7 +55,8 @@ class Owner:
         self._cleaner = cleaner
         self._nursery = nursery
         self._locks = Locks()
-        self.gauge = SpaceGauge(readers.copies, cleaner.liveness)
+        accounting = Accounting(readers.catalog, readers.copies)
+        self.gauge = SpaceGauge(readers.copies, cleaner.liveness, accounting)
         self.reclaimer = Reclaimer(readers.catalog, cleaner, self.gauge, self.open)
         self._is_closed = False
         self._salvaged: dict[str, Salvage] = {}  # by id, until the operator has the report
@@ -219,7 +222,7 @@ class Owner:
     async def _tend(self, volume: Volume) -> None:
         """Seal a volume from time to time, and close it when it is idle or needed elsewhere."""
         while not volume.log.failure:
-            await trio.sleep(TICK_S)
+            await rest(TICK_S)
             with suppress(*ERRORS):  # its own duties tell why it cannot go on
                 is_idle = self._is_idle(volume)
                 if is_idle or self._is_overdue(volume):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from native.volume_log import BLOCK_BYTES
@@ -41,15 +41,24 @@ class Pressure:
     writers: int = 1
     cleaned_bytes_per_s: float = math.inf
 
-    @property
-    def dead_bytes_max(self) -> int:
-        """Dead blocks get half of the unused space: with less, each costs more to free."""
-        return max(self.free_bytes - self.headroom_bytes, self.free_bytes // 2)
+    def without(self, held_bytes: int, dead_bytes: int) -> Pressure:
+        """Return what reservations leave to other volumes, which can still overwrite their data.
+
+        Args:
+            dead_bytes: those of reserved volumes.
+        """
+        unused_bytes = self.free_bytes - held_bytes + self.dead_bytes - dead_bytes
+        free_bytes_min = min(self.free_bytes, self.headroom_bytes // 3)
+        free_bytes = max(free_bytes_min, self.free_bytes - held_bytes)
+        return replace(self, free_bytes=free_bytes, dead_bytes=max(0, unused_bytes - free_bytes))
 
     @property
     def is_behind(self) -> bool:
-        """Whether compaction has to run, whatever it costs."""
-        return self.dead_bytes > self.dead_bytes_max
+        """Whether compaction has to run, whatever it costs.
+
+        Dead blocks get half of the unused space: with less, each costs more to free.
+        """
+        return self.dead_bytes > self.free_bytes
 
     @property
     def is_low(self) -> bool:
@@ -83,7 +92,7 @@ class Pressure:
         """The write rate of each volume."""
         rate = self.free_bytes / HORIZON_S
         if self.is_behind:
-            ratio = self.dead_bytes_max / (self.dead_bytes - self.dead_bytes_max)
+            ratio = self.free_bytes / (self.dead_bytes - self.free_bytes)
             rate = min(rate, self.cleaned_bytes_per_s * max(CATCH_UP_RATIO, ratio))
         return rate / self.writers
 

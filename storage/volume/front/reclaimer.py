@@ -65,7 +65,8 @@ class Reclaimer:
         if not gauge.written and not self._liveness.dead_bytes:
             return
         gauge.count_writers()
-        pressure = await gauge.measure()
+        await gauge.measure()
+        pressure = gauge.unreserved
         for volume in self._volumes.values():
             volume.check_limits()
         self._wake_compaction()
@@ -110,13 +111,14 @@ class Reclaimer:
         self._may_compact = False
         while True:
             start_s, pressure = trio.current_time(), await self._gauge.measure()
-            cleaned_bytes = await self._cleaner.compactor.step(pressure.live_share_max)
+            live_share_max = max(pressure.live_share_max, self._gauge.unreserved.live_share_max)
+            cleaned_bytes = await self._cleaner.compactor.step(live_share_max)
             if cleaned_bytes is None:
                 return
             duration_s = trio.current_time() - start_s
             if cleaned_bytes:
                 self._gauge.record_compaction(cleaned_bytes, duration_s)
-            if not pressure.is_behind and not pressure.is_low:
+            if live_share_max < 1 and not pressure.is_low:
                 await trio.sleep(min(REST_S, PAUSES * duration_s))
 
     async def with_space(self, work: Callable[[], Awaitable[T]]) -> T:
@@ -128,6 +130,8 @@ class Reclaimer:
         with suppress(NoRoomError):
             return await work()
         rounds, deadline = 0, trio.current_time() + PATIENCE_S
+        with suppress(*ERRORS):  # another node may have granted or ended a reservation
+            await self._gauge.accounting.load()
         while True:
             await self._gauge.measure()
             try:

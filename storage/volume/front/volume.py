@@ -11,6 +11,7 @@ from typing import Final
 import trio
 
 from atoll.log import get_logger
+from atoll.ticking import rest
 from atoll.world import wall_s
 from native.volume import BLOCK_BYTES, Front, Outcome, PageMap
 from storage.volume.catalog.register import Change, Listing, Register, Snapshot
@@ -191,7 +192,7 @@ class Volume:
         """Write bytes at offsets."""
         ranges = [(offset, len(data)) for offset, data in writes if data]
         await self._prepare(ranges)
-        if self._gauge.pressure.is_full:
+        if self._is_full():
             await self._check_overwrites(ranges)
         await self._keep_pace()
         async with self.log.lock:
@@ -215,7 +216,7 @@ class Volume:
         extents = await gather(lambda byte_range: self.extents(*byte_range, 2), ranges)
         if any(extent.is_hole for some in extents for extent in some):
             raise FullError("no space left for new data")
-        if self._gauge.pressure.is_exhausted and (
+        if self._gauge.refuses_shared_data and (
             self.register.snapshots or len(await self._catalog.refs(self.register.family)) > 1
         ):
             raise FullError("no space left: snapshots or clones keep the overwritten blocks")
@@ -245,7 +246,7 @@ class Volume:
 
     async def rewrite(self, offset: int) -> int:
         """Write the next piece of data again, as it is; return the offset behind it."""
-        if self._gauge.pressure.is_full:
+        if self._is_full():
             raise FullError("no space left to flatten a volume")
         await self._keep_pace()
         self.used_at = trio.current_time()
@@ -275,11 +276,14 @@ class Volume:
 
     def _may_write_now(self) -> bool:
         is_ready = self._pacer.ready_at <= trio.current_time()
-        return is_ready and not self._holds and not self._gauge.pressure.is_full
+        return is_ready and not self._holds and not self._is_full()
+
+    def _is_full(self) -> bool:
+        return self._gauge.refuses_new_data(self.register.id)
 
     def _charge(self, size_bytes: int) -> None:
         """Delay the next write as far as the free space, or the backlog of closing, demands."""
-        layout, rate = self._copies.layout, self._gauge.pressure.bytes_per_s
+        layout, rate = self._copies.layout, self._gauge.pressure_on(self.register.id).bytes_per_s
         if not self._stuck:
             segments = len(self.register.log) + self.log.page_segments
             segments_per_s = backlog_segments_per_s(segments, 2 * layout.log_segments)
@@ -435,7 +439,8 @@ class Volume:
             self._changed.notify()
 
     async def _renew(self) -> None:
-        await trio.sleep(TICK_S if self._holds else max(TICK_S, RENEW_S - self.lease.age_s))
+        # On an idle node the lease may lapse; the next request then renews it.
+        await rest(TICK_S if self._holds else max(TICK_S, RENEW_S - self.lease.age_s))
         if self.lease.age_s > RENEW_S - TICK_S:
             await self.lease.renew()
         self.check_limits()

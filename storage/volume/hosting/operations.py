@@ -65,9 +65,16 @@ class Operations:
     async def _do_get(self, name: str) -> Json:
         return self._shown(await self._volumes.catalog.named(self._key(name)))
 
-    async def _do_create(self, name: str, size_bytes: int, origin: list[str] | None) -> Json:
+    async def _do_create(
+        self, name: str, size_bytes: int, origin: list[str] | None, reserves: bool = False
+    ) -> Json:
         image = Origin(*origin) if origin else None
-        return self._shown(await self._volumes.create(self._key(name), size_bytes, image))
+        key = self._key(name)
+        return self._shown(await self._volumes.create(key, size_bytes, image, reserves=reserves))
+
+    async def _do_is_reserved(self, name: str) -> bool | None:
+        register = await self._volumes.catalog.named(self._key(name))
+        return await self._volumes.accounting.check(register.id)
 
     async def _do_resize(self, name: str, size_bytes: int, disconnects: bool) -> Json:
         register = await self._volumes.resize(self._key(name), size_bytes)

@@ -25,6 +25,7 @@ from storage.volume.hosting.activity import publish_activity
 from storage.volume.hosting.address import reachable
 from storage.volume.hosting.backup_metrics import count_backups
 from storage.volume.hosting.doors import Doors
+from storage.volume.hosting.held_space import publish_held_space
 from storage.volume.hosting.links import Links
 from storage.volume.hosting.node_cluster import NodeCluster
 from storage.volume.hosting.rehearsals import rehearse_backups
@@ -82,6 +83,7 @@ async def serve(context: RoleContext, task_status: trio.TaskStatus[Answering]) -
             await links.meet_all()
             is_ready.set()
             nursery.start_soon(upkeep.run)
+            nursery.start_soon(publish_held_space, node, volumes)
             nursery.start_soon(drop_scratch, volumes, exports)
             if config[MetricsSettings].enabled:
                 nursery.start_soon(count_backups, world, node, context.metrics)

@@ -89,6 +89,7 @@ class Compactor:
         if not is_done:
             return 0
         garbage.reconcile(number, new.has)
+        self._readers.catalog.changed.add(family)
         self.copied_bytes[family] += live * BLOCK_BYTES
         self.cleaned_bytes[family] += (total - live) * BLOCK_BYTES
         return (total - live) * BLOCK_BYTES
@@ -104,8 +105,9 @@ async def _copy(stored: Found, old: ClosedHead, new: ClosedHead) -> list[bytes]:
     slots, pieces = old.slots()[new.has].astype(np.intp), [new.dump()]
     for batch in np.split(slots, np.flatnonzero(np.diff(slots // READ_BLOCKS)) + 1):
         data = await stored.read(int(batch[0]) * BLOCK_BYTES, int(batch[-1] + 1) * BLOCK_BYTES)
-        rows = np.frombuffer(data, np.uint8).reshape(-1, BLOCK_BYTES)
-        for start in range(0, len(batch), PIECE_BLOCKS):
-            pieces.append(rows[batch[start : start + PIECE_BLOCKS] - batch[0]].tobytes())
+        view, offsets = memoryview(data), ((batch - batch[0]) * BLOCK_BYTES).tolist()
+        for start in range(0, len(offsets), PIECE_BLOCKS):
+            blocks = [view[at : at + BLOCK_BYTES] for at in offsets[start : start + PIECE_BLOCKS]]
+            pieces.append(b"".join(blocks))
             await trio.lowlevel.checkpoint()
     return pieces

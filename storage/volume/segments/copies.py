@@ -140,12 +140,12 @@ class Copies:
 
     async def free_bytes(self) -> int:
         """Return how much more data the devices that answer take, in all of its copies."""
-        free = [(room.file_system, room.new_bytes) for room in await self._rooms()]
+        free = [(room.file_system, room.new_bytes) for room in await self.rooms()]
         return capacity_bytes(free, self.cluster.copies)
 
     async def working_space(self) -> tuple[int, int]:
         """Return how much overwrites can use, and how much of that new data must leave."""
-        rooms, copies = await self._rooms(), self.cluster.copies
+        rooms, copies = await self.rooms(), self.cluster.copies
         at_floor = [room._replace(working_bytes=self._headroom_bytes) for room in rooms]
         return working_bytes(rooms, copies), working_bytes(at_floor, copies)
 
@@ -153,7 +153,9 @@ class Copies:
     def _headroom_bytes(self) -> int:
         return (MARGIN - OVERWRITE_MARGIN) * self.layout.size_bytes
 
-    async def _rooms(self) -> list[DeviceRoom]:
+    async def rooms(self) -> list[DeviceRoom]:
+        """Return the free space of each device that answers."""
+
         async def ask(node: str) -> list[DeviceRoom]:
             with suppress(UnreachableError):
                 reply = await self.cluster.call(node, "copy.room", ())

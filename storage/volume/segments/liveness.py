@@ -219,6 +219,7 @@ class Liveness:
         for number in unused:  # without reading them, so that damaged ones go too
             await self._objects.delete(stored[number].name, stored[number].etag)
             reader.close(number)
+            self._catalog.changed.add(family)
         if not borrowed:
             await self._forget_deleted(family, members)
 
