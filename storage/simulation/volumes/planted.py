@@ -10,11 +10,13 @@ import trio
 import storage.simulation.volumes.run
 import storage.volume.front.recovery
 import storage.volume.front.service
+import storage.volume.increments.chunks
 from atoll.world.simulated import MemoryDisk
 from storage.simulation.planted import Bug, Patch, Real
 from storage.simulation.volumes.faults import Troubles
 from storage.volume.catalog.register import Register
 from storage.volume.front.owner import Owner
+from storage.volume.increments.index import BackupIndex
 from storage.volume.maintenance import Upkeep
 from storage.volume.segments.cleaning import Cleaner
 from storage.volume.segments.difference import Difference
@@ -83,6 +85,15 @@ def _trust_count(real: Real, garbage: Any, number: int, present: Any) -> Any:
     empty = garbage.best(0)
     dead = real(garbage, number, present)
     return present if empty and empty.number == number else dead
+
+
+def _forget_lower_layers(real: Real, index: BackupIndex) -> Any:
+    entries = index.entries.values()
+    return real(BackupIndex.of(entry._replace(layers=entry.layers[-1:]) for entry in entries))
+
+
+def _ignore_patches(real: Real, layers: Any, changed: set[int], *more: int) -> Any:
+    return real(layers, changed.difference(*layers[1:]), *more)
 
 
 def _suffering(**troubles: float) -> Patch:
@@ -155,6 +166,14 @@ BUGS = {
     "trusted-count": Bug(
         "a segment is deleted because its count of live blocks is 0",
         (Patch(Garbage, "reconcile", _trust_count), _suffering()),
+    ),
+    "forgotten-parent": Bug(
+        "forgetting a backup deletes a chunk that a later one has patched",
+        (Patch(BackupIndex, "objects", _forget_lower_layers), _suffering()),
+    ),
+    "stale-patch": Bug(
+        "a backup leaves out a changed block because an earlier patch has it",
+        (Patch(storage.volume.increments.chunks, "plan_patch", _ignore_patches), _suffering()),
     ),
 }
 """All bugs, by name."""

@@ -14,6 +14,7 @@ from atoll.world.simulated import simulated_world
 from storage.simulation.checker import ViolationError
 from storage.simulation.run import explain
 from storage.simulation.seeded import run_seeded
+from storage.simulation.volumes.backups import BackupOperator
 from storage.simulation.volumes.faults import OPEN, Faults, draw_troubles
 from storage.simulation.volumes.guests import SECTORS_OF_A_BLOCK, Guest, LostError, Server, Stage
 from storage.simulation.volumes.history import SECTOR_BYTES, filled
@@ -110,13 +111,14 @@ async def _run(report: VolumesReport, steps: int, nodes: int, nursery: trio.Nurs
     ]
     for server in servers:
         await _create(stage, server)
-    copier = Copier(stage, servers)
+    copier, archivist = Copier(stage, servers), BackupOperator(stage, stage.pick(servers))
     stage.faults.troubles = draw_troubles(world.random)
     stage.may_end = stage.faults.troubles.may_end_attachments
     async with trio.open_nursery() as work:
         for guest in guests:
             work.start_soon(guest.run, steps // len(guests))
         work.start_soon(copier.run, steps // 12)
+        work.start_soon(archivist.run, steps // 40)
         work.start_soon(Mover(stage, servers).run, steps // 50)
     stage.faults.end()
     await trio.sleep(SETTLING_S)
@@ -126,6 +128,7 @@ async def _run(report: VolumesReport, steps: int, nodes: int, nursery: trio.Nurs
     for guest in guests:
         await guest.look()
     await copier.look()
+    await archivist.verify()
     if not stage.faults.may_lose_data:
         await _check_room_returns(fleet)
 
@@ -140,7 +143,8 @@ async def _create(stage: Stage, server: Server) -> None:
         fleet.images[server.key] = b"".join(filled(one.values[0], 1) for one in sectors)
         origin = Origin("", "", server.key)
     process = await fleet.alive[0].started()
-    await process.volumes.create(server.key, len(server.sectors) * SECTOR_BYTES, origin)
+    size_bytes = len(server.sectors) * SECTOR_BYTES
+    await process.volumes.create(server.key, size_bytes, origin, reserves=origin is None)
 
 
 async def _compact_all(fleet: Fleet) -> None:
@@ -182,7 +186,7 @@ async def _check_room_returns(fleet: Fleet) -> None:
     """Delete everything; then nothing may be left."""
     process = await fleet.alive[0].started()
     volumes = process.volumes
-    for register in await volumes.catalog.of_pool("default"):
+    for register in await volumes.catalog.registers.all():
         if register.phase == Phase.READY:
             for attachment in register.attachments:
                 await volumes.detach(register.key, attachment.name)
