@@ -246,7 +246,8 @@ class Cluster:
         disk, number = machine.disk, machine.number
         write_cluster(disk, DATA.root, IDENTITY)
         features = [one for one in all_features() if one.scope is Scope.CLUSTER and one != PACKS]
-        extend_record(disk, DATA.root, FeatureRecord.of(features))
+        if not self.shape.has_packs:
+            extend_record(disk, DATA.root, FeatureRecord.of(features))
         node_id = f"{number:032x}"
         write_node(disk, DATA.root, NodeIdentity(node_id, number, address_of(number)))
         write_policies(disk, DATA.rings, self.shape.policies)

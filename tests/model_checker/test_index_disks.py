@@ -1,5 +1,6 @@
 """Indexes on other disks are compacted under kills, and then lost, while clients work."""
 
+import os
 import shutil
 from functools import partial
 
@@ -95,6 +96,8 @@ def test_indexes_are_compacted_set_back_and_lost(tmp_path_factory):
     for ssd in ssds:
         ssd.mkdir()
     settings = {"supervisor.restart_delay_s_max": 0.5, "device.index_folders": list(map(str, ssds))}
+    if not os.geteuid():  # no other user can reach the temporary folder
+        settings["supervisor.user"] = "root"
     (folder / "sitecustomize.py").write_text(SITECUSTOMIZE.format(traps=TRAPS, folder=str(traps)))
     with Cluster(folder, is_forked=False) as cluster:
         cluster.start(3, settings, prefix=("env", f"PYTHONPATH={folder}", f"{INTERPRETED}=1"))

@@ -160,7 +160,7 @@ def test_another_process_follows_growth_holes_and_compaction(index):
         assert evaluate("index.measure()['inline']") == "0"
         fill(index, range(10))
         assert evaluate("index.measure()['inline']") == "10"
-        evaluate("setattr(sys.modules[LmdbIndex.__module__], 'MAP_MARGIN_BYTES', 2**31)")
+        evaluate("setattr(sys.modules[LmdbIndex.__module__], 'MAP_MARGIN_BYTES', 2**32)")
         evaluate("index.is_half_full()")
         assert int(evaluate("index._info()['map_size']")) > 2**32
         fill(index)

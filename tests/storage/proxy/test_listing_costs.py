@@ -2,12 +2,13 @@
 
 import pytest
 
-from storage.model import listing, paging
+from storage.model import paging
 from storage.model.listing import Query, Source
 from storage.model.mutation import PutRow
 from storage.model.row import Row
 from storage.model.timestamp import ZERO
 from storage.model.version_rows import VersionQuery, list_versions
+from storage.proxy.listings import merging
 from storage.proxy.listings.listings import Owner, list_merged, list_versions_merged
 from storage.replica import reads
 from tests.storage.memory_store import memory_store
@@ -40,7 +41,7 @@ async def test_replicas_that_differ_are_merged_in_one_pass(monkeypatch, query, e
             rows = {f"gone/{n:04}": deleted for n in range(DELETED)}
             rows |= {"a": alive, f"gone/090{number}": alive, f"z{number}": alive}
             device.writer.apply([[PutRow(*owner, name, row)] for name, row in rows.items()])
-        compared = count_calls(monkeypatch, listing, "_timestamp")
+        compared = count_calls(monkeypatch, merging, "_timestamp")
         pages = count_calls(monkeypatch, reads, "read_page")
         if isinstance(query, Query):
             entries = await list_merged(env.voters, [0, 1], owner, query)
