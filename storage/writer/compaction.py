@@ -69,7 +69,7 @@ class Compaction:
         self._transact = transact
         self._make_room = make_room
         self.skipped: set[bytes] = set()
-        self._copying = b""
+        self._copying: set[bytes] = set()  # holes there would hit cached locations of volumes
         self.moved_bytes = 0
         self.deleted = 0
 
@@ -98,7 +98,7 @@ class Compaction:
             for pack in packs:
                 if pack == self._appender.pack:
                     self._appender.close()
-                if pack == self._copying:
+                if pack in self._copying:
                     break
                 hole_bytes = punch_holes(snapshot, self._payloads, pack)
                 if hole_bytes:
@@ -122,7 +122,7 @@ class Compaction:
                 raise DiskFullError("compact", self._payloads.pack_path(pack), "no space left")
             self._transact(partial(self._move, entries))
             self.moved_bytes += sum(one.place.entry_bytes for one in entries)
-            self._copying = pack
+            self._copying.add(pack)
             _MOVED.reached()
         elif live_bytes:
             self._skip(pack, "the index lacks some of its entries")
@@ -173,6 +173,7 @@ class Compaction:
         self._payloads.disk.unlink(self._payloads.pack_path(pack))
         self._payloads.disk.sync_folder(self._payloads.packs)
         self._transact(lambda txn: txn.packs.forget(pack))
+        self._copying.discard(pack)
         self.deleted += 1
         _DELETED.reached()
 

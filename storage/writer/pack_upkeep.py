@@ -15,6 +15,7 @@ import trio
 from atoll.log import get_logger
 from atoll.ticking import rest
 from atoll.world import DiskError
+from storage.device.lmdb_index import LmdbIndex
 from storage.device.pack_index import read_totals
 from storage.model.index import Index, IndexFullError
 from storage.model.seal import DamagedError
@@ -51,6 +52,7 @@ class PackUpkeep:
         self._quiet_at = -math.inf
         self._retry_at = math.inf
         self._is_blocked = False
+        self._is_urgent = False
 
     def status(self) -> dict[str, int]:
         """Return figures for `atoll status`."""
@@ -97,7 +99,7 @@ class PackUpkeep:
             began, groups, level = trio.current_time(), service.groups, self._level()
             if not await service.between_batches(partial(self._step, level)):
                 break
-            if level != URGENT_LEVEL:
+            if not self._is_urgent:
                 spent_s = trio.current_time() - began
                 await trio.sleep(min(PAUSES * spent_s, QUIET_S))
                 if service.groups != groups:
@@ -108,7 +110,9 @@ class PackUpkeep:
     def _step(self, level: int) -> bool:
         """Return whether there was work that could be done. Blocks."""
         try:
-            return self._writer.compaction.step(level) | self._convert()
+            has_compacted = self._writer.compaction.step(level)
+            self._is_urgent = has_compacted and level == URGENT_LEVEL
+            return self._convert() or has_compacted
         except (DamagedError, DiskError, IndexFullError) as error:
             log.warning("compaction or conversion of packs is postponed", reason=str(error))
             self._is_blocked = True
@@ -118,8 +122,19 @@ class PackUpkeep:
         with self._index.snapshot() as snapshot:
             if is_converted(snapshot):
                 return False
-        if self._writer.is_short_of_space:  # the index returns its space only later
+        if self._writer.is_short_of_space and not self._reclaim_index_space():
             self._is_blocked = True
             return False
         self._writer.transact(convert_some)
         return True
+
+    def _reclaim_index_space(self) -> bool:
+        """Free what the last step took out of the index; return whether another step fits.
+
+        Conversion then needs no net space, unless the index is on another file system.
+        """
+        index = self._index
+        if not isinstance(index, LmdbIndex) or not index.can_shrink or index.floor_bytes:
+            return False
+        index.punch_holes()
+        return self._writer.has_headroom()

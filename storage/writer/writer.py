@@ -396,6 +396,10 @@ class Writer:
             self._release_reserve()
         return self._room_bytes() >= needed_bytes
 
+    def has_headroom(self) -> bool:
+        """Return whether half of the space between the floor and the reserve is free. Blocks."""
+        return 2 * self._room_bytes() > self._floor_bytes + self._reserve_bytes
+
     def retry_upkeep(self) -> None:
         """Measure the free space again, and let compaction try all packs again. Blocks."""
         self._room_bytes()
