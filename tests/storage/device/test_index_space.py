@@ -103,6 +103,7 @@ def punch(index):
 def after_crash(index, folder):
     shutil.copytree(index.folder, folder, ignore=shutil.ignore_patterns("lock.mdb"))
     with opened(folder, writable=True) as recovered:
+        assert recovered.commits() >= index.commits()  # or it would be refused as outdated
         return contents(recovered)
 
 
@@ -208,6 +209,23 @@ def test_no_commit_follows_an_exchange_that_is_not_durable(index, monkeypatch):
     monkeypatch.undo()
     with pytest.raises(IndexFailedError):
         fill(index)
+
+
+def test_a_power_cut_loses_no_commit_number(index, tmp_path):
+    """Nothing but the journal reaches the disk after a checkpoint, and commits change nothing."""
+    for number, checkpoint in enumerate((punch, compact)):
+        fill(index, [0])
+        checkpoint(index)
+        synced = (index.folder / "data.mdb").read_bytes()
+        fill(index, [0])
+        delete(index, [1])
+        with index.batch() as batch:
+            batch.put("rows", b"key", b"")
+            batch.delete("rows", b"key")
+        folder = shutil.copytree(index.folder, tmp_path / str(number))
+        (folder / "data.mdb").write_bytes(synced)
+        with opened(folder) as recovered:
+            assert recovered.commits() == index.commits()
 
 
 def test_the_backlog_is_bounded(index, monkeypatch):
