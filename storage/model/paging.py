@@ -20,7 +20,7 @@ from storage.model.row import Counters, Row
 PAGE_ROWS_MAX = 1024
 RANGE_ROWS = 512
 RANGES_MAX = 16
-SAMPLE_WEIGHT = 128
+SAMPLE_WEIGHT = 256
 """For the size of a range, a deleted row of a sparse source counts as this many rows."""
 
 

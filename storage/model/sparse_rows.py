@@ -10,8 +10,7 @@ the size and the fields of a deleted one. The order of all keys is checked, whic
 from __future__ import annotations
 
 from collections.abc import Iterator
-from itertools import islice
-from operator import itemgetter
+from itertools import chain, islice
 from typing import Final
 
 from storage.model.index import Snapshot
@@ -19,15 +18,13 @@ from storage.model.row import Row
 from storage.model.seal import pack
 from storage.model.timestamp import ZERO
 
-SAMPLE_INTERVAL = 256
+SAMPLE_INTERVAL = 512
 _DELETED: Final = pack(b"", Row(ZERO, deleted=True, objects=0))
 _FIELDS_OFFSET: Final = _DELETED.rindex(ZERO) + len(ZERO)
 _DELETED_FIELDS: Final = frozenset(
     pack(b"", Row(ZERO, deleted=True, objects=0, policy=policy))[_FIELDS_OFFSET:]
     for policy in range(256)
 )
-_KEY: Final = itemgetter(0)
-_VALUE: Final = itemgetter(1)
 Entries = Iterator[tuple[bytes, bytes]]
 
 
@@ -65,21 +62,22 @@ def _sparse(entries: Entries, backwards: bool) -> Entries:
         yield last
         while last[1][_FIELDS_OFFSET:] in _DELETED_FIELDS:
             interval = min(16 * interval, SAMPLE_INTERVAL)
-            run = list(islice(entries, interval))
-            if not run:
+            run = list(chain(last, chain.from_iterable(islice(entries, interval))))
+            keys, values = run[::2], run[1::2]
+            if len(keys) == 1:
                 return
-            keys = [last[0], *map(_KEY, run)]
-            deleted, last = last[1], run.pop()
-            if keys != sorted(keys, reverse=backwards):
-                yield from run  # the walk finds out which one is damaged
-            elif not _are_like(run, deleted):
-                yield from [one for one in run if one[1][_FIELDS_OFFSET:] not in _DELETED_FIELDS]
+            is_ordered = keys == sorted(keys, reverse=backwards)  # else the walk finds the damage
+            if not (is_ordered and _have_equal_fields(values)):
+                for at in range(1, len(keys) - 1):
+                    if not is_ordered or values[at][_FIELDS_OFFSET:] not in _DELETED_FIELDS:
+                        yield keys[at], values[at]
+            last = keys[-1], values[-1]
             yield last
 
 
-def _are_like(run: list[tuple[bytes, bytes]], deleted: bytes) -> bool:
-    """Return whether all values have the fields of a deleted row, without a loop over them."""
-    values, size = b"".join(map(_VALUE, run)), len(deleted)
-    return len(values) == size * len(run) and all(
-        values[at::size] == deleted[at : at + 1] * len(run) for at in range(_FIELDS_OFFSET, size)
+def _have_equal_fields(values: list[bytes]) -> bool:
+    """Return whether rows differ only in their seals and timestamps, without a loop over them."""
+    joined, size, count = b"".join(values), len(values[0]), len(values)
+    return len(joined) == size * count and all(
+        joined[at::size] == joined[at : at + 1] * count for at in range(_FIELDS_OFFSET, size)
     )

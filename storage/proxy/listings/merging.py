@@ -22,6 +22,8 @@ from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError
 
 SPARE_ROWS: Final = 24
+FIRST_ROWS_MAX: Final = 128
+"""The first page is complete and comes from all replicas, so it should not be long."""
 T = TypeVar("T")
 
 
@@ -69,7 +71,9 @@ class _ReplicaRows:
     async def _fetch_sparse(self, request: PageRequest) -> None:
         self._page = request._replace(limit=min(2 * request.limit, PAGE_ROWS_MAX))
         runs = None
-        if not self.is_unread:
+        if self.is_unread:
+            request = request._replace(limit=min(request.limit, FIRST_ROWS_MAX))
+        else:
             with suppress(ReplicaFailedError):  # an older node does not offer it
                 runs = await self.replica.read(reads.SPARSE_PAGE, self._owner_id, request)
         if runs is None:
