@@ -29,6 +29,8 @@ def failing(memory, operation, successes=0):
         if attempted == operation and next(calls) >= successes:
             raise DiskError(operation, path, "Input/output error")
 
+    for device in memory.devices.values():
+        device.writer.appender.close()  # or a packed payload would need no new file
     memory.disk.before = fail
     yield
     memory.disk.before = before

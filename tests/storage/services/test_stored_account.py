@@ -1,7 +1,7 @@
 """What services write to the store is there, whole or not at all, and errors say why."""
 
 from collections.abc import AsyncIterator
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from pathlib import Path
 
 import pytest
@@ -101,8 +101,9 @@ async def test_half_an_object_is_none(
     await account.write("images", "debian", pieces(b"old"))
     with pytest.raises(LookupError):
         await account.write("images", "debian", breaking())
-    with pytest.raises(TooLargeError):
-        await account.write("images", "debian", pieces(IMAGE * 2))
+    async with aclosing(pieces(IMAGE * 2)) as oversized:
+        with pytest.raises(TooLargeError):
+            await account.write("images", "debian", oversized)
     with monkeypatch.context() as patch:
         patch.setattr("storage.services.answers.ANSWER_DEADLINE_S", 0.5)
         with pytest.raises(UnavailableError, match="no bytes came"):
