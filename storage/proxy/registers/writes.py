@@ -31,7 +31,7 @@ from storage.model.mutation import (
     WithdrawObject,
     WithdrawRow,
 )
-from storage.model.object import ObjectRecord, Where, is_moved
+from storage.model.object import ObjectRecord, is_moved
 from storage.model.timestamp import ZERO
 from storage.proxy.agreement.capacity import Capacity
 from storage.proxy.agreement.container_registers import ContainerRegisters
@@ -191,7 +191,7 @@ class Writes:
             LockedError: no device holds the record, because a lock protects what it would replace.
             UnsettledError: the write may count; only a round of agreement can tell.
         """
-        if self._capacity.full or record.location.where != Where.INLINE:
+        if self._capacity.full:
             await self._check_space(target, asks)
         groups: dict[int, list[Mutation]] = {number: [ask] for number, ask in asks.items()}
         if has_listeners(target.container):
@@ -236,13 +236,7 @@ class Writes:
             or (isinstance(ask, PutObject) and is_moved(ask.record))
         ):
             return
-        is_packed = (
-            isinstance(ask, PutObject) and ask.payload and ask.record.location.where == Where.FILE
-        )
-        if is_packed and self.lacks_voters(target):  # could be neither undone nor completed
-            await self._capacity.require(target.name.voters)
-        elif self._capacity.full:
-            await self._capacity.recheck(asks.keys(), len(target.name.voters))
+        await self._capacity.recheck(asks.keys(), len(target.name.voters))
 
     def _owe_row(
         self,
