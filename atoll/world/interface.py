@@ -181,6 +181,9 @@ class Disk(Protocol):
             FileNotFoundError: there is no such file.
         """
 
+    def read_range(self, path: Path, offset: int, size_bytes: int) -> bytes:
+        """Return bytes of a file, fewer at its end. Raises what `open` and `read_into` do."""
+
     def create_blocks(self, folder: Path, size_bytes: int) -> BlockFile:
         """Open a new unnamed file of zeroes, whose room is reserved; it can be linked.
 

@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, MutableMapping, Sequence
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager, closing, nullcontext
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -395,6 +395,12 @@ class MemoryDisk:
         if isinstance(content, _Blocks):
             return MemoryBlockFile(self, content, path)
         return MemoryFile(self, content, path)
+
+    def read_range(self, path: Path, offset: int, size_bytes: int) -> bytes:
+        """Return bytes of a file."""
+        buffer = bytearray(size_bytes)
+        with closing(self.open(path)) as file:
+            return bytes(buffer[: file.read_into(buffer, offset)])
 
     def create_blocks(self, folder: Path, size_bytes: int) -> MemoryBlockFile:
         """Open a new unnamed file of zeroes."""

@@ -266,6 +266,23 @@ class RealDisk:
         except OSError as error:
             raise disk_error("open", path, error) from error
 
+    def read_range(self, path: Path, offset: int, size_bytes: int) -> bytes:
+        """Return bytes of a file, without the cost of a file object and a zeroed buffer."""
+        try:
+            fd = os.open(path, os.O_RDONLY)
+            try:
+                data = more = os.pread(fd, size_bytes, offset)
+                while more and len(data) < size_bytes:
+                    more = os.pread(fd, size_bytes - len(data), offset + len(data))
+                    data += more
+                return data
+            finally:
+                os.close(fd)
+        except FileNotFoundError:
+            raise
+        except OSError as error:
+            raise disk_error("read", path, error) from error
+
     def create_blocks(self, folder: Path, size_bytes: int) -> BlockFile:
         """Open a new unnamed file, and reserve its room."""
         try:

@@ -203,14 +203,17 @@ class PayloadFolder:
 
         If the entry is no longer live, it may have been replaced by zeros.
         """
-        return _read_image(self.disk.open(self.pack_path(place.pack)), place)
+        path = self.pack_path(place.pack)
+        return memoryview(self.disk.read_range(path, place.offset, place.image_bytes))
 
     def read_packed(self, name: bytes, last_place: Place) -> bytes:
         """Return a whole packed payload, verified. It raises what `open` does."""
-        with suppress(FileNotFoundError):
+        try:
             image = self.read_image(last_place)
             if is_intact(image, last_place.seal):
                 return bytes(image[: last_place.size_bytes])
+        except FileNotFoundError:
+            pass
         file, place = self._pin(name)  # it may have been moved or deleted
         if place is None:
             file.close()

@@ -112,16 +112,9 @@ class Intakes:
         if len(first) <= inline_size_bytes_max:
             hash_together([(hashes, first)])
             return Intake(len(first), hashes.md5.hexdigest(), blake3(first).digest(), bytes(first))
-        is_small = len(first) <= min(UNSPLIT_BYTES_MAX, self._settings.object_size_bytes_max)
-        if (
-            is_small
-            and len(first) == first_bytes
-            and self._active == 1
-            and not await pieces.has_more()
-        ):
-            await spread.write(first)
-            hash_together([(hashes, first)])
-            spread.end()
+        may_be_whole = len(first) == first_bytes <= self._settings.object_size_bytes_max
+        if may_be_whole and self._active == 1 and not await pieces.has_more():
+            await self._take_lone(first, spread, hashes)
             return Intake(len(first), hashes.md5.hexdigest())
         to_write, unwritten = trio.open_memory_channel[memoryview](0)
         failures: list[Exception] = []  # to raise it as it is, not in a group
@@ -135,6 +128,20 @@ class Intakes:
         if failures:
             raise failures[0]
         return Intake(size_bytes, hashes.md5.hexdigest())
+
+    async def _take_lone(self, whole: memoryview, spread: Spread, hashes: Hashes) -> None:
+        """Take in the only upload. MD5 takes longest, so its thread starts before all else."""
+        if len(whole) <= UNSPLIT_BYTES_MAX:
+            await spread.write(whole)
+            hash_together([(hashes, whole)])
+            spread.end()
+            return
+        failures: list[Exception] = []
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(_write_whole, spread, whole, failures)
+            await self._lanes.update(hashes, whole)
+        if failures:
+            raise failures[0]
 
     def _first_bytes(self, size_bytes: int | None) -> int:
         """Return how much to receive before hashing and writing start."""
@@ -216,6 +223,14 @@ async def _write(
             spread.end()
         except StoreError as error:
             failures.append(error)
+
+
+async def _write_whole(spread: Spread, whole: memoryview, failures: list[Exception]) -> None:
+    try:
+        await spread.write(whole)
+        spread.end()
+    except StoreError as error:
+        failures.append(error)
 
 
 async def _receive(body: Body, size_bytes: int) -> bytes:
