@@ -45,6 +45,8 @@ def test_device_comes_and_goes_unnoticed(cluster: RunningCluster) -> None:
     device = preview["device"]
     assert preview["copies_min"] == 3
     assert preview["folder"] == str(second.storage.device(device))
+    # While a copied file is being packed, its bytes exist twice.
+    wait_for(lambda: not any(second.storage.device(device).glob("payload/??/*")))
     assert payload_bytes(second, device) == pytest.approx(preview["moved_bytes"], rel=0.05)
     assert f"disk-{device}" in names(second)
 
