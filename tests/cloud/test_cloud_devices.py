@@ -140,7 +140,8 @@ def test_device_that_takes_no_files(cloud: RunningCloud) -> None:
         written: dict[str, bytes] = {}
         shutil.rmtree(cloud.storage.device(0) / "payload")
         _write_and_check(client, "one", written)
-        shutil.rmtree(cloud.storage.device(1) / "payload")
+        second = cloud.storage.device(1)  # conversion would add a pack while `rmtree` runs
+        (second / "payload").rename(second / "removed")
         assert client.put("/one/large", LARGE[::-1]).status == 503
         assert client.get("/one/large").body == LARGE
 
