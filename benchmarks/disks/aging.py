@@ -17,7 +17,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from benchmarks.disks.buckets import load, names, new_store
-from benchmarks.disks.loop_devices import mounted
+from benchmarks.disks.loop_devices import bypass_image_cache, mounted
 from benchmarks.load import KIB, MIB
 from benchmarks.peers.client import Client
 from benchmarks.report import Row, compare, ratio_row, row
@@ -35,10 +35,12 @@ def run(quick: bool) -> list[Row]:
 def _rows(folder: Path, quick: bool) -> Iterator[Row]:
     with (
         mounted(folder / "aged.img", folder / "aged/devices", DISK_BYTES) as disk,
-        mounted(folder / "fresh.img", folder / "fresh/devices", DISK_BYTES),
+        mounted(folder / "fresh.img", folder / "fresh/devices", DISK_BYTES) as fresh_disk,
         new_store(folder / "aged") as (_, aged),
         new_store(folder / "fresh") as (_, fresh),
     ):
+        for one in (disk, fresh_disk):  # read-ahead would favour the store that is read completely
+            bypass_image_cache(one)
         usage = shutil.disk_usage(disk)
         objects = names("o", int(usage.free - (1 - FULL) * usage.total) // OBJECT_BYTES)
         passes = [load(aged, "PUT", objects, OBJECT_BYTES).per_s for _ in range(2 if quick else 6)]

@@ -29,6 +29,12 @@ def mounted(image: Path, folder: Path, size_bytes: int) -> Iterator[Path]:
         subprocess.run(["umount", folder], check=True)
 
 
+def bypass_image_cache(folder: Path) -> None:
+    """Keep the image of a mounted folder out of the page cache, and so from being read ahead."""
+    name = Path("/sys/dev/block", _device(folder)).resolve().name
+    subprocess.run(["losetup", "--direct-io=on", f"/dev/{name}"], check=True)
+
+
 def operations(folder: Path) -> int:
     """Return how many reads and writes the device of a mounted folder has completed."""
     fields = Path("/sys/dev/block", _device(folder), "stat").read_text().split()
