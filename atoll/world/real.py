@@ -44,6 +44,7 @@ _SYNC_FILE_RANGE_WRITE = 2
 _KEEP_SIZE, _PUNCH_HOLE = 1, 2  # of fallocate(2)
 _PIECES_MAX = 1024  # of pwritev(2)
 _STAT_BLOCK_BYTES = 512
+_READ_AHEAD_BYTES = 128 * 1024
 _libc = ctypes.CDLL(None, use_errno=True)
 _libc.sync_file_range.argtypes = (ctypes.c_int, ctypes.c_int64, ctypes.c_int64, ctypes.c_uint)
 _libc.fallocate.argtypes = (ctypes.c_int, ctypes.c_int, ctypes.c_int64, ctypes.c_int64)
@@ -271,6 +272,8 @@ class RealDisk:
         try:
             fd = os.open(path, os.O_RDONLY)
             try:
+                if size_bytes > _READ_AHEAD_BYTES:  # the kernel would take it for a stream
+                    os.posix_fadvise(fd, 0, 0, os.POSIX_FADV_RANDOM)
                 data = more = os.pread(fd, size_bytes, offset)
                 while more and len(data) < size_bytes:
                     more = os.pread(fd, size_bytes - len(data), offset + len(data))

@@ -25,7 +25,7 @@ def punch_holes(snapshot: Snapshot, payloads: PayloadFolder, pack: bytes) -> int
         The total size of its holes; 0 if the pack should be copied instead.
     """
     state = read_state(snapshot, pack)
-    if 4 * state.live_bytes < state.size_bytes:  # copying is cheap, and frees one large extent
+    if 8 * state.live_bytes < state.size_bytes:  # copying is cheap, and frees one large extent
         return 0
     wanted_bytes = state.hole_bytes + (state.held_bytes - state.live_bytes) // 2
     gaps = _find_gaps(snapshot, pack, state)

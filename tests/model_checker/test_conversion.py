@@ -29,7 +29,7 @@ TRAPS = {
     "inline-copied": ("_convert_inline", "pack_inline"),
     "conversion-committed": ("_convert", "transact"),
     "entry-copied": ("_move", "put_image"),
-    "compaction-committed": ("_copy", "transact"),
+    "compaction-committed": ("_commit", "transact"),
     "pack-deleted": ("_delete", "unlink"),
 }
 """Each disk process is killed once at each of these: when the second function returns to the first.

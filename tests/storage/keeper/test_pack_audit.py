@@ -7,7 +7,7 @@ from atoll.world.memory_disk import MemoryFile
 from storage.auditor.auditor import Auditor
 from storage.device.folder import DeviceFolder
 from storage.device.ledger import range_states
-from storage.device.pack_index import NAMES, TABLE
+from storage.device.pack_index import LEVEL_MAX, NAMES, TABLE
 from storage.duties.duty import free_duty
 from storage.ledger.fsck import Fsck, OpenDevice
 from storage.model.sums import RANGES, ring_key
@@ -121,8 +121,7 @@ async def test_compaction_under_the_audit_is_no_damage(store):
 
     async def compact(size_bytes, _operations):
         while size_bytes and pack in device.payloads.list_packs():
-            device.writer.appender.close()
-            device.writer.compaction._copy(pack)
+            device.writer.compaction.step(LEVEL_MAX)
 
     duty.spend = compact
     report = await audit(store.memory, duty)
