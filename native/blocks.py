@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import os
 import select
-import socket
 import weakref
 from array import array
 from collections.abc import Sequence
@@ -47,10 +46,7 @@ class ServedChannel:
 
     def close(self) -> None:
         """End the channel; any thread may call this."""
-        borrowed = socket.socket(fileno=self._descriptor)
-        with suppress(OSError):
-            borrowed.shutdown(socket.SHUT_RDWR)
-        borrowed.detach()
+        lib.connection_shutdown(self._connection)
 
 
 class BlockClient:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from native.blocks import LocationTable as Files
+from native.volume_files import Files
 from native.volume_log import (
     BLOCK_BYTES,
     BLOCKS_MAX,

@@ -19,6 +19,7 @@ from native.blocks import LocationTable, ReadQueue
 from native.connection import NativeStream, plain_connection
 from native.dispatch import LEVEL
 from native.volume_counters import Counters
+from native.volume_files import Files
 from native.volume_limits import Buckets
 from native.volume_log import BLOCK_BYTES, LAG_MAX, Place
 from native.volume_map import PageMap
@@ -169,7 +170,7 @@ class Front:
         self,
         page_map: PageMap,
         size_bytes: int,
-        files: LocationTable,
+        files: LocationTable | Files,
         tail: Tail | None,
         budget_us: int,
     ) -> tuple[Outcome, int]:
@@ -188,11 +189,15 @@ class Front:
         return self.finish()
 
     def begin(
-        self, page_map: PageMap, size_bytes: int, files: LocationTable, tail: Tail | None
+        self, page_map: PageMap, size_bytes: int, files: LocationTable | Files, tail: Tail | None
     ) -> None:
         """The first step of `serve`. Nobody else may use the map or the log until `finish`."""
         front = self._front
-        front.map, front.size_bytes, front.files = page_map.pointer, size_bytes, files.pointer
+        front.map, front.size_bytes = page_map.pointer, size_bytes
+        if isinstance(files, Files):
+            front.descriptors, front.files, front.reads = files.table, ffi.NULL, ffi.NULL
+        else:
+            front.files = files.pointer
         front.log, front.may_sync = -1, bool(tail and tail.may_sync)
         if tail:
             front.log, front.key, front.data_offset = tail.descriptor, tail.key, tail.data_offset

@@ -143,6 +143,12 @@ class SocketStream:
         await trio.lowlevel.checkpoint()
 
 
+def stream_pair() -> tuple[SocketStream, SocketStream]:
+    """Return both ends of a connection within this process; raises OSError."""
+    near, far = socket.socketpair()
+    return SocketStream(near), SocketStream(far)
+
+
 def peer_uid(stream: Stream) -> int | None:
     """Return the user id at the other end of a Unix socket (SO_PEERCRED), or None for others."""
     if not isinstance(stream, SocketStream):

@@ -103,7 +103,7 @@ struct block_file {
     const char *name;
     const char *path; /* NULL unless it is on this node */
     uint64_t key;     /* of the path */
-    uint64_t offset;  /* of the payload or fragment in the file */
+    uint64_t offset;  /* of the payload or fragment in the file; 0 unless that is a pack */
 };
 
 /* Where a segment is. Its payload is striped over the files as in storage/model/fragments.py. */

@@ -31,6 +31,11 @@ struct server {
     uint8_t in[IN_BYTES], out[SEND_BYTES + sizeof(uint32_t) + BLOCK_PART_BYTES];
 };
 
+static int is_open_segment(const struct server *server)
+{
+    return !strncmp(server->name, "open/", 5);
+}
+
 /* Decodes a request, and sets `path`. Returns its size; 0 if it is incomplete, -1 if invalid. */
 static int decode(struct server *server, size_t at, struct block_request *request)
 {
@@ -45,7 +50,7 @@ static int decode(struct server *server, size_t at, struct block_request *reques
     if (server->received - at - sizeof *request < request->name_length)
         return 0;
     *(char *)mempcpy(server->name, server->in + at + sizeof *request, request->name_length) = 0;
-    int is_data = !strncmp(server->name, "open/", 5) || !strncmp(server->name, "payload/", 8);
+    int is_data = is_open_segment(server) || !strncmp(server->name, "payload/", 8);
     return is_data && !strstr(server->name, "/../") ? (int)(sizeof *request + request->name_length) : -1;
 }
 
@@ -127,6 +132,8 @@ static void finish_reads(struct server *server)
             return;
         memcpy(data - sizeof length, &(uint32_t){htole32(length)}, sizeof length);
         server->out_length += sizeof length + length;
+        if (is_open_segment(server)) /* its file may be renamed, and recycled for another volume */
+            block_close(server->descriptors, DESCRIPTORS, block_path_key(server->name));
         server->answered += (size_t)size;
         server->in_flight--;
     }

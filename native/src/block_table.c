@@ -3,6 +3,7 @@
 #include "volume_log.h"
 
 enum { BLOCK = VOLUME_BLOCK_BYTES, SEGMENT_SHIFT = 40, SUM_BITS = 27 };
+enum { SUM_MASK = (1 << SUM_BITS) - 1, SUM_OF_ZEROES = 0x98f94189 & SUM_MASK };
 
 static uint64_t min(uint64_t a, uint64_t b)
 {
@@ -47,6 +48,12 @@ static struct block_extent find_piece(struct block_location *location, uint64_t 
                                  min(piece_bytes - skip, location->size_bytes - offset), location};
 }
 
+/* A payload that has left its pack reads as zeroes there, so this checksum would prove nothing. */
+static int may_be_hole(const struct block_file *file, uint64_t place)
+{
+    return file && file->offset && (place & SUM_MASK) == SUM_OF_ZEROES;
+}
+
 struct block_extent block_table_find(const struct block_table *table, const uint64_t *places,
                                      size_t count, size_t at)
 {
@@ -58,12 +65,16 @@ struct block_extent block_table_find(const struct block_table *table, const uint
         location = location->next;
     int slot = place && location ? rank(location, block) : -1;
     uint64_t offset = slot < 0 ? 0 : location->offset + (uint64_t)slot * BLOCK + skip;
+    struct block_extent unknown = {NULL, 0, BLOCK - skip, NULL};
     if (slot < 0 || offset >= location->size_bytes)
-        return (struct block_extent){NULL, 0, BLOCK - skip, NULL};
-    size_t run_max = min(min(count - first, BLOCK_PART_BYTES / BLOCK), VOLUME_SEGMENT_BLOCKS - block);
-    while (run < run_max && places[first + run] >> SUM_BITS == (place >> SUM_BITS) + run)
-        run++;
+        return unknown;
     struct block_extent extent = find_piece(location, offset);
+    if (may_be_hole(extent.file, place))
+        return unknown;
+    size_t run_max = min(min(count - first, BLOCK_PART_BYTES / BLOCK), VOLUME_SEGMENT_BLOCKS - block);
+    while (run < run_max && places[first + run] >> SUM_BITS == (place >> SUM_BITS) + run &&
+           rank(location, block + (int)run) >= 0 && !may_be_hole(extent.file, places[first + run]))
+        run++;
     extent.length = min(extent.length, run * BLOCK - skip);
     return extent;
 }

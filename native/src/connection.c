@@ -72,6 +72,11 @@ int connection_socket(const struct connection *connection)
     return connection->socket;
 }
 
+void connection_shutdown(const struct connection *connection)
+{
+    shutdown(connection->socket, SHUT_RDWR);
+}
+
 const char *connection_error(const struct connection *connection)
 {
     return connection->error;

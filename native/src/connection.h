@@ -32,6 +32,9 @@ int connection_socket(const struct connection *connection);
 /* Returns a connection that takes over from this one, on a duplicate of its socket; or NULL. */
 struct connection *connection_move(struct connection *connection, int duplicate);
 
+/* Ends both directions. Any thread may call this, to wake the one that uses the connection. */
+void connection_shutdown(const struct connection *connection);
+
 /* Why a call returned -1; NULL at the end of the stream. */
 const char *connection_error(const struct connection *connection);
 

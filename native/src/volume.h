@@ -11,6 +11,7 @@
 #include "volume_log.h"
 #include "volume_map.h"
 #include "block.h"
+#include "volume_files.h"
 #include "volume_limits.h"
 #include "volume_counters.h"
 #include "volume_serve.h"

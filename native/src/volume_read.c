@@ -23,7 +23,8 @@ int volume_read_cached(int level, const struct volume_front *front, uint64_t add
                        uint8_t *data)
 {
     return !volume_map_read(front->map, address, count, places) &&
-           block_read_cached(front->files, places, count, data) &&
+           (front->files ? block_read_cached(front->files, places, count, data)
+                         : !volume_gather(front->descriptors, places, count, data, NULL)) &&
            volume_verify(level, data, places, count) == count;
 }
 

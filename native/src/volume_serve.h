@@ -8,6 +8,7 @@
 #include "block.h"
 #include "connection.h"
 #include "volume_counters.h"
+#include "volume_files.h"
 #include "volume_limits.h"
 #include "volume_map.h"
 
@@ -50,6 +51,7 @@ struct volume_line {
 struct volume_front {
     struct volume_map *map;
     struct block_table *files;
+    struct volume_file *descriptors; /* instead, if `files` and `reads` are NULL */
     struct block_queue *reads; /* those that missed the cache; if NULL, they are left to the caller */
     uint64_t missed_address, missed_count; /* the blocks of the largest of them */
     uint64_t size_bytes;   /* of the volume */

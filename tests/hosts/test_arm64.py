@@ -37,7 +37,7 @@ def test_the_native_tests_pass(tmp_path):
         cd {ROOT} && . tools/uv.sh && cd {tmp_path}
         $uv pip install --quiet --target site --python {ROOT}/.venv/bin/python -c constraints.txt \
             --python-version 3.11 --python-platform aarch64-manylinux_2_28 --only-binary :all: \
-            -r pyproject.toml pytest pytest-trio hypothesis
+            -r pyproject.toml pytest pytest-trio hypothesis trustme
         {compiler(system)} {shlex.join(COMPILER_FLAGS)} -shared -fPIC kernels.c \
             -o native/_kernels.abi3.so -I{system}/usr/include/python3.11
         ./python -c 'import platform; assert platform.machine() == "aarch64"'

@@ -26,7 +26,7 @@ static struct segment *store_segment(struct device *device, uint32_t files, int 
     struct segment *s = calloc(1, sizeof *s);
     uint32_t first = draw(2) ? VOLUME_SEGMENT_BLOCKS - SPAN : (uint32_t)draw(1000);
     for (uint32_t block = first, sparse = 2 + draw(100); block < first + SPAN; block++) {
-        if (s->count && !draw(sparse))
+        if (!(uint8_t)block || (s->count && !draw(sparse))) /* zeroes in a pack count as missing */
             continue;
         uint8_t *data = memset(s->payload + (s->count + 1) * BLOCK, (uint8_t)block, BLOCK);
         s->places[s->count++] = volume_place(0, 7, block, data);

@@ -4,14 +4,26 @@ import os
 import socket
 import struct
 from array import array
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
+import numpy as np
 import pytest
 
 from atoll.world.real import SocketStream
 from native import blocks
 from native.connection import NativeStream
-from native.volume_log import BLOCK_BYTES, SEGMENT_SHIFT
+from native.crc import crc32c
+from native.volume import Files, Front, Outcome, PageMap
+from native.volume_log import (
+    BLOCK_BYTES,
+    SEGMENT_BLOCKS_MAX,
+    SEGMENT_SHIFT,
+    Kind,
+    Place,
+    write_blocks,
+)
+from storage.volume.nbd import wire
 
 REQUEST = bytes.fromhex("0200000000000000 03000000 0600 0000") + b"open/a"
 
@@ -39,6 +51,65 @@ def test_only_the_folders_with_data_are_served(tmp_path, name):
     (tmp_path / "open").mkdir()
     (tmp_path / "other").write_bytes(b"012345")
     assert exchange(tmp_path, struct.pack("<QII", 0, 1, len(name)) + name) == b""
+
+
+def test_a_recycled_file_is_not_served_under_its_former_name(tmp_path):
+    (tmp_path / "open").mkdir()
+    (tmp_path / "open/a").write_bytes(b"012345")
+    near, far = socket.socketpair()
+    channel = blocks.ServedChannel(NativeStream(SocketStream(far)))
+    with near, far, ThreadPoolExecutor() as threads, closing(channel):
+        threads.submit(channel.serve, tmp_path, 60)
+        for _ in range(2):
+            near.sendall(REQUEST)
+            assert near.recv(100) == b"\3\0\0\0" + b"234"
+        (tmp_path / "open/a").rename(tmp_path / "open/b").write_bytes(b"another volume")
+        near.sendall(REQUEST)
+        assert near.recv(100) == b"\0\0\0\0"
+
+
+def with_checksum_of_zeroes():
+    """Adding the polynomial to a message does not change its CRC."""
+    data = (0x82F63B78 << 1 | 1).to_bytes(BLOCK_BYTES, "little")
+    assert crc32c(data) == crc32c(bytes(BLOCK_BYTES))
+    return data
+
+
+def places_of(data):
+    return write_blocks(0, Place(1, 0), 0, Kind.DATA, 0, 0, data)[1]
+
+
+@pytest.mark.parametrize("first", [0, 1])
+@pytest.mark.parametrize(("offset", "stored"), [(9, 0b11), (0, 0b101)], ids=["hole", "compacted"])
+def test_a_removed_block_is_not_left_to_its_checksum(tmp_path, offset, stored, first):
+    (tmp_path / "file").write_bytes(bytes(3 * BLOCK_BYTES))
+    table = blocks.LocationTable(client := blocks.BlockClient())
+    file = blocks.DeviceFile(blocks.BlockChannel(client), "file", offset, tmp_path)
+    bitmap = stored.to_bytes(SEGMENT_BLOCKS_MAX // 8, "little")
+    table.set(1, blocks.Location([file], 2 * BLOCK_BYTES, 2 * BLOCK_BYTES, 0, bitmap))
+    places = places_of(b"a" * BLOCK_BYTES + with_checksum_of_zeroes())[first:]
+    assert not table.read_cached(places, bytearray(len(places) * BLOCK_BYTES))
+    client.close_files()
+
+
+def test_a_program_can_serve_from_its_own_descriptors(tmp_path):
+    block, files, page_map = b"a" * BLOCK_BYTES, Files(), PageMap()
+    page_map.write(0, places := places_of(block))
+    (tmp_path / "file").write_bytes(bytes(3 * BLOCK_BYTES) + block)
+    near, far = socket.socketpair()
+    with near, far, (tmp_path / "file").open("rb") as file:
+        try:
+            os.preadv(file.fileno(), [data := bytearray(BLOCK_BYTES)], 0, os.RWF_NOWAIT)
+        except OSError:
+            pytest.skip("the file system has no reads that do not wait")
+        files.set(1, file.fileno(), BLOCK_BYTES, np.full(SEGMENT_BLOCKS_MAX, 2, np.uint16))
+        front = Front(far.fileno(), has_chunks=False)
+        front.put_received(wire.REQUEST.pack(wire.REQUEST_MAGIC, 0, 0, 7, 0, BLOCK_BYTES))
+        assert front.serve(page_map, BLOCK_BYTES, files, None, 1000) == (Outcome.IDLE, 0)
+        assert near.recv(2 * BLOCK_BYTES) == wire.simple_reply(7) + block
+        assert (list(files.gather(places, data)), data, files.take_hits(1)) == ([], block, 2)
+        files.forget(1)
+        assert list(files.gather(places, data)) == [0]
 
 
 def test_many_segments_share_few_descriptors(tmp_path, monkeypatch):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import socket
 from contextlib import closing, suppress
 from typing import Final
 from weakref import WeakSet
@@ -11,7 +10,7 @@ import trio
 from typing_extensions import Buffer
 
 from atoll.world import Threads
-from atoll.world.real import SocketStream
+from atoll.world.real_network import stream_pair
 from native.blocks import ServedChannel
 from native.connection import NativeStream
 from storage.rpc.connection import Reply
@@ -44,7 +43,7 @@ class BlockServer:
         """Return a channel to a device of this node; raises OSError."""
         if device not in self._cluster.folders():
             raise ConnectionRefusedError(f"device {device} cannot be used")
-        near, far = map(SocketStream, socket.socketpair())
+        near, far = stream_pair()
         far.buffer_up_to(LOCAL_BUFFER_BYTES)
         nursery.start_soon(self._serve, NativeStream(far), device)
         return NativeStream(near)

@@ -9,7 +9,6 @@ import pytest
 import trio
 
 from atoll.world import real_world
-from native.crc import crc32c
 from native.volume import BLOCK_BYTES, PAGE_WORDS, PageMap
 from storage.model import fragments
 from storage.proxy.erasure.codec import split
@@ -22,33 +21,29 @@ from storage.volume.nbd.server import serve
 from storage.volume.segments import block_client, reading
 from storage.volume.segments.block_server import SERVICE
 from storage.volume.segments.layout import Layout
+from tests.native.test_blocks import with_checksum_of_zeroes
 from tests.storage.volume.volume_rig import SIZE_BYTES, A, nodes
 
 WORLD = real_world()
 PIECE_BYTES = 4 * BLOCK_BYTES
+DATA = random.Random(0).randbytes(SIZE_BYTES)
 
 
-def with_checksum_of_zeroes():
-    """Adding the polynomial to a message does not change its CRC."""
-    data = (0x82F63B78 << 1 | 1).to_bytes(BLOCK_BYTES, "little")
-    assert crc32c(data) == crc32c(bytes(BLOCK_BYTES))
-    return data
-
-
-DATA = with_checksum_of_zeroes() + random.Random(0).randbytes(SIZE_BYTES - BLOCK_BYTES)
-
-
-async def write_closed(node):
+async def write_closed(node, data=DATA):
     async with node.process.exports.open(name := await node.attach()) as export:
-        await export.write([(0, memoryview(DATA))])
+        await export.write([(0, memoryview(data))])
     await node.close_all()
     return name
 
 
 async def test_a_block_with_the_checksum_of_zeroes_is_read_like_any_other(autojump_clock):
-    async with nodes() as (node,), node.process.exports.open(await write_closed(node)) as export:
-        assert bytes(await export.read(0, BLOCK_BYTES)) == DATA[:BLOCK_BYTES]
-        assert export.read_now(0, BLOCK_BYTES) in (None, DATA[:BLOCK_BYTES])
+    data = with_checksum_of_zeroes()
+    async with (
+        nodes() as (node,),
+        node.process.exports.open(await write_closed(node, data)) as export,
+    ):
+        assert bytes(await export.read(0, BLOCK_BYTES)) == data
+        assert export.read_now(0, BLOCK_BYTES) in (None, data)
 
 
 @asynccontextmanager
