@@ -5,16 +5,21 @@ from __future__ import annotations
 import argparse
 import json
 import sys
-from contextlib import closing
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
 from dataclasses import dataclass, field
 from functools import partial
-from operator import attrgetter
+from itertools import groupby
+from operator import attrgetter, itemgetter
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from typing import TypeVar
 
 from benchmarks.report import Comparison, Row, comparison, lines, ratio_row, take_turns
 from benchmarks.volume_peers import loads
 from benchmarks.volume_peers.stores import Atoll, Ceph, QemuNbd, Store
+
+AnyStore = TypeVar("AnyStore", bound=Store)
 
 
 @dataclass
@@ -82,6 +87,12 @@ PARTS = {
 }
 
 
+@contextmanager
+def _running(start: Callable[[Path], AnyStore]) -> Iterator[AnyStore]:
+    with TemporaryDirectory() as scratch, closing(start(Path(scratch, "store"))) as store:
+        yield store
+
+
 def main() -> None:
     """Measure the selected parts."""
     parser = argparse.ArgumentParser(description=__doc__)
@@ -89,14 +100,12 @@ def main() -> None:
     parser.add_argument("--only", action="append", choices=PARTS)
     options = parser.parse_args()
     rows: list[Row] = []
-    for name in options.only or PARTS:
-        measure, start_ours, start_reference = PARTS[name]
-        with (
-            TemporaryDirectory() as scratch,
-            closing(start_reference(Path(scratch, "reference"))) as reference,
-            closing(start_ours(Path(scratch, "atoll"))) as ours,
-        ):
-            measure(Contest(ours, reference, options.rounds, rows))
+    parts = [PARTS[name] for name in options.only or PARTS]
+    for start_reference, some in groupby(parts, itemgetter(2)):
+        with _running(start_reference) as reference:
+            for measure, start_ours, _ in some:
+                with _running(start_ours) as ours:
+                    measure(Contest(ours, reference, options.rounds, rows))
     print(json.dumps(rows))
 
 

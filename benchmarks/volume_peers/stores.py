@@ -77,7 +77,11 @@ class Store:
 
     def _spawn(self, *words: object) -> None:
         with (self.folder / "log").open("ab") as log:
-            self._daemons.append(subprocess.Popen(list(map(str, words)), stdout=log, stderr=log))
+            # Linux shares the cores among sessions, and each node of Atoll has its own.
+            daemon = subprocess.Popen(
+                list(map(str, words)), stdout=log, stderr=log, start_new_session=True
+            )
+        self._daemons.append(daemon)
 
     def cpu_s(self) -> float:
         """Return the CPU time of all its processes."""
