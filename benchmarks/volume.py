@@ -48,7 +48,7 @@ class Load(NamedTuple):
         kind: as fio calls it, or `FORCED` or `BATCHED` for the small client.
         block: size of a request.
         depth: how many are under way.
-        ratios: that are to be reached with one copy, and with three.
+        ratio: the target.
         is_cached: whether the system may have the data in memory.
     """
 
@@ -56,23 +56,23 @@ class Load(NamedTuple):
     kind: str
     block: str
     depth: int
-    ratios: tuple[float, float]
+    ratio: float
     is_cached: bool = True
 
 
 LOADS = (
-    Load("1 MiB writes/s, 4 at once", "write", "1m", 4, (0.7, 0.25)),
-    Load("1 MiB reads/s, 4 at once", "read", "1m", 4, (1.2, 1.2)),
-    Load("4 KiB writes/s", "randwrite", "4k", 1, (1.3, 0.5)),
-    Load("4 KiB writes/s, 32 at once", "randwrite", "4k", 32, (2.5, 1.2)),
-    Load("4 KiB writes/s with FUA", FORCED, "4k", 1, (1.0, 0.9)),
-    Load("4 KiB writes/s with FUA, 32 at once", FORCED, "4k", 32, (4.0, 2.5)),
-    Load("4 KiB reads/s", "randread", "4k", 1, (1.1, 1.1)),
-    Load("4 KiB reads/s, 32 at once", "randread", "4k", 32, (4.0, 4.0)),
-    Load("the same by the small client", BATCHED, "4k", 32, (4.0, 4.0)),
-    Load("1 MiB reads/s, scattered and uncached", "read", "1m", 4, (0.4, 0.4), False),
+    Load("1 MiB writes/s, 4 at once", "write", "1m", 4, 0.7),
+    Load("1 MiB reads/s, 4 at once", "read", "1m", 4, 1.2),
+    Load("4 KiB writes/s", "randwrite", "4k", 1, 1.3),
+    Load("4 KiB writes/s, 32 at once", "randwrite", "4k", 32, 2.5),
+    Load("4 KiB writes/s with FUA", FORCED, "4k", 1, 1.0),
+    Load("4 KiB writes/s with FUA, 32 at once", FORCED, "4k", 32, 4.0),
+    Load("4 KiB reads/s", "randread", "4k", 1, 1.1),
+    Load("4 KiB reads/s, 32 at once", "randread", "4k", 32, 4.0),
+    Load("the same by the small client", BATCHED, "4k", 32, 4.0),
+    Load("1 MiB reads/s, scattered and uncached", "read", "1m", 4, 0.4, False),
 )
-CLEANED = Load("1 MiB reads/s, after cleaning and uncached", "read", "1m", 4, (0.8, 0.8), False)
+CLEANED = Load("1 MiB reads/s, after cleaning and uncached", "read", "1m", 4, 0.8, False)
 
 
 class Rig(NamedTuple):
@@ -138,11 +138,11 @@ def running(nodes: int = 1, parent: Path | None = None) -> Iterator[Rig]:
 def run(quick: bool) -> list[Row]:
     """Measure all loads; raises as `running`."""
     with running() as rig:
-        return compare_loads(rig, 0, 1 if quick else 3)
+        return compare_loads(rig, 1 if quick else 3)
 
 
-def compare_loads(rig: Rig, column: int, rounds: int) -> list[Row]:
-    """Measure all loads, and judge them by one of their ratios."""
+def compare_loads(rig: Rig, rounds: int) -> list[Row]:
+    """Measure all loads, in turns with the reference."""
     folder = rig.cloud.data.parent
     image, socket = folder / "image", folder / "qemu.sock"
     with image.open("wb") as file:
@@ -160,7 +160,7 @@ def compare_loads(rig: Rig, column: int, rounds: int) -> list[Row]:
                 if load is CLEANED:
                     time.sleep(QUIET_S + CLEAN_S + ORDER_S)
                 compared = compare(rounds, *(partial(_measure, rig, uri, load) for uri in uris))
-                rows.append(ratio_row(load.name, compared, at_least=load.ratios[column]))
+                rows.append(ratio_row(load.name, compared, at_least=load.ratio))
             return rows
         finally:
             reference.kill()

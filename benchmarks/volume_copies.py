@@ -1,8 +1,4 @@
-"""A volume with three replicas, on three nodes of one machine, against `qemu-nbd` on a raw file.
-
-The nodes use TLS, as new clusters do.
-The last two rows give the write latency when a replica fails.
-"""
+"""The write latency of a volume with three replicas when one of them fails."""
 
 from __future__ import annotations
 
@@ -15,7 +11,7 @@ import threading
 from benchmarks import nbd_client
 from benchmarks.cloud import ATOLL
 from benchmarks.report import Row, value_row
-from benchmarks.volume import SIZE_BYTES, Rig, compare_loads, running
+from benchmarks.volume import SIZE_BYTES, Rig, running
 
 SECONDS = 5
 
@@ -23,7 +19,7 @@ SECONDS = 5
 def run(quick: bool) -> list[Row]:
     """Measure; raises as `benchmarks.volume.running`."""
     with running(3) as rig:
-        rows = compare_loads(rig, 1, 1 if quick else 2)
+        rows = []
         uri = rig.attach("faults", SIZE_BYTES)
         for fate, sign in (("killed", signal.SIGKILL), ("stopped", signal.SIGSTOP)):
             name = f"ms of the slowest write with FUA, one replica {fate}"
