@@ -68,6 +68,7 @@ class NativeStream:
     def __init__(self, socket: SocketStream) -> None:
         self.pointer = plain_connection(socket.descriptor())
         self._socket = socket
+        self._receive_bytes = RECEIVE_BYTES
 
     def descriptor(self) -> int:
         """Return the socket's descriptor, or -1 once it is closed."""
@@ -82,7 +83,7 @@ class NativeStream:
         invariant(server_side or tls.verifies, "a client verifies its server")
         while step := lib.connection_handshake(self.pointer, tls.pointer, server_side):
             if step < 0:
-                raise self.error()
+                raise ConnectionAbortedError(f"TLS: {self.error()}")
             await (self.readable() if step == lib.HANDSHAKE_READS else self.writable())
 
     async def readable(self) -> None:
@@ -106,16 +107,35 @@ class NativeStream:
             await self.writable()
         raise self.error()
 
-    async def receive(self, size_bytes_max: int = RECEIVE_BYTES) -> bytes:
+    def receive_up_to(self, size_bytes: int) -> None:
+        """Limit what `receive` returns by default."""
+        self._receive_bytes = size_bytes
+
+    async def receive(self, size_bytes_max: int = 0) -> bytes:
         """Return some bytes, none at the stream's end."""
         while True:
             await self.readable()
-            buffer = _allocate(_BYTES, size_bytes_max)
-            size_bytes = lib.connection_receive(self.pointer, buffer, size_bytes_max)
-            if size_bytes < 0 and lib.connection_error(self.pointer) != ffi.NULL:
-                raise self.error()
-            if size_bytes:
-                return bytes(ffi.buffer(buffer, max(0, size_bytes)))
+            buffer = _allocate(_BYTES, size_bytes_max or self._receive_bytes)
+            if count := self._receive_now(buffer):
+                return bytes(ffi.buffer(buffer, max(0, count)))
+
+    async def receive_into(self, buffer: memoryview) -> int:
+        """See `atoll.world.real_network.SocketStream.receive_into`."""
+        view = ffi.from_buffer(_BYTES, buffer, True)
+        while not (count := self._receive_now(view)):  # OpenSSL may hold most of a record already
+            await self._socket.wait_for_bytes(max(1, len(buffer) - 2 * RECORD_BYTES_MAX))
+        return max(0, count)
+
+    def stop_batching(self) -> None:
+        """Let a waiting `receive_into` return as soon as there are any bytes."""
+        self._socket.stop_batching()
+
+    def _receive_now(self, buffer: Any) -> int:
+        """Return the number of bytes, or -1 at the stream's end."""
+        count = lib.connection_receive(self.pointer, buffer, len(buffer))
+        if count < 0 and lib.connection_error(self.pointer) != ffi.NULL:
+            raise self.error()
+        return count
 
     async def receive_exactly(self, size_bytes: int) -> bytes:
         """Return a short message, and leave what follows unread. On cancel: a part may be lost."""
@@ -128,14 +148,10 @@ class NativeStream:
 
     async def fill(self, buffer: memoryview) -> None:
         """Fill a buffer. It only waits when bytes are missing. On cancel: a part may be lost."""
-        view: Any = ffi.from_buffer(_BYTES, buffer, True)
-        at = 0
-        while missing := len(view) - at:
-            if (count := lib.connection_receive(self.pointer, view + at, missing)) < 0:
+        while buffer:
+            if not (count := await self.receive_into(buffer)):
                 raise self.error()
-            at += count
-            if not count:  # OpenSSL may hold most of a record already
-                await self._socket.wait_for_bytes(max(1, missing - 2 * RECORD_BYTES_MAX))
+            buffer = buffer[count:]
 
     def error(self) -> ConnectionError:
         """Return the exception for a native call that found the connection closed or failed."""

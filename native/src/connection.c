@@ -133,7 +133,9 @@ static int check_tls(struct connection *connection, int result)
     if (error == SSL_ERROR_ZERO_RETURN)
         return -1;
     send_records(connection); /* the alert */
-    return fail(connection, tls_take_error());
+    const char *reason = tls_take_error();
+    long verdict = SSL_get_verify_result(connection->tls);
+    return fail(connection, verdict == X509_V_OK ? reason : X509_verify_cert_error_string(verdict));
 }
 
 static int start_tls(struct connection *connection, SSL_CTX *context, int is_server)

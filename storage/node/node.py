@@ -63,6 +63,7 @@ from storage.rpc.server import Handler
 from storage.rpc.service import ReplicaService
 from storage.rpc.session import Session
 from storage.rpc.settings import RpcSettings
+from storage.rpc.tls import native_tls
 from storage.settings import StorageSettings
 
 KEEPER_SLOT = 4095
@@ -210,7 +211,7 @@ async def open_node(
     )
     try:
         await local.open_all(rings, config[SupervisorSettings].hang_s_max)
-        tls = with_node_certificate(config, data, world)[NodesSettings].client(world.clock)
+        tls = native_tls(with_node_certificate(config, data, world)[NodesSettings], world.clock)
         rpc, required = rpc or RpcSettings(), partial(_required, record, local)
         peers = Peers(
             world, cluster, identity, replicas, rpc, epochs, tls, past, local.look_back, required

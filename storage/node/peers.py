@@ -13,7 +13,6 @@ from atoll.cluster import Cluster
 from atoll.log import get_logger
 from atoll.ticking import note_activity, rest
 from atoll.world import World
-from atoll.world.tls import TlsContext
 from ring import Device
 from storage.placement.epochs import Epochs
 from storage.placement.node_file import NodeIdentity, rpc_address
@@ -28,6 +27,7 @@ from storage.rpc.peer import Peer
 from storage.rpc.remote import RemoteReplica
 from storage.rpc.remote_payload import ReadAhead
 from storage.rpc.settings import RpcSettings
+from storage.rpc.tls import RpcTls
 
 STANDING = "node"
 """The method that reports the state of a node.
@@ -98,7 +98,7 @@ class Peers:
         replicas: MutableMapping[int, Replica],
         settings: RpcSettings,
         epochs: Epochs,
-        tls: TlsContext | None = None,
+        tls: RpcTls | None = None,
         past: CommitHistory | None = None,
         look_back: Callable[[], None] = lambda: None,
         required: Callable[[], frozenset[str]] = frozenset,

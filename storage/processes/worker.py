@@ -59,6 +59,7 @@ from storage.proxy.engine import Engine
 from storage.proxy.registers.reachable import for_reader
 from storage.rpc.server import RpcServer
 from storage.rpc.settings import RpcSettings
+from storage.rpc.tls import native_tls
 from storage.s3.access_logs.gatherer import Gatherer
 from storage.s3.access_logs.spool import Spool
 from storage.s3.settings import S3Settings
@@ -177,7 +178,7 @@ async def _serve_nodes(context: RoleContext, node: Node, listener: Listener) -> 
     ask = ask_supervisor(context.world, DataFolder(context.data))
     handlers = node_handlers(node, context.world, ask, partial(survey, node))
     handlers |= replacement_handlers(Running(context.world, context.data, context.config, node))
-    tls = context.config[NodesSettings].server(context.world.clock)
+    tls = native_tls(context.config[NodesSettings], context.world.clock)
     server = RpcServer(context.world, node.peers.identity, handlers, RpcSettings(), tls)
     await server.serve(listener, context.stopping)
 

@@ -10,12 +10,12 @@ from typing_extensions import Buffer
 from atoll.log import get_logger
 from atoll.world import Stream, World
 from atoll.world.real import SocketStream
-from atoll.world.tls import TlsContext, secure
 from storage.rpc.connection import Connection, Reply
 from storage.rpc.errors import NotSentError, PeerRefusedError, ProtocolError
 from storage.rpc.handshake import HANDSHAKE_BYTES_MAX, Handshake, Identity
 from storage.rpc.hello import Hello
 from storage.rpc.settings import RpcSettings
+from storage.rpc.tls import RpcTls, secure
 from storage.rpc.wire import Wire
 
 log = get_logger()
@@ -42,7 +42,7 @@ class Peer:
         address: str,
         settings: RpcSettings,
         node_id: str | None = None,
-        tls: TlsContext | None = None,
+        tls: RpcTls | None = None,
     ) -> None:
         self.address = address
         dial = _Dial(world, identity, address, settings, node_id, tls)
@@ -142,7 +142,7 @@ class _Dial:
         address: str,
         settings: RpcSettings,
         node_id: str | None,
-        tls: TlsContext | None,
+        tls: RpcTls | None,
     ) -> None:
         self.world = world
         self.address = address

@@ -13,7 +13,6 @@ import trio
 from atoll.log import get_logger
 from atoll.ticking import note_activity
 from atoll.world import Listener, Stream, World
-from atoll.world.tls import TlsContext, secure
 from storage.rpc.connection import Reply
 from storage.rpc.errors import (
     CallRefusedError,
@@ -28,6 +27,7 @@ from storage.rpc.handshake import HANDSHAKE_BYTES_MAX, Handshake, Identity
 from storage.rpc.message import CALL, CANCEL, ERROR, GOODBYE, PING, PONG, RESULT, Message
 from storage.rpc.session import Session
 from storage.rpc.settings import RpcSettings
+from storage.rpc.tls import RpcTls, secure
 from storage.rpc.wire import CLOSED, Wire, until_end
 
 CONNECTIONS_MAX = 1024
@@ -81,7 +81,7 @@ class RpcServer:
         identity: Identity,
         handlers: Mapping[str, Handler],
         settings: RpcSettings,
-        tls: TlsContext | None = None,
+        tls: RpcTls | None = None,
     ) -> None:
         self._world = world
         self._identity = identity

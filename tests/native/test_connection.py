@@ -61,12 +61,12 @@ async def test_more_than_the_buffers_hold_arrives_in_order(version):
         await server.send(b"the descriptor may have another use now")
 
 
-@pytest.mark.parametrize("reason", ["not return a certificate", "verify failed", "protocol"])
+@pytest.mark.parametrize("reason", ["not return a certificate", "has expired", "protocol"])
 async def test_a_node_needs_tls_1_3_and_a_current_certificate(reason):
     context = python_client(authority := trustme.CA())
     if reason == "protocol":
         context.maximum_version = ssl.TLSVersion.TLSv1_2
-    elif reason == "verify failed":
+    elif reason == "has expired":
         expired = authority.issue_cert("node", not_after=datetime(2020, 1, 1, tzinfo=UTC))
         expired.configure_cert(context)
 

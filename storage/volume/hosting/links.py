@@ -14,7 +14,6 @@ from typing import Any, Final
 import trio
 from typing_extensions import Buffer
 
-from atoll.certificates import Certificates
 from atoll.log import get_logger
 from atoll.node_tls import NodesSettings
 from atoll.ticking import note_activity, rest
@@ -30,6 +29,7 @@ from storage.rpc.peer import Peer
 from storage.rpc.server import Handler, RpcServer
 from storage.rpc.session import Session
 from storage.rpc.settings import RpcSettings
+from storage.rpc.tls import native_tls
 from storage.volume.channels import GREETING, HANDSHAKE_S, Channels, connect
 from storage.volume.cluster import Method
 from storage.volume.errors import ERRORS, UnreachableError, error_named
@@ -54,11 +54,7 @@ class Links:
         self._addresses: dict[str, str] = {}
         self._world = world
         self._node = node
-        self._tls = tls
-        self._native_tls: Callable[[], NativeTls | None] = lambda: None
-        if tls.tls_certificate and tls.tls_key and tls.tls_authority:
-            files = tls.tls_certificate, tls.tls_key, tls.tls_authority
-            self._native_tls = Certificates(partial(NativeTls, *files), files, world.clock)
+        self._tls = native_tls(tls, world.clock)
         self._peers: dict[str, tuple[Peer, Peer]] = {}
 
     def up(self) -> list[str]:
@@ -89,6 +85,9 @@ class Links:
             raise error_named(kind, value)
         return Reply(value, answer)
 
+    def _native_tls(self) -> NativeTls | None:
+        return self._tls() if self._tls else None
+
     async def connect(self, node: str) -> NativeStream | None:
         """See `storage.volume.cluster.Cluster.connect`."""
         hello = self._peers[node][0].hello if node in self._peers else None
@@ -103,7 +102,7 @@ class Links:
         handlers = {
             name: Handler(partial(_answer, name, method)) for name, method in methods.items()
         }
-        peers, tls = self._node.peers, self._tls.server(self._world.clock)
+        peers, tls = self._node.peers, self._tls
         server = RpcServer(self._world, peers.identity, handlers, _SETTINGS, tls)
         followed: set[str] = set()
         async with trio.open_nursery() as nursery:
@@ -125,7 +124,7 @@ class Links:
         followed.discard(node)
 
     async def _connect(self, node: str, address: str) -> None:
-        peers, tls = self._node.peers, self._tls.client(self._world.clock)
+        peers, tls = self._node.peers, self._tls
         known = peers.known.get(node)
         node_id = known.peer.hello.node_id if known and known.peer.hello else None
         dial = partial(Peer, self._world, peers.identity, address, _SETTINGS, node_id, tls)

@@ -19,6 +19,7 @@ from atoll.world.real import SocketStream
 from atoll.world.simulated import simulated_world
 from atoll.world.tls import secure
 from benchmarks.load import free_port
+from native.connection import NativeTls
 from storage.rpc.errors import NotSentError
 from storage.rpc.handshake import ANOTHER_KEY
 from storage.rpc.hello import handshake_key
@@ -113,12 +114,23 @@ async def test_a_large_frame_that_trickles_in_is_no_silence(tcp) -> None:
     assert wire.heard_at > heard_at
 
 
-async def test_more_than_a_socket_takes_at_once_arrives_in_order() -> None:
+def native(*files):
+    return lambda: NativeTls(*files)
+
+
+@pytest.mark.parametrize(
+    "kinds", [(None, None), (native, native), (native, client_tls), (server_tls, native)]
+)
+async def test_more_than_a_socket_takes_at_once_arrives_in_order(issue, authority, kinds) -> None:
     async def echo(size: int) -> None:
         data = random.Random(size).randbytes(size)
         assert (await nodes.peer.call("echo_later", (), 5.0, data)).data == data
 
-    async with pair(real_world(), address=free_address()) as nodes, trio.open_nursery() as nursery:
+    tls = tuple(kind and kind(*issue(authority, authority)) for kind in kinds)
+    async with (
+        pair(real_world(), address=free_address(), tls=tls) as nodes,
+        trio.open_nursery() as nursery,
+    ):
         for size in (5, 20_000, 70_000, 4_000_001, 7, 3_000_000, 65_536, 2_000_000, 1):
             nursery.start_soon(echo, size)
 
@@ -154,14 +166,15 @@ async def test_tls_records_that_arrive_together(issue, authority, is_damaged) ->
             assert await stream.receive() == data
 
 
+@pytest.mark.parametrize("kinds", [(server_tls, client_tls), (native, native)])
 @pytest.mark.parametrize("side", ["server", "caller", "none"])
 @pytest.mark.slow
 @pytest.mark.timing
-async def test_a_side_that_the_authority_did_not_sign(issue, authority, side) -> None:  # type: ignore[no-untyped-def]
+async def test_a_side_that_the_authority_did_not_sign(issue, authority, side, kinds):
     other = trustme.CA()
     server = issue(other if side == "server" else authority, authority)
     caller = issue(other if side == "caller" else authority, authority)
-    tls = server_tls(*server), None if side == "none" else client_tls(*caller)
+    tls = kinds[0](*server), None if side == "none" else kinds[1](*caller)
     settings = short(handshake_s=0.3, patience_s=0.3)
     with trio.fail_after(10):
         async with pair(real_world(), settings=settings, address=free_address(), tls=tls) as made:
