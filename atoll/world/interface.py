@@ -137,8 +137,8 @@ class BlockFile(File, Protocol):
             DiskError: the disk failed; an unknown part was written.
         """
 
-    def evict(self, offset: int) -> None:
-        """Drop the synced bytes from an offset on from the page cache. It promises nothing."""
+    def write_uncached(self, data: memoryview, offset: int) -> None:
+        """Like `write_at`, but bypass the page cache if possible. It waits for the disk."""
 
     def start_write_back(self) -> None:
         """Begin to write to the disk, without the sync of `flush_soon`. It promises nothing."""

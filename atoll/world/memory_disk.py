@@ -266,8 +266,9 @@ class MemoryBlockFile(MemoryFile):
             raise
         self._blocks.settle(failed=False)
 
-    def evict(self, offset: int) -> None:
-        """Do nothing: memory has no cache."""
+    def write_uncached(self, data: memoryview, offset: int) -> None:
+        """Write as usual: memory has no cache."""
+        self.write_at([data], offset)
 
     def start_write_back(self) -> None:
         """Do nothing: memory needs no write-back."""

@@ -189,9 +189,19 @@ class RealBlockFile(RealFile):
         except OSError as error:
             raise disk_error("write", self._path, error) from error
 
-    def evict(self, offset: int) -> None:
-        """See posix_fadvise(2)."""
-        os.posix_fadvise(self._fd, offset, 0, os.POSIX_FADV_DONTNEED)
+    def write_uncached(self, data: memoryview, offset: int) -> None:
+        """Use O_DIRECT, unless the file system or the alignment forbids it."""
+        done = 0
+        try:
+            direct = os.open(f"/proc/self/fd/{self._fd}", os.O_WRONLY | os.O_DIRECT)
+            try:
+                done = os.pwrite(direct, data, offset)
+            finally:
+                os.close(direct)
+        except OSError as error:
+            if error.errno not in (errno.EINVAL, errno.EMFILE, errno.EACCES):
+                raise disk_error("write", self._path, error) from error
+        self.write_at([data[done:]], offset + done)
 
     def start_write_back(self) -> None:
         """See sync_file_range(2). An error is reported by the next sync."""

@@ -48,6 +48,12 @@ class Hashes:
     def __init__(self) -> None:
         self.md5 = Md5()
         self.others: list[Digest] = []
+        self.is_skipped = False
+
+    def skip(self, token: bytes) -> None:
+        """Hash a unique token instead of the body, whose ETag only has to tell versions apart."""
+        self.md5.update(token)
+        self.is_skipped = True
 
     def add_sha256(self) -> Result:
         """Compute a SHA-256 too, in the cheapest way that this CPU has."""
@@ -124,6 +130,8 @@ class HashQueue:
 
     async def send(self, piece: memoryview) -> None:
         """Add a piece; wait while the one before is waiting too."""
+        if self._hashes.is_skipped:
+            return
         self._size_bytes += len(piece)
         if self._size_bytes < THREAD_SIZE_BYTES_MIN:
             hash_together([(self._hashes, piece)])

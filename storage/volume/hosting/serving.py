@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import replace
 from functools import partial
 from typing import Final
 
@@ -15,6 +16,7 @@ from atoll.metrics import Metrics
 from atoll.node_tls import NodesSettings
 from atoll.roles import RoleContext
 from atoll.supervisor.answer import Answer
+from atoll.world.direct import DirectDisk
 from storage.metrics import VOLUME_CLIENTS, VOLUME_SEGMENTS, VOLUMES_OPEN, VOLUMES_SHORT
 from storage.node.node import Node, open_node
 from storage.node.peers import VOLUME_PORT
@@ -49,6 +51,8 @@ async def serve(context: RoleContext, task_status: trio.TaskStatus[Answering]) -
     """Serve volumes until the process is to stop; start with what answers questions."""
     world, config, data = context.world, context.config, context.data.absolute()
     settings = config[StorageSettings]
+    if config[DeviceSettings].direct_writes:
+        world = replace(world, disk=DirectDisk())
     async with open_node(world, data, config, VOLUME_SLOT) as node, trio.open_nursery() as nursery:
         world.disk.make_folder(node.folder.volumes)
         links = Links(world, node, config[NodesSettings])

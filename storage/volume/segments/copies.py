@@ -12,6 +12,7 @@ import trio
 from typing_extensions import Buffer
 
 from atoll.world import World
+from atoll.world.direct import DirectDisk
 from native.connection import NativeStream
 from native.volume import BLOCK_BYTES, ENTRY_BYTES
 from storage.rpc.connection import Reply
@@ -209,7 +210,8 @@ class Copies:
         return Reply(None)
 
     async def _line(self, stream: NativeStream, device: int, name: str) -> None:
-        await serve_line(stream, self._files(device, name).writable(name))
+        direct_writes = isinstance(self.world.disk, DirectDisk)
+        await serve_line(stream, self._files(device, name).writable(name), direct_writes)
 
     async def _fence(self, _: Buffer, device: int, name: str) -> Reply:
         self._files(device, name).fence(name)

@@ -10,8 +10,9 @@ Files of an earlier process are not: a disk that hung may yet carry out its last
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from contextlib import closing, suppress
+from collections.abc import Iterator, Sequence
+from contextlib import closing, contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -32,7 +33,7 @@ from storage.volume.errors import (
     HangingError,
 )
 from storage.volume.segments.disk_work import DiskWork
-from storage.volume.segments.layout import OPEN_HEAD, PIECE_BLOCKS, Layout
+from storage.volume.segments.layout import OPEN_HEAD, Layout
 from storage.volume.segments.table import pieces
 
 URGENT_MARGIN: Final = 2
@@ -64,18 +65,52 @@ class Writable:
         self.refusal = ""
         self._layout = layout
         self._work = work
-        self._syncs = 0
+        self._users = 0  # syncs and writes, which keep the file open
 
     def check(self) -> None:
         """Raise if it takes nothing any more."""
         if self.refusal:
             raise FailedError(self.refusal)
 
-    def write(self, index: int, entries: Buffer, block: int, data: Sequence[Buffer]) -> None:
-        """Append entries and their blocks. It does not wait, so no fence comes between."""
+    def _check_next(self, index: int) -> None:
         if index != self.index:
             self.fence(f"entry {index} came in the place of {self.index}")
         self.check()
+
+    @property
+    def is_in_use(self) -> bool:
+        """Whether a thread is writing or syncing it, which may outlast a fence."""
+        return self._users > 0
+
+    @contextmanager
+    def _using(self, operation: str) -> Iterator[None]:
+        self._users += 1
+        try:
+            yield
+        except DiskError as error:
+            self.fence(f"a {operation} failed: {error}")  # a second sync may succeed falsely
+        finally:
+            self._users -= 1
+            if self.refusal and not self._users:
+                self.file.close()
+        self.check()
+
+    async def write_uncached(
+        self, index: int, entries: Buffer, block: int, data: memoryview
+    ) -> None:
+        """Like `write`, past the page cache. On cancel: it is done.
+
+        If a fence comes meanwhile, the blocks get no entries, so they do not count.
+        """
+        self._check_next(index)
+        with self._using("write"):
+            offset = self._layout.block_offset(block)
+            await self._work.sync(partial(self.file.write_uncached, data, offset))
+        self.write(index, entries, block, ())
+
+    def write(self, index: int, entries: Buffer, block: int, data: Sequence[Buffer]) -> None:
+        """Append entries and their blocks. It does not wait, so no fence comes between."""
+        self._check_next(index)
         try:
             if data:
                 self.file.write_at(data, self._layout.block_offset(block))
@@ -99,47 +134,30 @@ class Writable:
     @property
     def may_block(self) -> bool:
         """Whether the event loop may sync it. Of two syncs at once, only one would see an error."""
-        return not self._syncs and self._work.may_block(self)
+        return not self._users and self._work.may_block(self)
 
     def note_syncs(self, index: int, count: int, slowest_s: float) -> None:
         """Take note that it was synced up to an entry."""
         self._synced = index
         self._work.note_syncs(self, count, slowest_s)
 
-    async def sync(self, *, is_urgent: bool = False, evicts: bool = False) -> None:
-        """Make all writes durable; if urgent, maybe in the event loop. On cancel: it is done.
-
-        Args:
-            evicts: whether a large sync should drop the blocks from the page cache.
-        """
+    async def sync(self, *, is_urgent: bool = False) -> None:
+        """Make all writes durable; if urgent, maybe in the event loop. On cancel: it is done."""
         self.check()
         begin_s, index = trio.current_time(), self.index
         blocks = is_urgent and self.may_block and index - self._synced <= INLINE_SYNC_ENTRIES
-        self._syncs += 1
-        try:
+        with self._using("sync"):
             if blocks:
                 self.file.sync()
             else:
-                evicts &= index - self._synced >= PIECE_BLOCKS
-                await self._work.sync(self._sync_and_evict if evicts else self.file.sync)
+                await self._work.sync(self.file.sync)
             self.note_syncs(index, 1, trio.current_time() - begin_s)
-        except DiskError as error:
-            self.fence(f"a sync failed: {error}")  # a second one may succeed falsely
-        finally:
-            self._syncs -= 1
-            if self.refusal and not self._syncs:
-                self.file.close()
-        self.check()
-
-    def _sync_and_evict(self) -> None:
-        self.file.sync()
-        self.file.evict(self._layout.data_offset)
 
     def fence(self, reason: str) -> None:
         """Take nothing any more."""
         if not self.refusal:
             self.refusal = reason
-            if not self._syncs:
+            if not self._users:
                 self.file.close()
 
 
@@ -166,7 +184,7 @@ class SegmentFiles:
         self._reserve_bytes = reserve_bytes
         self._writable: dict[str, Writable] = {}
         self._spares: list[str] = []
-        self._own: set[str] = set()
+        self._own: dict[str, Writable] = {}
         self._syncs_before = 0
         self._needed_at = -SPARE_S
         self._lock = trio.Lock()
@@ -201,9 +219,9 @@ class SegmentFiles:
         async with self._lock:
             await self.work.change(self._create, name, margin, is_synced_often)
             file = await self.work.read(self._disk.open_blocks, self.open / name)
-        if self._layout.blocks_of(name) == self._layout.blocks:  # only these are recycled
-            self._own.add(name)
         self._writable[name] = Writable(file, self._layout, self.work, index)
+        if self._layout.blocks_of(name) == self._layout.blocks:  # only these are recycled
+            self._own[name] = self._writable[name]
         return self._writable[name]
 
     def _claim(self, size_bytes: int, margin: int) -> None:
@@ -317,8 +335,9 @@ class SegmentFiles:
         """Remove a copy that no register names, if it is there."""
         self.fence(name)
         async with self._lock:
-            await self.work.change(self._remove, name, self._is_busy and name in self._own)
-        self._own.discard(name)
+            is_reusable = name in self._own and not self._own[name].is_in_use
+            await self.work.change(self._remove, name, self._is_busy and is_reusable)
+        self._own.pop(name, None)
 
     @property
     def _is_busy(self) -> bool:

@@ -18,6 +18,7 @@ from typing import Final
 import trio
 
 from atoll.buffers import allocate
+from atoll.world.direct import DIRECT_BYTES_MIN
 from native.connection import NativeStream
 from native.crc import crc32c, crc32c_combine
 from native.volume import BLOCK_BYTES, ENTRY_BYTES, LineState
@@ -103,7 +104,7 @@ def _deadline() -> Iterator[None]:
         raise UnreachableError(f"a mirror does not answer: {error!r}") from error
 
 
-async def serve_line(stream: NativeStream, copy: Writable) -> None:
+async def serve_line(stream: NativeStream, copy: Writable, direct_writes: bool = True) -> None:
     """Serve the mirror's end; raises OSError when it is closed. A refusal is sent as text."""
     head = memoryview(bytearray(HEAD.size))
     with trio.move_on_after(LIFE_S_MAX):
@@ -111,14 +112,16 @@ async def serve_line(stream: NativeStream, copy: Writable) -> None:
             while True:
                 await stream.readable()
                 await stream.fill(head)
-                if await _append(stream, copy, head):
-                    await copy.sync(is_urgent=True, evicts=True)  # only recovery reads a mirror
+                if await _append(stream, copy, head, direct_writes):
+                    await copy.sync(is_urgent=True)
                     await stream.send(head[: _CHECK.size])
         except FailedError as error:
             await stream.send(str(error).encode())
 
 
-async def _append(stream: NativeStream, copy: Writable, head: memoryview) -> bool:
+async def _append(
+    stream: NativeStream, copy: Writable, head: memoryview, direct_writes: bool
+) -> bool:
     """Receive and write the rest of an append; return whether it needs a sync."""
     check, index, count, skips_sync, block, blocks = HEAD.unpack(head)
     if not blocks <= count <= PIECE_BLOCKS:
@@ -128,5 +131,9 @@ async def _append(stream: NativeStream, copy: Writable, head: memoryview) -> boo
     await stream.fill(body)
     if crc32c(body, crc32c(head[_CHECK.size :])) != check:
         raise FailedError("an append failed its check")
-    copy.write(index, body[:table_bytes], block, [body[table_bytes:]])
+    entries, data = body[:table_bytes], body[table_bytes:]
+    if direct_writes and len(data) >= DIRECT_BYTES_MIN:  # hardly anybody reads a mirror
+        await copy.write_uncached(index, entries, block, data)
+    else:
+        copy.write(index, entries, block, [data])
     return not skips_sync

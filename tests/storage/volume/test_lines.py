@@ -5,16 +5,19 @@ import socket
 import threading
 from collections import Counter
 from contextlib import asynccontextmanager
+from dataclasses import replace
 
 import pytest
 import trio
+from trio.testing import wait_all_tasks_blocked
 
 from atoll.world import real_world
-from atoll.world.real import SocketStream
+from atoll.world.direct import DirectDisk
+from atoll.world.real import RealBlockFile, SocketStream
 from native.connection import NativeStream
 from native.volume import BLOCK_BYTES, ENTRY_BYTES, Files, Front, LineState, PageMap, Place, Tail
 from storage.volume import channels
-from storage.volume.errors import UnreachableError
+from storage.volume.errors import FailedError, UnreachableError
 from storage.volume.nbd.client import open_export
 from storage.volume.nbd.server import serve
 from storage.volume.nbd.wire import REQUEST, REQUEST_MAGIC, Command, Flag, simple_reply
@@ -24,7 +27,7 @@ from storage.volume.segments.layout import Layout
 from tests.storage.volume.volume_rig import A, block, nodes
 
 pytestmark = pytest.mark.slow
-WORLD = real_world()
+WORLD = replace(real_world(), disk=DirectDisk())
 LAYOUT = Layout(blocks=2048, short_blocks=2048, log_segments=8)
 
 
@@ -161,3 +164,28 @@ def test_native_code_answers_a_flush_only_after_the_mirror_did(tmp_path, answer)
         served.close()
         expected = (simple_reply(7), (), 1) if answer == "right" else (b"", (7,), 0)
         assert (guest.recv(100), front.take_flushes(), state.synced) == expected
+
+
+async def test_a_write_that_outlasts_a_fence_neither_counts_nor_reaches_the_next_copy(
+    tmp_path, monkeypatch
+):
+    def write_late(file, data, offset, real=RealBlockFile.write_uncached):
+        resumed.wait(60)
+        real(file, data, offset)
+
+    async def append():
+        with pytest.raises(FailedError, match="fenced"):
+            await copy.write_uncached(0, b"e" * ENTRY_BYTES, 0, memoryview(block(1)))
+
+    monkeypatch.setattr(RealBlockFile, "write_uncached", write_late)
+    files, resumed = SegmentFiles(WORLD, tmp_path, LAYOUT, 0), threading.Event()
+    copy = await files.create("old", 0, 0)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(append)
+        await wait_all_tasks_blocked()
+        await files.remove("old")
+        (await files.create("new", 0, 0)).write(0, bytes(ENTRY_BYTES), 0, [block(2)])
+        resumed.set()
+    assert copy.index == 0
+    assert await files.read("new", LAYOUT.data_offset, BLOCK_BYTES) == block(2)
+    files.close()
