@@ -5,15 +5,15 @@ from __future__ import annotations
 import argparse
 import json
 import sys
-from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import groupby
-from operator import attrgetter, itemgetter
+from operator import attrgetter
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 from benchmarks.report import Comparison, Row, comparison, lines, ratio_row, take_turns
 from benchmarks.volume_peers import loads
@@ -59,7 +59,9 @@ def _replicated(contest: Contest) -> None:
     contest.ours.settle()
     contest.prepare(loads.DURABLE)
     contest.compare("3 copies", loads.DURABLE, 3)
-    contest.prepare(loads.AGING)
+
+
+def _replicated_aged(contest: Contest) -> None:
     contest.compare("3 copies, aged", loads.COLD, 2)
     contest.ours.attach_without_copy()
     for load, at_least in ((loads.COLD_SINGLE, 1), (loads.COLD, 1.5), (loads.COLD_LARGE, 1)):
@@ -70,7 +72,9 @@ def _coded(contest: Contest) -> None:
     contest.prepare(loads.FILL)
     contest.compare("2+1", loads.COLD, 1.2)
     contest.compare("2+1", loads.COLD_LARGE, 1)
-    contest.prepare(loads.AGING)
+
+
+def _coded_aged(contest: Contest) -> None:
     contest.compare("2+1, aged", loads.COLD_LARGE, 1)
 
 
@@ -80,10 +84,19 @@ def _single(contest: Contest) -> None:
         contest.compare("one node, against qemu-nbd", load, 1)
 
 
+class Part(NamedTuple):
+    """A shape of Atoll, its reference, and their rows before and after aging."""
+
+    start: Callable[[Path], Atoll]
+    start_reference: Callable[[Path], Store]
+    fresh: Callable[[Contest], None]
+    aged: Callable[[Contest], None] | None = None
+
+
 PARTS = {
-    "replicated": (_replicated, partial(Atoll, nodes=3), Ceph),
-    "coded": (_coded, partial(Atoll, nodes=3, policy="ec:2+1"), Ceph),
-    "single": (_single, partial(Atoll, nodes=1), QemuNbd),
+    "coded": Part(partial(Atoll, nodes=3, policy="ec:2+1"), Ceph, _coded, _coded_aged),
+    "replicated": Part(partial(Atoll, nodes=3), Ceph, _replicated, _replicated_aged),
+    "single": Part(partial(Atoll, nodes=1), QemuNbd, _single),
 }
 
 
@@ -93,6 +106,22 @@ def _running(start: Callable[[Path], AnyStore]) -> Iterator[AnyStore]:
         yield store
 
 
+def _measure(parts: Sequence[Part], rounds: int, rows: list[Row]) -> None:
+    """Measure parts with the same reference, which is slow to start and to age."""
+    with ExitStack() as stack:
+        clusters = [stack.enter_context(_running(part.start)) for part in parts]
+        reference = stack.enter_context(_running(parts[0].start_reference))
+        contests = [Contest(ours, reference, rounds, rows) for ours in clusters]
+        for part, contest in zip(parts, contests, strict=True):
+            part.fresh(contest)
+        for store in (*clusters, reference) if parts[0].aged else ():
+            loads.AGING.measure(store)
+        for part, contest in zip(parts, contests, strict=True):
+            if part.aged:
+                part.aged(contest)
+            contest.ours.close()
+
+
 def main() -> None:
     """Measure the selected parts."""
     parser = argparse.ArgumentParser(description=__doc__)
@@ -100,12 +129,9 @@ def main() -> None:
     parser.add_argument("--only", action="append", choices=PARTS)
     options = parser.parse_args()
     rows: list[Row] = []
-    parts = [PARTS[name] for name in options.only or PARTS]
-    for start_reference, some in groupby(parts, itemgetter(2)):
-        with _running(start_reference) as reference:
-            for measure, start_ours, _ in some:
-                with _running(start_ours) as ours:
-                    measure(Contest(ours, reference, options.rounds, rows))
+    parts = [part for name, part in PARTS.items() if name in (options.only or PARTS)]
+    for _, some in groupby(parts, attrgetter("start_reference")):
+        _measure(list(some), options.rounds, rows)
     print(json.dumps(rows))
 
 
