@@ -204,18 +204,20 @@ static int64_t receive(struct connection *connection, char *data, size_t capacit
         return -connection->has_failed;
     if (!connection->tls)
         return transferred(connection, recv(connection->socket, data, capacity, MSG_DONTWAIT | flags));
-    int result = 0;
-    if (!connection_has_input(connection) && (result = receive_records(connection)) <= 0)
-        return result;
+    int result = 0, is_drained = 0;
     size_t length = 0, got;
     ERR_clear_error();
     do {
-        if (!(flags ? SSL_peek_ex : SSL_read_ex)(connection->tls, data + length, capacity - length, &got)) {
-            result = check_tls(connection, 0);
-            break;
+        if (!connection_has_input(connection)) {
+            if (is_drained || (result = receive_records(connection)) <= 0)
+                break;
+            is_drained = result < BUFFER_BYTES;
         }
-        length += got;
-    } while (!flags && length < capacity && connection_has_input(connection));
+        if ((flags ? SSL_peek_ex : SSL_read_ex)(connection->tls, data + length, capacity - length, &got))
+            length += got;
+        else if ((result = check_tls(connection, 0)) || !length)
+            break;
+    } while (!flags && length < capacity);
     return length ? (int64_t)length : result; /* the next call reports an error again */
 }
 

@@ -9,8 +9,9 @@ from typing import Final
 
 import trio
 
-from atoll.config import DeviceSettings, MetricsSettings
+from atoll.config import DeviceSettings, MetricsSettings, ProcessSettings
 from atoll.data_folder import DataFolder
+from atoll.large_pages import extend_heap
 from atoll.log import get_logger
 from atoll.metrics import Metrics
 from atoll.node_tls import NodesSettings
@@ -51,6 +52,8 @@ async def serve(context: RoleContext, task_status: trio.TaskStatus[Answering]) -
     """Serve volumes until the process is to stop; start with what answers questions."""
     world, config, data = context.world, context.config, context.data.absolute()
     settings = config[StorageSettings]
+    if config[ProcessSettings].large_pages:
+        extend_heap()  # a direct write from large pages is one transfer, not 256 for each MiB
     if config[DeviceSettings].direct_writes:
         world = replace(world, disk=DirectDisk())
     async with open_node(world, data, config, VOLUME_SLOT) as node, trio.open_nursery() as nursery:
