@@ -24,12 +24,18 @@ enum {
 
 /* block_server.c */
 
+enum block_hint {
+    BLOCK_PLAIN,
+    BLOCK_AROUND, /* also bring the aligned BLOCK_PART_BYTES around it into the cache */
+    BLOCK_ONCE    /* it need not enter the cache */
+};
+
 /* The name follows. The response is `length` as 32 bits and the data; or 0, if it cannot be read. */
 struct block_request {
     uint64_t offset;
     uint32_t length;
     uint16_t name_length;
-    uint16_t reads_around; /* 1: also bring the aligned BLOCK_PART_BYTES around it into the cache */
+    uint16_t hint;
 };
 
 /* Answers requests in order, until the client leaves, breaks the protocol, or idles for so long. */
@@ -89,7 +95,7 @@ void block_channel_disconnect(struct block_channel *channel);
 
 /* Queues a request, which block_read_settle later settles. Returns 0 or -1. */
 int block_channel_request(struct block_channel *channel, const char *name, uint64_t offset,
-                          uint32_t length, int reads_around, uint8_t *data, struct block_read *read);
+                          uint32_t length, int hint, uint8_t *data, struct block_read *read);
 
 /* Sends the queued requests, in one message for each channel. */
 void block_client_send(struct block_client *client);

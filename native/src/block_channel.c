@@ -67,10 +67,10 @@ static int reserve(struct block_channel *channel, size_t length)
 }
 
 int block_channel_request(struct block_channel *channel, const char *name, uint64_t offset,
-                          uint32_t length, int reads_around, uint8_t *data, struct block_read *read)
+                          uint32_t length, int hint, uint8_t *data, struct block_read *read)
 {
     uint16_t name_length = (uint16_t)strlen(name);
-    struct block_request request = {htole64(offset), htole32(length), htole16(name_length), htole16(reads_around)};
+    struct block_request request = {htole64(offset), htole32(length), htole16(name_length), htole16(hint)};
     struct block_part *part;
     if (!channel->connection || reserve(channel, sizeof request + name_length) ||
         !(part = malloc(sizeof *part)))

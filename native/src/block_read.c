@@ -143,6 +143,15 @@ static int is_scanned(const struct block_read *read, struct block_extent extent)
     return location->scan_misses >= SCAN_MISSES && location->scan_misses < SCAN_MISSES + AROUND_MISSES;
 }
 
+/* A guest caches its own large reads, so their pieces need not fill the cache of another node. */
+static int hint(const struct block_read *read, struct block_extent extent)
+{
+    if (read->count >= LARGE_BLOCKS && !extent.file->path && extent.length >= SHORT_BYTES &&
+        extent.length < LARGE_BLOCKS * BLOCK)
+        return BLOCK_ONCE;
+    return is_scanned(read, extent) ? BLOCK_AROUND : BLOCK_PLAIN;
+}
+
 /* Takes local extents from the page cache until one misses. Starting disk reads is the threads' work. */
 static void request_all(const struct block_table *table, struct block_read *read)
 {
@@ -157,7 +166,7 @@ static void request_all(const struct block_table *table, struct block_read *read
         else if (file && file->path && is_cached && (is_cached = read_extent(table->client, extent, data)))
             continue;
         else if (file && !block_channel_request(file->channel, file->name, extent.offset,
-                                                (uint32_t)extent.length, is_scanned(read, extent), data, read))
+                                                (uint32_t)extent.length, hint(read, extent), data, read))
             read->unsettled++;
         else
             block_read_fail(read, data, extent.length);

@@ -10,7 +10,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "block.h"
+#include "block_direct.h"
 #include "clock.h"
 
 enum {
@@ -18,6 +18,7 @@ enum {
     SEND_BYTES = 128 * 1024, /* of responses are sent without waiting for more */
     IN_FLIGHT_MAX = 128,     /* more would wait for room in the disk's queue, and delay the responses */
     DESCRIPTORS = 61,
+    STREAM_BYTES = 1 << 20,  /* after so many in sequence, the kernel's read-ahead is cheaper */
     SECOND_US = 1000000      /* after which files are closed: a deleted one still takes space */
 };
 
@@ -27,7 +28,10 @@ struct server {
     struct block_descriptor descriptors[DESCRIPTORS];
     char path[PATH_MAX], *name;
     size_t answered, started, received; /* positions in `in` */
-    size_t in_flight, out_length;
+    size_t in_flight, oldest, out_length;
+    uint64_t stream_key, stream_start, stream_stop; /* the latest requests, as far as they are in sequence */
+    struct direct_reader *direct;                   /* NULL while it is not needed */
+    char is_direct[IN_FLIGHT_MAX];                  /* a ring, from `oldest` on */
     uint8_t in[IN_BYTES], out[SEND_BYTES + sizeof(uint32_t) + BLOCK_PART_BYTES];
 };
 
@@ -43,7 +47,7 @@ static int decode(struct server *server, size_t at, struct block_request *reques
         return 0;
     memcpy(request, server->in + at, sizeof *request);
     *request = (struct block_request){le64toh(request->offset), le32toh(request->length),
-                                      le16toh(request->name_length), le16toh(request->reads_around)};
+                                      le16toh(request->name_length), le16toh(request->hint)};
     if (!request->length || request->length > BLOCK_PART_BYTES || request->offset >> 62 ||
         request->name_length > BLOCK_NAME_BYTES)
         return -1;
@@ -59,10 +63,17 @@ static int open_file(struct server *server)
     return block_open(server->descriptors, DESCRIPTORS, block_path_key(server->name), server->path, 1);
 }
 
+static void close_files(struct server *server)
+{
+    block_close_all(server->descriptors, DESCRIPTORS);
+    if (server->direct)
+        direct_close_files(server->direct);
+}
+
 static void close_old_files(struct server *server)
 {
     if (now_us() - server->opened_us >= SECOND_US) {
-        block_close_all(server->descriptors, DESCRIPTORS);
+        close_files(server);
         server->opened_us = now_us();
     }
 }
@@ -71,7 +82,11 @@ static int await(struct server *server, int is_write)
 {
     if (connection_wait(server->connection, is_write, now_us() + SECOND_US))
         return 0;
-    block_close_all(server->descriptors, DESCRIPTORS);
+    close_files(server);
+    if (server->direct && !server->in_flight) {
+        direct_free(server->direct);
+        server->direct = NULL;
+    }
     return connection_wait(server->connection, is_write, now_us() + server->idle_us) ? 0 : -1;
 }
 
@@ -104,18 +119,51 @@ static int receive_requests(struct server *server)
     return got < 0 ? -1 : 0;
 }
 
+/* Returns whether it is a direct read. */
+static int start_read(struct server *server, const struct block_request *request)
+{
+    uint64_t key = block_path_key(server->name), stop = request->offset + request->length;
+    if (request->hint == BLOCK_ONCE && !is_open_segment(server) &&
+        (server->direct || (server->direct = direct_new())) &&
+        direct_add(server->direct, key, server->path, request->offset, request->length))
+        return 1;
+    if (key != server->stream_key || request->offset != server->stream_stop)
+        server->stream_start = request->offset;
+    server->stream_key = key;
+    server->stream_stop = stop;
+    uint64_t mask = request->hint == BLOCK_AROUND ? BLOCK_PART_BYTES - 1 : 0, start = request->offset & ~mask;
+    if (request->offset - server->stream_start < STREAM_BYTES || is_open_segment(server))
+        posix_fadvise(open_file(server), (off_t)start, (off_t)(((stop + mask) & ~mask) - start), POSIX_FADV_WILLNEED);
+    return 0;
+}
+
 static int start_reads(struct server *server)
 {
     struct block_request request;
     int size = 0;
-    while (server->in_flight < IN_FLIGHT_MAX && (size = decode(server, server->started, &request)) > 0) {
-        uint64_t mask = request.reads_around ? BLOCK_PART_BYTES - 1 : 0, start = request.offset & ~mask;
-        uint64_t stop = (request.offset + request.length + mask) & ~mask;
-        posix_fadvise(open_file(server), (off_t)start, (off_t)(stop - start), POSIX_FADV_WILLNEED);
+    while (server->in_flight < IN_FLIGHT_MAX && (!server->direct || direct_has_capacity(server->direct)) &&
+           (size = decode(server, server->started, &request)) > 0) {
+        server->is_direct[(server->oldest + server->in_flight) % IN_FLIGHT_MAX] = (char)start_read(server, &request);
         server->started += (size_t)size;
         server->in_flight++;
     }
+    if (server->direct)
+        direct_submit(server->direct);
     return size < 0 ? -1 : 0;
+}
+
+/* Returns 1 on success, 0 on failure, and -1 if that would keep finished responses waiting. */
+static int read_oldest(struct server *server, const struct block_request *request, uint8_t *data)
+{
+    if (server->is_direct[server->oldest % IN_FLIGHT_MAX]) {
+        if (server->out_length && !direct_is_ready(server->direct))
+            return -1;
+        if (direct_take(server->direct, data))
+            return 1;
+    } else if (server->out_length) {
+        return block_read_nowait(open_file(server), data, request->length, request->offset) ? 1 : -1;
+    }
+    return pread(open_file(server), data, request->length, (off_t)request->offset) == (ssize_t)request->length;
 }
 
 /* Answers the oldest request, and those after it whose data has arrived by then. */
@@ -123,19 +171,19 @@ static void finish_reads(struct server *server)
 {
     while (server->answered < server->started && server->out_length < SEND_BYTES) {
         struct block_request request;
-        int size = decode(server, server->answered, &request), file = open_file(server);
-        uint32_t length = request.length;
-        uint8_t *data = server->out + server->out_length + sizeof length;
-        if (!server->out_length)
-            length = pread(file, data, length, (off_t)request.offset) == (ssize_t)length ? length : 0;
-        else if (!block_read_nowait(file, data, length, request.offset))
+        int size = decode(server, server->answered, &request);
+        uint8_t *data = server->out + server->out_length + sizeof request.length;
+        int result = read_oldest(server, &request, data);
+        if (result < 0)
             return;
+        uint32_t length = result ? request.length : 0;
         memcpy(data - sizeof length, &(uint32_t){htole32(length)}, sizeof length);
         server->out_length += sizeof length + length;
         if (is_open_segment(server)) /* its file may be renamed, and recycled for another volume */
             block_close(server->descriptors, DESCRIPTORS, block_path_key(server->name));
         server->answered += (size_t)size;
         server->in_flight--;
+        server->oldest++;
     }
 }
 
@@ -152,5 +200,7 @@ void block_serve(struct connection *connection, const char *folder, int idle_s)
         close_old_files(server);
     }
     block_close_all(server->descriptors, DESCRIPTORS);
+    if (server->direct)
+        direct_free(server->direct);
     free(server);
 }

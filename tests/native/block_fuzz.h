@@ -37,12 +37,14 @@ static struct segment *store_segment(struct device *device, uint32_t files, int 
     uint64_t size = (s->count + 1) * BLOCK, piece = (1 + draw(100)) * BLOCK;
     s->location = (struct block_location){7, files, s->files, size, piece, BLOCK, s->bitmap, s->ranks, NULL};
     for (uint32_t i = 0; i < files; i++)
-        s->files[i] = device_file(device, may_be_local && draw(2), i * FILE_BYTES + draw(99));
+        s->files[i] = device_file(device, may_be_local && draw(2), i * FILE_BYTES + draw(2) * draw(99));
     for (uint64_t at = 0, stripe = 0; at < size; stripe++) {
         uint64_t length = size - at >= files * piece ? piece : (size - at + files - 1) / files;
         for (uint32_t i = 0; i < files; i++, at += length)
             need(pwrite(device->file, s->payload + at, length, s->files[i].offset + stripe * piece) > 0, "no space");
     }
+    if (!draw(8) && !fdatasync(device->file))
+        posix_fadvise(device->file, 0, 0, POSIX_FADV_DONTNEED);
     block_table_add(&device->table, &s->location);
     return s;
 }
@@ -102,7 +104,10 @@ static void fuzz_requests(void)
         struct block_request request = {draw(50) ? draw(FILE_BYTES) : edge(),
                                         draw(50) ? 1 + draw(BLOCK) : draw(2) ? BLOCK_PART_BYTES : edge(),
                                         draw(2) ? sizeof FILE_NAME - 1 : BLOCK_NAME_BYTES + !draw(200),
-                                        !draw(20)};
+                                        draw(20) ? BLOCK_PLAIN : draw(4)};
+        if (run_number % 8 == 0) /* these fill the ring of direct reads */
+            request = (struct block_request){draw(300) * BLOCK, (1 + draw(draw(9) ? 4 : 64)) * BLOCK,
+                                             request.name_length, BLOCK_ONCE};
         uint8_t *name = mempcpy(stream + length, &request, sizeof request);
         memcpy(memset(name, 'a', request.name_length), FILE_NAME, sizeof FILE_NAME - 1);
         length += sizeof request + request.name_length;

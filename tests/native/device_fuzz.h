@@ -22,7 +22,7 @@ static uint64_t edge(void)
     return ((uint64_t)1 << draw(64)) + (draw(5) - 2) * (draw(2) ? 1 : BLOCK);
 }
 
-#define FILE_NAME "open/segment" /* in the working folder */
+#define FILE_NAME "payload/segment" /* in the working folder */
 
 struct device {
     int file, sockets[2], is_served;
@@ -47,7 +47,7 @@ static void *serve_device(void *argument)
 static struct device *open_device(int is_served)
 {
     struct device *d = calloc(1, sizeof *d);
-    mkdir("open", 0700);
+    mkdir("payload", 0700);
     d->file = open(FILE_NAME, O_RDWR | O_CREAT, 0600);
     need(d->file >= 0 && !socketpair(AF_UNIX, SOCK_STREAM, 0, d->sockets), "no descriptors");
     d->client = (struct block_client){.epoll = epoll_create1(0), .descriptors = &d->descriptor,

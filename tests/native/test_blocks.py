@@ -1,6 +1,7 @@
 """The protocol of block reads, and the limit of open files."""
 
 import os
+import random
 import socket
 import struct
 from array import array
@@ -66,6 +67,29 @@ def test_a_recycled_file_is_not_served_under_its_former_name(tmp_path):
         (tmp_path / "open/a").rename(tmp_path / "open/b").write_bytes(b"another volume")
         near.sendall(REQUEST)
         assert near.recv(100) == b"\0\0\0\0"
+
+
+def test_uncached_reads_arrive_in_order_whatever_their_hints(tmp_path):
+    draw, requests, expected = random.Random(1), b"", []
+    files = {f"payload/{number}": draw.randbytes(2**20) for number in range(4)}
+    (tmp_path / "payload").mkdir()
+    for name, data in files.items():
+        with (tmp_path / name).open("wb", buffering=0) as file:
+            file.write(data)
+            os.fdatasync(file)
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+    for number in range(400):
+        name, hint = draw.choice(list(files)), 2 if number < 300 else draw.randrange(3)
+        offset, length = draw.randrange(258) * BLOCK_BYTES, draw.choice([1, 4, 7, 64]) * BLOCK_BYTES
+        requests += struct.pack("<QIHH", offset, length, len(name), hint) + name.encode()
+        data = files[name][offset : offset + length]
+        expected.append(struct.pack("<I", length) + data if len(data) == length else bytes(4))
+    near, far = socket.socketpair()
+    channel = blocks.ServedChannel(NativeStream(SocketStream(far)))
+    with near, far, ThreadPoolExecutor() as threads, closing(channel):
+        threads.submit(channel.serve, tmp_path, 60)
+        near.sendall(requests)
+        assert all(near.recv(len(one), socket.MSG_WAITALL) == one for one in expected)
 
 
 def with_checksum_of_zeroes():

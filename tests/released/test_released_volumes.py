@@ -30,7 +30,8 @@ def test_a_volume_moves_between_two_versions(tmp_path, tls):
         old.program = cloud.program
         for node in nodes:
             stack.callback(node.end)
-            node.launch("--workers", "1", "--set", f"nodes.tls={tls}")
+            node.folder.config_file.write_text(f"[nodes]\ntls = {tls}\n")
+            node.launch("--workers", "1")
         assert all(node.comes_up() for node in nodes)
         wait_for(lambda: {device["state"] for device in new.fleet()["devices"]} == {"up"})
         assert new.folder.node_certificate.exists() == (tls == "true")
