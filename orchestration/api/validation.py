@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from dataclasses import replace
 from typing import Any, Final
 
@@ -10,7 +11,7 @@ from atoll.web import Call, ResponseBody, Route
 from orchestration.api import views
 from orchestration.api.bodies import ValidateBody
 from orchestration.api.calls import LARGE, PROJECT, compute, concealed, inputs_from
-from orchestration.engine.blueprint import build, check_types
+from orchestration.engine.blueprint import build, check_types, declared_type
 from orchestration.engine.client import ServiceClient
 from orchestration.engine.lookups import cached, check_lookups
 from orchestration.engine.nesting import Node, build_partly, check_nesting
@@ -19,7 +20,7 @@ from orchestration.engine.quotas import check_quotas, stored_consumers
 from orchestration.errors import StackValidationFailed
 from orchestration.facade import Orchestration
 from orchestration.resources.nested import TemplateResource
-from orchestration.service import stacks
+from orchestration.service import aws_options, stacks
 from orchestration.service.trusts import DelegatedAccess, rights_of_caller
 from orchestration.template.design import StackIdentity, StackInputs
 from orchestration.template.template import Template, parse
@@ -58,6 +59,10 @@ async def validate_template(state: Orchestration, call: Call[ValidateBody]) -> R
         name="validation", id="None", project_id=call.project_in_path(), region=state.clients.region
     )
     inputs = await compute(state, call, inputs_from, call.body)
+    options = await state.read(aws_options.unseal, identity.project_id, call.body.cloudformation)
+    if aws := options.get("inputs"):
+        unread: dict[str, Any] = defaultdict(lambda: UNKNOWN)  # SSM's values need not exist yet
+        inputs = replace(inputs, aws={**aws, "resolved": unread})
     return await compute(state, call, _validated, inputs, identity, call.query.flag("show_nested"))
 
 
@@ -79,6 +84,9 @@ def _validated(inputs: StackInputs, identity: StackIdentity, shows_nested: bool)
         if blank == required or (root := _check_without(inputs, identity, blank)) is None:
             raise
     if root is None:
+        for name, resource in template.resources.items():
+            if resource.condition is None:
+                declared_type(name, resource.type, inputs)
         return {**_template_view(template), "Environment": _environment(inputs, {})}
     types = map(root.type_of, root.definition.resources)
     files = {type_.type: type_.type for type_ in types if isinstance(type_, TemplateResource)}

@@ -23,7 +23,7 @@ from orchestration.cloudformation.forms import (
     OfStack,
     TemplateSummary,
 )
-from orchestration.cloudformation.requests import tags_of
+from orchestration.cloudformation.requests import tags_of, validate
 from orchestration.cloudformation.states import (
     REVIEW,
     reason_of,
@@ -278,7 +278,7 @@ def _parameter(parameter: Parameter) -> dict[str, Any]:
 async def validate_template(account: Account, params: TemplateSummary) -> ActionResult:
     """Validate a template, and show its parameters."""
     written = await account.template(params)
-    await account.heat("POST", "validate", {"template": written})
+    await validate(account, written)
     template = await account.state.compute(account.project_id, parse, written)
     parameters = [_parameter(one) for one in template.parameters.values()]
     return {

@@ -63,10 +63,22 @@ async def heat_request(
     return body | {"files": dict(former.files), "environment": environment}
 
 
+def new_inputs(account: Account) -> AwsInputs:
+    """Return the inputs that select the types and pseudo parameters of a new stack."""
+    return {"has_aws_ids": True, "uses_ec2": "ec2" in account.state.clients.operations}
+
+
+async def validate(account: Account, template: Any) -> None:
+    """Validate a template as for a new stack, without parameter values or lookups."""
+    options: AwsOptions = {"inputs": new_inputs(account)}
+    sealed = await account.state.read(aws_options.seal, account.project_id, options)
+    await account.heat("POST", "validate", {"template": template, "cloudformation": sealed})
+
+
 def _aws_inputs(
     account: Account, params: StackRequest, stack: StackRow | None, former: StackInputs | None
 ) -> AwsInputs:
-    old: AwsInputs = {"has_aws_ids": True, "uses_ec2": "ec2" in account.state.clients.operations}
+    old = new_inputs(account)
     tags = {tag.key: tag.value for tag in params.tags}
     if stack and former:
         old = former.aws or {}

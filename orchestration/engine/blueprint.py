@@ -88,12 +88,13 @@ def check_types(definition: StackDefinition) -> dict[str, ResourceType]:
     if len(definition.resources) > RESOURCES_MAX:
         raise RequestLimitExceeded(f"Maximum resources per stack exceeded: {RESOURCES_MAX}.")
     return {
-        one.type: _resource_type(name, one.type, definition.inputs)
+        one.type: declared_type(name, one.type, definition.inputs)
         for name, one in definition.resources.items()
     }
 
 
-def _resource_type(name: str, type_: str, inputs: StackInputs) -> ResourceType:
+def declared_type(name: str, type_: str, inputs: StackInputs) -> ResourceType:
+    """Return the type of the resource `name`; raises StackValidationFailed if it is unknown."""
     try:
         return type_of(type_, inputs)
     except EntityNotFound as error:

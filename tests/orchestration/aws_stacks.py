@@ -103,7 +103,7 @@ async def open_stacks(data, monkeypatch, **services):
             cloud.engine,
             multipart,
             keys,
-            S3Settings(),
+            S3Settings(replication_targets={"arn:aws:s3:::copy": "http://k:s@127.0.0.1:1/copy"}),
             world,
             keys,
             keyring=Keyring([cloud.secret]),

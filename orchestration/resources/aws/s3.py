@@ -28,6 +28,7 @@ _CONFIGURATIONS: Final = {
     "WebsiteConfiguration": ("website", "WebsiteConfiguration"),
     "LoggingConfiguration": ("logging", "BucketLoggingStatus"),
     "ObjectLockConfiguration": ("object-lock", "ObjectLockConfiguration"),
+    "ReplicationConfiguration": ("replication", "ReplicationConfiguration"),
 }
 """Property → (S3 subresource, root element of its XML document)."""
 _SWITCHED_OFF: Final[Mapping[str, Mapping[str, str]]] = {
@@ -47,6 +48,8 @@ _RENAMED: Final = {
     "ExposedHeaders": "ExposeHeader",
     "MaxAge": "MaxAgeSeconds",
     "Id": "ID",
+    "TagFilter": "Tag",
+    "TagFilters": "Tag",
 }
 """Key in a template → element in S3's XML, where the names differ."""
 
@@ -111,7 +114,10 @@ class Bucket(AwsType, NamedResource):
 
     async def settle(self, job: Job) -> bool:
         """Put the bucket's configurations and tags, and delete those that the template dropped."""
-        for name, (subresource, document) in _CONFIGURATIONS.items():
+        # Replication needs versioning, so it is added after it, and dropped before it.
+        dropped = [name for name in reversed(_CONFIGURATIONS) if job[name] is None]
+        for name in dict.fromkeys((*dropped, *_CONFIGURATIONS)):
+            subresource, document = _CONFIGURATIONS[name]
             desired, is_dropped = job[name], job.former.get(name) is not None
             if desired is None and is_dropped:
                 desired = _SWITCHED_OFF.get(name)

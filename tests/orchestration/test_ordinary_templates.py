@@ -1,0 +1,52 @@
+"""What public templates commonly contain works as the references describe it."""
+
+import pytest
+
+from orchestration.resources.registry import EC2_TYPES, own_types
+from tests.orchestration import aws_stacks as cfn
+
+pytestmark = pytest.mark.slow
+
+
+async def test_validation_knows_all_properties_and_needs_no_values(stacks):
+    types = {type_.type: type_ for type_ in (*own_types(), *EC2_TYPES.values())}
+    unset = {"P": {"Type": "String"}}
+    resources = {
+        name.replace(":", ""): {
+            "Type": name,
+            "Properties": dict.fromkeys(type_.properties, cfn.ref("P")),
+        }
+        for name, type_ in types.items()
+        if name.startswith(("AWS::EC2", "AWS::S3", "AWS::IAM", "AWS::AutoScaling::Launch"))
+    }
+    await stacks.do("validate_template", **cfn.body(resources, Parameters=unset))
+    zone = {"Fn::Select": [2, {"Fn::GetAZs": ""}]}
+    instance = cfn.resource("EC2::Instance", ImageId="{{resolve:ssm:/a}}", AvailabilityZone=zone)
+    await stacks.do("validate_template", **cfn.body({"I": instance}))
+
+    undecided = {"Parameters": unset, "Conditions": {"C": {"Fn::Equals": [cfn.ref("P"), ""]}}}
+    for template in (
+        cfn.body({"I": cfn.resource("EC2::Instance", Typo=1)}),
+        cfn.body({"I": cfn.resource("EC2::Typo")}, **undecided),
+    ):
+        assert "Typo" in await stacks.refused("ValidationError", "validate_template", **template)
+
+
+async def test_a_replicated_bucket(stacks):
+    rule = {
+        "Status": "Enabled",
+        "Priority": 1,
+        "Filter": {"TagFilter": {"Key": "k", "Value": "v"}},
+        "DeleteMarkerReplication": {"Status": "Disabled"},
+        "Destination": {"Bucket": "arn:aws:s3:::copy"},
+    }
+    bucket = cfn.resource(
+        "S3::Bucket",
+        BucketName="photos",
+        VersioningConfiguration={"Status": "Enabled"},
+        ReplicationConfiguration={"Role": "arn:aws:iam::111122223333:role/r", "Rules": [rule]},
+    )
+    await stacks.create(cfn.body({"B": bucket}))
+    assert await stacks.s3("GET", "photos?replication") == 200
+    await stacks.update(cfn.body({"B": cfn.resource("S3::Bucket", BucketName="photos")}))
+    assert await stacks.s3("GET", "photos?replication") == 404
