@@ -9,7 +9,7 @@ from pydantic import Field
 
 from atoll.aws.forms import Form
 from atoll.failures import CodedError, InvalidError
-from atoll.patterns import Pattern
+from atoll.patterns import AllowedPattern
 from atoll.web import ResponseBody
 from compute.ssm import parameters
 from compute.ssm.account import PUBLIC, SECURE, Account
@@ -119,7 +119,7 @@ def _check_value(row: ParameterRow) -> None:
     if row["data_type"] == "aws:ec2:image" and not re.fullmatch("ami-[0-9a-f]+", row["value"]):
         raise _invalid("The value of an aws:ec2:image parameter must be the id of an image.")
     try:
-        is_allowed = not row["allowed_pattern"] or Pattern(row["allowed_pattern"]).fullmatch(
+        is_allowed = not row["allowed_pattern"] or AllowedPattern(row["allowed_pattern"]).fullmatch(
             row["value"]
         )
     except InvalidError as error:

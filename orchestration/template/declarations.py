@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from atoll.failures import InvalidError
-from atoll.patterns import Pattern
+from atoll.patterns import AllowedPattern
 from orchestration.errors import (
     InvalidTemplateSection,
     RequestLimitExceeded,
@@ -208,9 +208,9 @@ def _boolean(value: Any, name: str) -> bool:
         raise StackValidationFailed("it must be true or false", name) from error
 
 
-def _pattern(text: str) -> Pattern:
+def _pattern(text: str) -> AllowedPattern:
     try:
-        return Pattern(text)
+        return AllowedPattern(text)
     except InvalidError as error:
         reason = f"{text[:100]!r} is not a supported pattern. {error}"
         raise StackValidationFailed(reason) from error

@@ -11,7 +11,7 @@ from pydantic_core import from_json
 from atoll.booleans import parse_boolean
 from atoll.failures import InvalidError, TooLargeError
 from atoll.json_input import check_json
-from atoll.patterns import Pattern
+from atoll.patterns import AllowedPattern
 from orchestration.errors import (
     StackValidationFailed,
     UnknownUserParameter,
@@ -55,7 +55,7 @@ class Constraint:
     """
 
     choices: Sequence[Any] = ()
-    pattern: Pattern | None = None
+    pattern: AllowedPattern | None = None
     length: tuple[float | None, float | None] = (None, None)
     range: tuple[float | None, float | None] = (None, None)
     step: int = 0
@@ -80,8 +80,11 @@ class Constraint:
             for entry in value if isinstance(value, list) else [value]:
                 if as_text(entry) not in allowed:
                     return f'"{as_text(entry)}" is not an allowed value [{", ".join(known)}]'
-        if self.pattern and not self.pattern.fullmatch(as_text(value)):
-            return f'"{as_text(value)}" does not match pattern "{self.pattern.text}"'
+        if self.pattern and not self.pattern.fullmatch(text := as_text(value)):
+            # AWS applies the pattern of a list to each entry.
+            is_list = isinstance(value, list)
+            if not (is_list and all(self.pattern.fullmatch(as_text(entry)) for entry in value)):
+                return f'"{text}" does not match pattern "{self.pattern.text}"'
         if self.length != (None, None) and not _is_within(len(value), self.length):
             return f"length ({len(value)}) is out of range (min: {_format_limits(self.length)})"
         if self.range != (None, None) and not _is_within(float(value), self.range):
@@ -205,9 +208,12 @@ def _read(parameter: Parameter, raw: Any, budget: Budget) -> Any:
     if parameter.type != STRING:  # a string may be parsed into many values
         values += characters // 8
     budget.spend(values)
+    entry_count = 1 if parameter.type == STRING else 2 + str(raw).count(",")
     for constraint in parameter.constraints:
         budget.spend(values + characters // 512)
         budget.spend(min(4 * characters, _MATCH_STEPS_MAX) if constraint.pattern else 0)
+        if constraint.pattern and constraint.pattern.backtracks:
+            budget.spend(20 * len(constraint.pattern.text) * entry_count)
     return parameter.read(raw)
 
 

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from atoll.failures import InvalidError, TooLargeError
 from atoll.json_input import DEPTH_MAX, VALUES_MAX, parse_json
-from atoll.patterns import Pattern
+from atoll.patterns import AllowedPattern, Pattern
 from tests.fuzzing import capped, fuzz
 
 
@@ -87,3 +87,34 @@ def test_fuzzed_patterns():
 def test_the_fuzzer_finds_faults(parse, message):
     with pytest.raises(pytest.fail.Exception, match=message):
         fuzz(parse, ["x"], case_s=0.001)
+
+
+@pytest.mark.parametrize(
+    ("pattern", "allowed", "refused"),
+    [
+        (r"(?!-)[\w-.]{1,63}(?<!-)", "a-b.c", "a-"),
+        (r"(?=^.{8,}$)((?=.*\d)|(?=.*[A-Z])).*", "A" + "x" * 250, "x" * 250),
+        (r"[\u0020-\u005D\u00e9]+", "A]é", "a"),
+        (r"(?!b)[\u0061-\uD7FF\uD800\uDC00-\uDBFF\uDFFF]*\x{41}", "a😀A", "bA"),
+        (r"\\u0041", r"\u0041", "A"),
+        (r"(.)\1.{0,2048}", "aa" + "x" * 2000, "ab\ud800"),
+    ],
+    ids=range(6),
+)
+def test_an_allowed_pattern_has_the_syntax_of_java(pattern, allowed, refused):
+    assert AllowedPattern(pattern).fullmatch(allowed)
+    assert not AllowedPattern(pattern).fullmatch(refused)
+
+
+@pytest.mark.parametrize(
+    ("pattern", "message"),
+    [
+        ("(?=a)(a+)+b?", "too complex"),
+        ("(*LIMIT_MATCH=9999999)(a+)+b?", "not valid"),
+        ("((a{999}){999}){999}", "too large"),
+        ("*a", "not valid"),
+    ],
+)
+def test_an_allowed_pattern_has_limits(pattern, message):
+    with pytest.raises(InvalidError, match=message):
+        AllowedPattern(pattern).fullmatch("a" * 50 + "!")

@@ -50,3 +50,13 @@ async def test_a_replicated_bucket(stacks):
     assert await stacks.s3("GET", "photos?replication") == 200
     await stacks.update(cfn.body({"B": cfn.resource("S3::Bucket", BucketName="photos")}))
     assert await stacks.s3("GET", "photos?replication") == 404
+
+
+async def test_the_pattern_of_a_list_applies_to_each_entry(stacks):
+    def template(default):
+        declared = {"Type": "CommaDelimitedList", "AllowedPattern": "(?!x)[a-z]+"}
+        bucket = cfn.resource("S3::Bucket")
+        return cfn.body({"B": bucket}, Parameters={"P": declared | {"Default": default}})
+
+    await stacks.do("validate_template", **template("a,b"))
+    await stacks.refused("ValidationError", "validate_template", **template("a,x"))

@@ -226,7 +226,7 @@ HEAD = "heat_template_version: 2021-04-16\n"
         (f"{HEAD}parameters: {{a: {{type: strong}}}}", r"parameters.a: Invalid type \(strong\)"),
         (f"{HEAD}parameters: {{a: {{type: string}}}}", r"The Parameter \(a\) was not provided"),
         (
-            f"{HEAD}parameters: {{a: {{type: string, constraints: [{{allowed_pattern: (?=a)}}]}}}}",
+            f"{HEAD}parameters: {{a: {{type: string, constraints: [{{allowed_pattern: (?=a}}]}}}}",
             "not a supported pattern",
         ),
         (
