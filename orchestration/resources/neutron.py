@@ -158,7 +158,9 @@ SUBNET: Final = _Subnet(
         "name": NAME,
         "cidr": Property(about="The CIDR, such as 10.0.0.0/24."),
         "ip_version": _IP_VERSION,
-        "gateway_ip": Property(about="The gateway's address; empty for none.", is_updatable=True),
+        "gateway_ip": Property(
+            null="", about="The gateway's address; null or empty for none.", is_updatable=True
+        ),
         "enable_dhcp": Property(type=BOOLEAN, default=True, is_updatable=True),
         "allocation_pools": Property(type=LIST, entries=_POOL, is_updatable=True),
         "dns_nameservers": Property(type=LIST, default=[], is_updatable=True),

@@ -29,6 +29,7 @@ class Property:
         type: TEXT, INTEGER, NUMBER, BOOLEAN, LIST, MAP or ANY.
         about: its description.
         default: None means that there is no default.
+        null: what an explicit null stands for, if not for the default.
         is_updatable: whether it can change in place; otherwise a change replaces the resource.
         is_immutable: whether a change is rejected, unless another property replaces the resource.
         choices: the allowed values; empty allows all.
@@ -41,6 +42,7 @@ class Property:
     type: str = TEXT
     about: str = ""
     default: Any = None
+    null: Any = None
     is_required: bool = False
     is_updatable: bool = False
     is_immutable: bool = False
@@ -66,6 +68,8 @@ def read_properties(properties: Properties, given: Mapping[str, Any]) -> dict[st
     converted = {}
     for name, schema in properties.items():
         value = given.get(name)
+        if value is None and name in given:
+            value = schema.null
         if value is None and schema.is_required:
             raise StackValidationFailed(f"Property {name} not assigned")
         if value is None:

@@ -4,6 +4,7 @@ import pytest
 
 from orchestration.resources.registry import EC2_TYPES, own_types
 from tests.orchestration import aws_stacks as cfn
+from tests.orchestration.stack_driver import Stack, hot, ref, resource
 
 pytestmark = pytest.mark.slow
 
@@ -60,3 +61,20 @@ async def test_the_pattern_of_a_list_applies_to_each_entry(stacks):
 
     await stacks.do("validate_template", **template("a,b"))
     await stacks.refused("ValidationError", "validate_template", **template("a,x"))
+
+
+def outputs(**paths):
+    return {"outputs": {name: {"value": {"get_attr": path}} for name, path in paths.items()}}
+
+
+async def test_a_null_gateway_is_no_gateway(heat):
+    resources = {
+        "net": resource("OS::Neutron::Net"),
+        "a": resource("OS::Neutron::Subnet", network=ref("net"), cidr="10.1.0.0/24"),
+        "b": resource(
+            "OS::Neutron::Subnet", network=ref("net"), cidr="10.2.0.0/24", gateway_ip=None
+        ),
+    }
+    template = hot(resources) | outputs(a=["a", "gateway_ip"], b=["b", "gateway_ip"])
+    stack = await Stack.create(heat.tenant, template)
+    assert await heat.tenant.outputs(stack.path) == {"a": "10.1.0.1", "b": None}
