@@ -14,13 +14,15 @@ from typing import Any, Final
 from urllib.parse import quote
 
 from orchestration.errors import RequestLimitExceeded, StackValidationFailed
-from orchestration.template.evaluator import Evaluator, Function, eager, expect, pick
+from orchestration.template.evaluator import INDEX, Evaluator, Function, eager, expect, pick
 from orchestration.template.limits import CHARACTERS_PER_STEP
+from orchestration.template.secrecy import masked
 from orchestration.template.substitution import fill, join, replace, split
 from orchestration.template.values import ABSENT, UNKNOWN, as_text, has_unknown
 
 COPIES_MAX: Final = 10_000
 """Maximum number of copies from one `repeat`."""
+_OF_MEMBERS: Final = ("attributes", "outputs", "outputs_list", "refs_map")
 _DIGESTS: Final = ("md5", "sha1", "sha224", "sha256", "sha384", "sha512")
 
 
@@ -41,7 +43,34 @@ def _get_attr(evaluate: Evaluator, arguments: Any) -> Any:
     is_path = isinstance(path, list) and path and isinstance(path[0], str)
     expect(bool(is_path), 'it must be of the form ["resource", "attribute", …]')
     attribute = as_text(path[1]) if len(path) > 1 else ""
-    return pick(evaluate.scope.attribute(path[0], attribute), path[2:])
+    value, keys = evaluate.scope.attribute(path[0], attribute), path[2:]
+    if has_unknown(keys):
+        return UNKNOWN
+    if attribute in _OF_MEMBERS and keys and value == {}:  # the group is empty
+        return None
+    return _below(evaluate, value, keys, f"{path[0]}.{attribute}")
+
+
+def _below(evaluate: Evaluator, value: Any, keys: list[Any], where: str) -> Any:
+    """Follow keys into an attribute. Unlike a null or a short list, a wrong key is an error.
+
+    A group has a list, or a mapping by index, of its members' values; a name applies to each.
+    """
+    evaluate.budget.spend(len(keys))
+    if not keys or value is None or value is UNKNOWN:
+        return value
+    key = as_text(keys[0])
+    if isinstance(value, list) and not INDEX.fullmatch(key):
+        return [_below(evaluate, entry, keys, where) for entry in value]
+    if isinstance(value, list) or (isinstance(value, dict) and key in value):
+        return _below(evaluate, pick(value, keys[:1]), keys[1:], f"{where}.{masked(key)}")
+    names = list(value) if isinstance(value, dict) else []
+    if names and all(map(INDEX.fullmatch, names)):
+        if INDEX.fullmatch(key):  # that member is gone
+            return None
+        return {name: _below(evaluate, value[name], keys, where) for name in names}
+    known = ", ".join(masked(names[:10]))[:300] or "none"
+    raise StackValidationFailed(f"{where} has no key {masked(key)[:100]}; it has {known}")
 
 
 def _get_file(evaluate: Evaluator, arguments: Any) -> Any:

@@ -78,3 +78,23 @@ async def test_a_null_gateway_is_no_gateway(heat):
     template = hot(resources) | outputs(a=["a", "gateway_ip"], b=["b", "gateway_ip"])
     stack = await Stack.create(heat.tenant, template)
     assert await heat.tenant.outputs(stack.path) == {"a": "10.1.0.1", "b": None}
+
+
+async def test_a_wrong_key_below_an_attribute_is_an_error(alone):
+    value = resource("OS::Heat::Value", value={"ips": [7], "none": None})
+    group = resource("OS::Heat::ResourceGroup", count=2, resource_def=value)
+    paths = outputs(
+        right=["v", "value", "ips", 0],
+        short=["v", "value", "ips", 1],
+        null=["v", "value", "none", "x"],
+        each=["g", "value", "ips", 0],
+        named=["g", "attributes", "value", "ips", 0],
+        wrong=["v", "value", "isp", 0],
+    )
+    stack = await Stack.create(alone.tenant, hot({"v": value, "g": group}) | paths)
+    *right, wrong = (await alone.tenant.show(stack.path))["outputs"]
+    results = [output.get("output_error", output["output_value"]) for output in right]
+    assert results == [7, None, None, [7, 7], {"0": 7, "1": 7}]
+    assert "v.value has no key isp; it has ips, none" in wrong["output_error"]
+    reader = resource("OS::Heat::RandomString", length={"get_attr": ["v", "value", "isp"]})
+    await stack.refuses(hot({"v": value, "reader": reader}), "has no key isp")
