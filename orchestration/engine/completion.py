@@ -9,6 +9,7 @@ from orchestration.engine.planner import (
     VISITS,
     Action,
     CurrentResources,
+    StackResource,
     StackSnapshot,
     Status,
 )
@@ -82,10 +83,26 @@ def _succeed(tx: Transaction, stack: StackRow, snapshot: StackSnapshot, outputs:
         columns |= {"rights": {}, "former_rights": [*stack["former_rights"], stack["rights"]]}
     elif action == Action.ROLLBACK:
         columns["reason"] = f"Stack {stack['undone']} was undone: {stack['cause']}"
+        if not stack["parent_id"] and (recreated := resources.created_by_action(tx, stack)):
+            columns |= _after_recreation(recreated, stack["cause"])
     elif action not in VISITS and not snapshot.is_deferred:
         # A check does not apply a failed update's template; a deferred update may yet be undone.
         columns["sealed_settled"] = stack["sealed_wanted"]
     stacks.change(tx, stack["id"], columns)
+
+
+def _after_recreation(recreated: dict[str, StackResource], cause: str) -> dict[str, str]:
+    """Return the result of a rollback that found resources deleted. It fails if data was lost."""
+    lost = [
+        path for path, row in recreated.items() if row.resource_type.has_data(row.state.properties)
+    ]
+    paths = sorted(lost or recreated)
+    names = ", ".join(paths[:10]) + (f" and {len(paths) - 10} more" if paths[10:] else "")
+    return {
+        "status": Status.FAILED if lost else Status.COMPLETE,
+        "reason": f"The update had already deleted {names}, which the rollback created again"
+        f"{' without the former data' if lost else ''}; the rollback was caused by: {cause}",
+    }
 
 
 def evaluate_outputs(snapshot: StackSnapshot) -> Outputs:

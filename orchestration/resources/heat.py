@@ -37,6 +37,7 @@ class RandomString(ResourceType):
 
     type = "OS::Heat::RandomString"
     about = "A random string, such as a password."
+    is_stateful = True
     properties: Mapping[str, Property] = {
         "length": Property(type=INTEGER, default=32, about="Its length."),
         "sequence": Property(choices=tuple(CLASSES), about="Its character class."),

@@ -48,6 +48,10 @@ class KeyPair(NamedResource):
         "private_key": "The private key, if it was kept.",
     }
 
+    def has_data(self, properties: Mapping[str, Any]) -> bool:
+        """Return whether the key is generated."""
+        return not properties.get("public_key")
+
     async def find_named(self, job: Job, name: str) -> str:
         """Return the name if such a key pair exists, or else an empty string."""
         return name if await unless_missing(self._send(job, "GET", name)) else ""

@@ -252,6 +252,7 @@ class ResourceType:
             passes `check_health`.
         update_policy: the schema of the resource's `update_policy`.
         aliases: alternative property name → canonical name.
+        is_stateful: whether its resources have data, although the type cannot snapshot it.
         can_snapshot: whether the type implements `snapshot`, `delete_snapshot` and `restore`.
         is_restartable: whether a group or restart policy may replace it when it is unhealthy.
         is_watcher: whether the resources that `watched` names are replaced when unhealthy.
@@ -271,6 +272,7 @@ class ResourceType:
     update_policy: Mapping[str, Property] = {}
     aliases: Mapping[str, str] = {}
     can_snapshot: bool = False
+    is_stateful: bool = False
     is_restartable: bool = False
     is_watcher: bool = False
     is_always_replaced: bool = False
@@ -395,6 +397,10 @@ class ResourceType:
     def schema(self, given: StackInputs) -> Properties:
         """Return the property schema, which may depend on the stack's files."""
         return self.properties
+
+    def has_data(self, properties: Mapping[str, Any]) -> bool:
+        """Return whether a resource has contents or secrets that creating it again would lose."""
+        return self.can_snapshot or self.is_stateful
 
     def has_attribute(self, name: str) -> bool:
         """Return whether the type has an attribute, for template validation."""

@@ -20,7 +20,7 @@ from orchestration.engine.policies import SNAPSHOT
 from orchestration.model import ResourceRow, StackRow, resources
 from orchestration.resources.registry import resolve, type_of
 from orchestration.resources.restarter import UNHEALTHY
-from orchestration.service import events, hooks, stacks
+from orchestration.service import events, hooks, stacks, tree
 from orchestration.service.transaction import Transaction
 from orchestration.template.design import StackDefinition
 from orchestration.template.secrecy import mark_echoes, masked, redact
@@ -32,6 +32,17 @@ def of_stack(tx: Transaction, stack_id: str) -> list[StackResource]:
     mine = select(resources).where(resources.c.stack_id == stack_id)
     rows = tx.rows(mine.order_by(resources.c.created_at, resources.c.id), ResourceRow)
     return [read(tx, row) for row in rows]
+
+
+def created_by_action(tx: Transaction, stack: StackRow) -> dict[str, StackResource]:
+    """Return what a stack's current action has created, also in nested stacks, by path."""
+    is_recent = resources.c.begun_ms >= stack["deadline_ms"] - stack["timeout_min"] * 60_000
+    in_tree = resources.c.stack_id.in_(tx.column(tree.ids(stack["id"])))
+    created = {
+        "/".join((*tree.path(tx, row["stack_id"])[1], row["name"])): read(tx, row)
+        for row in tx.where(resources, is_recent, in_tree, action=Action.CREATE)
+    }
+    return {path: row for path, row in created.items() if not row.state.is_external}
 
 
 def siblings_of(tx: Transaction, resource_id: str) -> list[StackResource]:

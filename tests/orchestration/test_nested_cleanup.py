@@ -6,6 +6,7 @@ from atoll.failures import ConflictError
 from orchestration.engine.store import StoreClient
 from orchestration.resources.heat import RandomString
 from orchestration.resources.resource_type import StoreAnswer
+from tests.orchestration.realm import ThingType
 from tests.orchestration.stack_driver import Stack, hot, resource, volumes
 
 pytestmark = pytest.mark.slow
@@ -80,3 +81,22 @@ async def test_a_failed_cleanup_is_not_rolled_back_and_is_retried(alone, monkeyp
     assert "it is in use" in (await alone.tenant.show(stack.path))["stack_status_reason"]
     await stack.update(changed)
     assert [one["resource_status"] for one in await stack.events()].count("DELETE_COMPLETE") == 1
+
+
+@pytest.mark.parametrize("cause", ["collision", "batches"])
+async def test_a_rollback_that_lost_data_says_so(alone, realm, monkeypatch, cause):
+    def tree(color):
+        thing = resource("Test::Thing", color=color)
+        policy = {"rolling_update": {"max_batch_size": 1}} if cause == "batches" else {}
+        group = resource("OS::Heat::ResourceGroup", resource_def=thing)
+        return {"inner": group | {"update_policy": policy}}
+
+    monkeypatch.setattr(ThingType, "collides", lambda *_: cause == "collision")
+    stack = await Stack.create(alone.tenant, hot(tree("red")))
+    failing = hot({**tree("blue"), "broken": BROKEN})
+    await stack.update(failing, "ROLLBACK_FAILED", disable_rollback=False)
+    reason = (await alone.tenant.show(stack.path))["stack_status_reason"]
+    assert "inner/0, which the rollback created again without the former data" in reason
+    assert [thing.color for thing in realm.things.values()] == ["red"]
+    await stack.update(hot(tree("red")))
+    assert realm.made == 3

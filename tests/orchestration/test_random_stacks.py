@@ -103,11 +103,11 @@ class Trial:
         reason = f"{stack['stack_name']}: {reason}" if reason else ""  # the name has the seed
         assert "see the cloud's log" not in reason
         assert "stopped before all" not in reason
-        if status.endswith("FAILED"):
+        if status.endswith("FAILED") and "without the former data" not in reason:
             assert reason
             assert self.is_damaged or "Test Resource failed" in reason, reason
         elif body is not None:
-            self.settled = self.settled if status == "ROLLBACK_COMPLETE" else body
+            self.settled = self.settled if status.startswith("ROLLBACK") else body
             leaves = expected_leaves(self.settled) if self.settled else []
             actual = sorted((thing.color, thing.size) for thing in self.realm.things.values())
             desired = sorted((leaf["color"], leaf["size"]) for leaf in leaves)

@@ -249,6 +249,7 @@ class AccessKey(ResourceType):
 
     type = "AWS::IAM::AccessKey"
     about = "An access key of a user."
+    is_stateful = True
     properties: Mapping[str, Property] = {
         "UserName": Property(is_required=True, about="The user who owns it."),
         "Status": Property(default="Active", choices=("Active", "Inactive"), is_updatable=True),

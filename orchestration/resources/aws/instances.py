@@ -55,6 +55,7 @@ class Instance(Ec2Type):
     is_restartable = survives_failed_creation = takes_creation_policy = True
     # A guest needs its way out when it first boots.
     follows = (ATTACHED_GATEWAY, "AWS::EC2::Route", "AWS::EC2::SubnetRouteTableAssociation")
+    is_stateful = True
     properties = schema(
         replacing="ImageId:image KeyName SubnetId:subnet AvailabilityZone SecurityGroups:list "
         "NetworkInterfaces:maps PrivateIpAddress LaunchTemplate:map CpuOptions:map",

@@ -139,6 +139,10 @@ class KeyPair(Ec2Type):
         "KeyFingerprint": "keyFingerprint",
     }
 
+    def has_data(self, properties: Mapping[str, Any]) -> bool:
+        """Return whether the key is generated."""
+        return not properties.get("PublicKeyMaterial")
+
     async def create(self, job: Job) -> str:
         """Import the public key, or create a pair and store its private key."""
         params = self.creation(job) | sent(job, "KeyName")

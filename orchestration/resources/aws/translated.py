@@ -67,6 +67,10 @@ class Translated(ResourceType):
             if here in properties
         }
 
+    def has_data(self, properties: Mapping[str, Any]) -> bool:
+        """Return whether the inner type is a server or a volume."""
+        return self.inner.can_snapshot
+
     def job(self, job: Job) -> Job:
         """Return a job with the inner type's properties."""
         properties = self._inner_properties(job, job.properties)

@@ -22,6 +22,7 @@ class Volume(Ec2Type):
     noun, tagged, has_token = "Volume", "volume", True
     parameters = f"AvailabilityZone AvailabilityZoneId SnapshotId Encrypted {_MODIFIED}"
     survives_failed_creation = True
+    is_stateful = True
     properties = schema(
         in_place="Size:int VolumeType Iops:int Throughput:int AutoEnableIO:bool Tags",
         fixed="AvailabilityZone AvailabilityZoneId SnapshotId:snapshot Encrypted:bool",
