@@ -231,7 +231,11 @@ def update_silently(
         old = tx.open(row["sealed_state"], resource_id)
         new = {**old, **state}
         if values.get("reason"):
-            values["reason"] = redact(values["reason"], new["properties"], new["former"])
+            name_of_stack = select(model.stacks.c.name).filter_by(id=row["stack_id"])
+            names = row["name"], *tx.column(name_of_stack)
+            values["reason"] = redact(
+                values["reason"], new["properties"], new["former"], names=names
+            )
         if "attributes" in state:
             new["attributes"] = mark_echoes(dict(new["attributes"]), new["properties"])
         values["sealed_state"] = tx.seal(new, resource_id)

@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from graphlib import CycleError, TopologicalSorter
+from itertools import chain
 from typing import Any, Final, Protocol, TypedDict
 
 from orchestration.errors import RequestLimitExceeded, StackValidationFailed, at
@@ -372,7 +373,12 @@ class StackDefinition:
         """Evaluate one part of the template; errors get its path, and have secrets redacted."""
         scope = resolver if isinstance(resolver, _Scope) else _Scope(self, resolver)
         evaluate = Evaluator(self.template.functions, scope, self.budget)
-        with self.budget.part(path), at(*path), redacting(evaluate.results, self.values):
+        names = chain(self.template.resources, self.template.parameters)
+        with (
+            self.budget.part(path),
+            at(*path),
+            redacting(evaluate.results, self.values, names=names),
+        ):
             yield evaluate
 
     def _mapping(self, name: str, part: str, scope: _Scope) -> dict[str, Any]:

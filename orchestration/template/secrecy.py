@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from typing import Any, Final
 from urllib.parse import quote
@@ -21,6 +21,7 @@ _SEARCHED_MAX: Final = 128 * 1024
 """Most characters of secrets that a message is searched for; with more, all of it is hidden."""
 _FRAGMENT: Final = 8
 """Messages truncate what they quote, so any run of this many characters of a secret is removed."""
+_PATH: Final = re.compile(r"(?:^|(?<=: ))[rR]esources\.[\w.-]+(?=: )")
 _MARKED: Final = b"secrets1"
 """Prefix of stored data that contains secrets. Other data is plain JSON, which never starts so."""
 
@@ -81,10 +82,11 @@ def _texts(value: Any) -> Iterator[str]:
             yield from _texts(part)
 
 
-def redact(message: str, *values: Any) -> str:
+def redact(message: str, *values: Any, names: Iterable[str] = ()) -> str:
     """Remove the secrets that `values` contain from a message.
 
-    This is for text that lost its marks, such as the error message of another service.
+    This is for text that lost its marks, such as the error message of another service. Public
+    `names`, and the names in resources' paths, stay whole: a gap in one would spell out the secret.
     """
     texts = set(_texts(values)) - {""}
     if not texts or not message:
@@ -105,18 +107,22 @@ def redact(message: str, *values: Any) -> str:
         if 0 < len(form) < _FRAGMENT and form in message:
             for match in re.finditer(rf"(?<![^\W_]){re.escape(form)}(?![^\W_])", message):
                 is_secret[match.start() : match.end()] = [True] * len(form)
+    for name in {*_PATH.findall(message), *names}:
+        if name in message and name not in haystack:
+            for match in re.finditer(rf"(?<!\w){re.escape(name)}(?!\w)", message):
+                is_secret[match.start() : match.end()] = [False] * len(name)
     blanked = "".join("\0" if hide else one for one, hide in zip(message, is_secret, strict=True))
     return re.sub("\0+", HIDDEN, blanked)
 
 
 @contextmanager
-def redacting(*values: Any) -> Iterator[None]:
+def redacting(*values: Any, names: Iterable[str] = ()) -> Iterator[None]:
     """Redact the secrets that `values` contain from any validation error of the block."""
     try:
         yield
     except StackValidationFailed as failure:
         if not isinstance(failure, RequestLimitExceeded):  # these quote no value
-            failure.reason = redact(failure.reason, *values)
+            failure.reason = redact(failure.reason, *values, names=names)
         failure.args, failure.path = (failure.reason,), tuple(map(masked, failure.path))
         raise
 

@@ -2,8 +2,10 @@
 
 import pytest
 
+from atoll.failures import ConflictError
 from orchestration.resources.registry import EC2_TYPES, own_types
 from tests.orchestration import aws_stacks as cfn
+from tests.orchestration.realm import ThingType
 from tests.orchestration.stack_driver import Stack, hot, ref, resource
 
 pytestmark = pytest.mark.slow
@@ -98,3 +100,16 @@ async def test_a_wrong_key_below_an_attribute_is_an_error(alone):
     assert "v.value has no key isp; it has ips, none" in wrong["output_error"]
     reader = resource("OS::Heat::RandomString", length={"get_attr": ["v", "value", "isp"]})
     await stack.refuses(hot({"v": value, "reader": reader}), "has no key isp")
+
+
+@pytest.mark.parametrize("secret", ["db", "postgres1", "db_postgres"])
+async def test_a_name_that_contains_a_hidden_value_stays_whole(alone, realm, monkeypatch, secret):
+    async def refuse(_self, job):
+        raise ConflictError(f"'{job['color']}' is no color")
+
+    monkeypatch.setattr(ThingType, "create", refuse)
+    template = hot({"db_postgres": resource("Test::Thing", color={"get_param": "p"})})
+    template["parameters"] = {"p": {"type": "string", "hidden": True}}
+    path = await alone.tenant.create("s", template, parameters={"p": secret})
+    stack = await alone.tenant.becomes(path, "CREATE_FAILED")
+    assert "resources.db_postgres: '******' is no color" in stack["stack_status_reason"]
