@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from base64 import b64decode
 from collections.abc import Mapping
 from typing import Any, Final
 
@@ -13,8 +12,9 @@ from orchestration.resources.groups import ResourceGroup, check_count, members_o
 from orchestration.resources.nested import group_of
 from orchestration.resources.properties import INTEGER, LIST, MAP, Property
 from orchestration.resources.resource_type import Job, ResourceType
+from orchestration.resources.user_data import decode_text
 from orchestration.template.design import StackInputs
-from orchestration.template.values import UNKNOWN, derived
+from orchestration.template.values import UNKNOWN
 
 _DURATION: Final = re.compile(r"PT(?:(\d{1,6})H)?(?:(\d{1,6})M)?(?:(\d{1,6})S)?")
 _LAUNCH: Final = "launch"
@@ -36,31 +36,23 @@ class LaunchConfiguration(ResourceType):
         "InstanceType": Property(names="flavor", is_required=True, about="Id or name of a flavor."),
         "KeyName": Property(names="key", about="The key pair for logging in."),
         "SecurityGroups": Property(type=LIST, entries=Property(names="security_group")),
-        "UserData": Property(about="User data, base64-encoded."),
+        "UserData": Property(about="User data, plain or base64-encoded."),
     }
 
     def validate(self, properties: Mapping[str, Any]) -> None:
         """Check the user data's encoding."""
         if isinstance(user_data := properties.get("UserData"), str):
-            _decoded(user_data)
+            decode_text(user_data)
 
     async def create(self, job: Job) -> str:
         """Store a server's properties for the groups that name this resource."""
         server = {
             **{name: job[key] for key, name in _SERVER_PROPERTIES.items() if job[key]},
-            "user_data": _decoded(job["UserData"] or ""),
+            "user_data": decode_text(job["UserData"] or ""),
             **dict.fromkeys(("image_update_policy", "flavor_update_policy"), "REPLACE"),
         }
         await job.note(**{_LAUNCH: server})
         return job.full_name
-
-
-def _decoded(user_data: str) -> str:
-    try:
-        return derived(b64decode(user_data, validate=True).decode(), user_data)
-    except ValueError as error:
-        reason = "It is not base64-encoded text; use Fn::Base64."
-        raise StackValidationFailed(reason, "UserData") from error
 
 
 class InstanceGroup(ResourceGroup):

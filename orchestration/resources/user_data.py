@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from base64 import b64decode
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from email import message_from_string
@@ -14,6 +15,8 @@ from typing import Any, Final
 import yaml
 
 from atoll.failures import InvalidError
+from orchestration.errors import StackValidationFailed
+from orchestration.template.values import derived
 
 _FOLDER: Final = "/var/lib/heat-cfntools"
 _SCRIPT_FILE: Final = f"{_FOLDER}/user-script"
@@ -28,6 +31,23 @@ class Part:
     text: str
     subtype: str = "plain"
     filename: str = ""
+
+
+def decode(value: str) -> bytes:
+    """Return the content of AWS's property `UserData`: base64 or, as Heat allows, plain text."""
+    try:
+        return b64decode("".join(value.splitlines()), validate=True)
+    except ValueError:
+        return value.encode()
+
+
+def decode_text(value: str) -> str:
+    """Return that content as text; raises StackValidationFailed if it is binary."""
+    try:
+        return derived(decode(value).decode(), value)
+    except UnicodeError as error:
+        reason = "It is the base64 encoding of binary data; give text, or use Fn::Base64."
+        raise StackValidationFailed(reason, "UserData") from error
 
 
 def cloud_config(values: Mapping[str, Any]) -> str:

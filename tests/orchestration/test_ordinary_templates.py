@@ -1,12 +1,14 @@
 """What public templates commonly contain works as the references describe it."""
 
+from base64 import b64encode
+
 import pytest
 
 from atoll.failures import ConflictError
 from orchestration.resources.registry import EC2_TYPES, own_types
 from tests.orchestration import aws_stacks as cfn
 from tests.orchestration.realm import ThingType
-from tests.orchestration.stack_driver import Stack, hot, ref, resource
+from tests.orchestration.stack_driver import Stack, admin_of, hot, ref, resource
 
 pytestmark = pytest.mark.slow
 
@@ -113,3 +115,23 @@ async def test_a_name_that_contains_a_hidden_value_stays_whole(alone, realm, mon
     path = await alone.tenant.create("s", template, parameters={"p": secret})
     stack = await alone.tenant.becomes(path, "CREATE_FAILED")
     assert "resources.db_postgres: '******' is no color" in stack["stack_status_reason"]
+
+
+SCRIPT = "#!/bin/sh\necho é\n"
+PLAIN = {
+    "I": cfn.resource("EC2::Instance", ImageId="small", InstanceType="m1.nano", UserData=SCRIPT)
+}
+
+
+async def test_plain_user_data_in_heat(heat):
+    stack = await Stack.create(heat.tenant, {"Resources": PLAIN})
+    nova, path = (await admin_of(heat)).at("compute"), f"/v2.1/servers/{(await stack.ids())['I']}"
+    response = await nova.ask("GET", path, None, {"openstack-api-version": "compute 2.3"})
+    assert b64encode(SCRIPT.encode()) in response.body
+
+
+async def test_plain_user_data_in_cloudformation(stacks):
+    await stacks.create(cfn.body(PLAIN))
+    params = {"InstanceId": (await stacks.ids())["I"], "Attribute": "userData"}
+    response = await stacks.site.ec2.do("describe_instance_attribute", **params)
+    assert response["UserData"]["Value"] == b64encode(SCRIPT.encode()).decode()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from base64 import b64decode, b64encode
+from base64 import b64encode
 from collections.abc import Mapping
 from hashlib import sha256
 from typing import Any, Final
@@ -11,6 +11,7 @@ from typing import Any, Final
 from orchestration.resources.aws.base import call, generated_name, ignoring, schema, sent
 from orchestration.resources.aws.ec2 import Ec2Type, ec2, tag_specification
 from orchestration.resources.resource_type import Job
+from orchestration.resources.user_data import decode
 
 _WIRE_NAMES: Final = {
     **{
@@ -45,11 +46,8 @@ def launch_parameters(value: Any) -> Any:
 
 def user_data(job: Job, encoded: Any) -> str:
     """Return user data with signal URLs that guests can reach."""
-    try:
-        text = b64decode(str(encoded or ""), validate=True).decode()
-    except ValueError:  # it is binary, or EC2 will refuse it
-        return str(encoded)
-    return b64encode(job.for_guests(text).encode()).decode()
+    text = decode(str(encoded or "")).decode(errors="surrogateescape")  # it may be binary
+    return b64encode(job.for_guests(text).encode(errors="surrogateescape")).decode()
 
 
 class LaunchTemplate(Ec2Type):

@@ -5,12 +5,10 @@ Stacks of Heat's API and of earlier releases use these. See `registry.resolve`.
 
 from __future__ import annotations
 
-import binascii
-from base64 import b64decode
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from atoll.failures import ConflictError, InvalidError
+from atoll.failures import ConflictError
 from orchestration.resources.cinder import Volume, VolumeAttachment, check_growth
 from orchestration.resources.interfaces import interfaces_of
 from orchestration.resources.marks import find_tagged
@@ -26,6 +24,7 @@ from orchestration.resources.resource_type import Job, ResourceType
 from orchestration.resources.rest import delete_if_present
 from orchestration.resources.security_groups import SECURITY_GROUP
 from orchestration.resources.server import Server
+from orchestration.resources.user_data import decode_text
 
 _TAGS: Final = Property(
     type=LIST,
@@ -161,7 +160,7 @@ class Instance(Translated):
             type=LIST, is_updatable=True, entries=Property(names="security_group")
         ),
         "SecurityGroups": Property(type=LIST, entries=Property(names="security_group")),
-        "UserData": Property(is_immutable=True, about="User data, base64-encoded."),
+        "UserData": Property(is_immutable=True, about="User data, plain or base64-encoded."),
         "AvailabilityZone": Property(about="Its availability zone."),
         "Tags": _TAGS,
     }
@@ -182,12 +181,7 @@ class Instance(Translated):
         if "SubnetId" in properties:
             translated["networks"] = [{"subnet": properties["SubnetId"]}]
         if "UserData" in properties:
-            try:
-                translated["user_data"] = b64decode(properties["UserData"], validate=True).decode()
-            except (binascii.Error, ValueError) as error:
-                raise InvalidError(
-                    "UserData is not base64-encoded text; use Fn::Base64."
-                ) from error
+            translated["user_data"] = decode_text(properties["UserData"])
         return translated
 
     async def show(self, job: Job) -> Mapping[str, Any]:
