@@ -65,7 +65,11 @@ async def heat_request(
 
 def new_inputs(account: Account) -> AwsInputs:
     """Return the inputs that select the types and pseudo parameters of a new stack."""
-    return {"has_aws_ids": True, "uses_ec2": "ec2" in account.state.clients.operations}
+    return {
+        "has_aws_ids": True,
+        "uses_ec2": "ec2" in account.state.clients.operations,
+        "checks_users": True,
+    }
 
 
 async def validate(account: Account, template: Any) -> None:
@@ -86,6 +90,7 @@ def _aws_inputs(
     return {
         "has_aws_ids": old.get("has_aws_ids", False),
         "uses_ec2": old.get("uses_ec2", False),
+        "checks_users": old.get("checks_users", False),
         "tags": tags,
         "capabilities": list(params.capabilities),
         "deletes_new": params.retain_except_on_create,

@@ -12,7 +12,7 @@ IAM: Final = "CAPABILITY_IAM"
 NAMED_IAM: Final = "CAPABILITY_NAMED_IAM"
 _PREFIX: Final = "AWS::IAM::"
 _RELEASED: Final = ("AWS::IAM::User", "AWS::IAM::AccessKey")
-"""Earlier releases created these without any `Capabilities`, and programs rely on that."""
+"""Earlier releases created these without any `Capabilities`, and their stacks still may."""
 _NAMED: Final = ("User", "Group", "Role", "InstanceProfile", "ManagedPolicy")
 
 
@@ -26,14 +26,19 @@ def required_capabilities(template: Template) -> list[str]:
     return [IAM] if iam else []
 
 
-def check_capabilities(template: Template, acknowledged: Collection[str]) -> None:
+def check_capabilities(
+    template: Template, acknowledged: Collection[str], *, is_strict: bool = False
+) -> None:
     """Refuse a template that needs more than the caller acknowledged.
+
+    Args:
+        is_strict: whether users and access keys need a capability too.
 
     Raises:
         InsufficientCapabilities: a capability is missing.
     """
     types = {resource.type for resource in template.resources.values()}.difference(_RELEASED)
-    if not acknowledged and not any(name.startswith(_PREFIX) for name in types):
+    if not (is_strict or acknowledged or any(name.startswith(_PREFIX) for name in types)):
         return
     missing = [name for name in required_capabilities(template) if name not in acknowledged]
     if missing and NAMED_IAM not in acknowledged:

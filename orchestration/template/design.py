@@ -34,6 +34,7 @@ class AwsInputs(TypedDict, total=False):
         has_aws_ids: whether the pseudo parameters and zones are AWS's. Stacks of Heat's API and of
             earlier releases keep OpenStack's, because a change would replace their resources.
         uses_ec2: whether instances, volumes, groups and addresses have EC2's ids, likewise.
+        checks_users: whether IAM users need a capability, unlike in stacks of earlier releases.
         tags: the stack's tags, which its resources get too.
         resolved: SSM-typed parameter, or dynamic reference → its value when the request came.
         described: AWS-specific parameter → the attributes of each of its values, for `Rules`.
@@ -45,6 +46,7 @@ class AwsInputs(TypedDict, total=False):
 
     has_aws_ids: bool
     uses_ec2: bool
+    checks_users: bool
     tags: Mapping[str, str]
     capabilities: Sequence[str]
     resolved: Mapping[str, str]

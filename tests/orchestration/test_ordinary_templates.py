@@ -135,3 +135,11 @@ async def test_plain_user_data_in_cloudformation(stacks):
     params = {"InstanceId": (await stacks.ids())["I"], "Attribute": "userData"}
     response = await stacks.site.ec2.do("describe_instance_attribute", **params)
     assert response["UserData"]["Value"] == b64encode(SCRIPT.encode()).decode()
+
+
+async def test_a_user_needs_a_capability(stacks):
+    user = {"StackName": "s", **cfn.body({"U": cfn.resource("IAM::User")})}
+    await stacks.refused("InsufficientCapabilitiesException", "create_stack", **user)
+    await stacks.create(cfn.body({"B": cfn.resource("S3::Bucket")}))
+    await stacks.refused("InsufficientCapabilitiesException", "update_stack", **user)
+    await stacks.do("update_stack", **user, Capabilities=["CAPABILITY_IAM"])

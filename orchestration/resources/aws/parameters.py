@@ -82,7 +82,8 @@ async def with_lookups(
 def _typed_values(inputs: StackInputs) -> list[tuple[Parameter, Any]]:
     template = parse(inputs.template)
     if inputs.aws and "capabilities" in inputs.aws:
-        check_capabilities(template, inputs.aws["capabilities"])
+        is_strict = inputs.aws.get("checks_users", False)
+        check_capabilities(template, inputs.aws["capabilities"], is_strict=is_strict)
     values = values_of(template.parameters, inputs.parameters, inputs.defaults, Budget())
     return [
         (parameter, values[name])
