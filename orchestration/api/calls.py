@@ -12,6 +12,7 @@ from atoll.booleans import WORDS
 from atoll.policy import Caller
 from atoll.web import Call, Limits, QueryStyle
 from orchestration.api.bodies import StackBody
+from orchestration.engine.client import ServiceClient
 from orchestration.engine.planner import Action
 from orchestration.errors import (
     EntityNotFound,
@@ -24,7 +25,13 @@ from orchestration.facade import Orchestration
 from orchestration.model import StackRow
 from orchestration.service import stacks
 from orchestration.service.transaction import Transaction
-from orchestration.service.trusts import DelegatedAccess, delegate, is_reusable, release
+from orchestration.service.trusts import (
+    DelegatedAccess,
+    delegate,
+    is_reusable,
+    release,
+    rights_of_caller,
+)
 from orchestration.template.design import StackInputs
 from orchestration.template.limits import check
 from orchestration.template.reader import SIZE_MAX, read
@@ -225,3 +232,15 @@ def _types(registry: Mapping[str, Any]) -> dict[str, str]:
     """Return the type mappings of a `resource_registry`."""
     named = {name: one for name, one in registry.items() if name not in ("resources", "base_url")}
     return {name: as_text(one) for name, one in named.items() if one}
+
+
+def client_of(state: Orchestration, call: Call[Any]) -> ServiceClient:
+    """Return a client with the caller's own rights, for the duration of a request."""
+    project_id, clients = call.path["project_id"], state.clients
+    rights = DelegatedAccess(
+        user_id=call.caller.user_id, project_id=project_id, is_withheld=call.caller.is_withheld
+    )
+    if call.caller.principal:  # it has no token
+        rights = rights_of_caller(call.caller)
+    token = call.request.headers["x-auth-token"]
+    return ServiceClient(clients.identity, clients.operations, rights, token)

@@ -10,9 +10,8 @@ from atoll.json_types import Json
 from atoll.web import Call, ResponseBody, Route
 from orchestration.api import views
 from orchestration.api.bodies import ValidateBody
-from orchestration.api.calls import LARGE, PROJECT, compute, concealed, inputs_from
+from orchestration.api.calls import LARGE, PROJECT, client_of, compute, concealed, inputs_from
 from orchestration.engine.blueprint import build, check_types, declared_type
-from orchestration.engine.client import ServiceClient
 from orchestration.engine.lookups import cached, check_lookups
 from orchestration.engine.nesting import Node, build_partly, check_nesting
 from orchestration.engine.preflight import Forecast, Preflight
@@ -21,7 +20,6 @@ from orchestration.errors import StackValidationFailed
 from orchestration.facade import Orchestration
 from orchestration.resources.nested import TemplateResource
 from orchestration.service import aws_options, stacks
-from orchestration.service.trusts import DelegatedAccess, rights_of_caller
 from orchestration.template.design import StackIdentity, StackInputs
 from orchestration.template.template import Template, parse
 from orchestration.template.values import UNKNOWN, as_json, has_unknown
@@ -36,13 +34,7 @@ async def validate_stack(
     identity = StackIdentity(name=name, id=stack_id, project_id=project_id, region=clients.region)
     definition = await compute(state, call, build, inputs, identity, imports)
     root = await compute(state, call, check_nesting, definition)
-    rights = DelegatedAccess(
-        user_id=call.caller.user_id, project_id=project_id, is_withheld=call.caller.is_withheld
-    )
-    if call.caller.principal:  # it has no token
-        rights = rights_of_caller(call.caller)
-    token = call.request.headers["x-auth-token"]
-    client = ServiceClient(clients.identity, clients.operations, rights, token)
+    client = client_of(state, call)
     find = cached(client.find_id)
     await check_lookups(root, find)
     stack = await state.read(stacks.get, stack_id)

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from atoll.failures import ConflictError
 from orchestration.errors import StackValidationFailed, at
-from orchestration.resources import interfaces, server_disks, user_data
+from orchestration.resources import consoles, interfaces, server_disks, user_data
 from orchestration.resources.marks import MARK, find_marked
 from orchestration.resources.properties import BOOLEAN, LIST, MAP, Property
 from orchestration.resources.resource_type import Job, RefusedError, ResourceType
@@ -111,6 +111,7 @@ class Server(ResourceType):
         "networks": "By network name and id: its IP addresses.",
         "tags": "Its tags.",
         "os_collect_config": "The configuration of its agent, with SOFTWARE_CONFIG.",
+        "console_urls": "The URLs `novnc` and `serial`, for outputs; new each time they are shown.",
         "first_address": "Its first address.",
         "accessIPv4": "Its IPv4 access address.",
         "accessIPv6": "Its IPv6 access address.",
@@ -288,6 +289,7 @@ class Server(ResourceType):
             **server,
             "addresses": addresses,
             "networks": networks,
+            "console_urls": consoles.placeholders(job.id),
             "first_address": every[0] if every else "",
             "instance_name": server.get("OS-EXT-SRV-ATTR:instance_name") or server["id"],
             "metadata": {k: v for k, v in server["metadata"].items() if k != MARK},

@@ -143,3 +143,14 @@ async def test_a_user_needs_a_capability(stacks):
     await stacks.create(cfn.body({"B": cfn.resource("S3::Bucket")}))
     await stacks.refused("InsufficientCapabilitiesException", "update_stack", **user)
     await stacks.do("update_stack", **user, Capabilities=["CAPABILITY_IAM"])
+
+
+async def test_console_urls_are_fetched_when_they_are_shown(heat):
+    server = resource("OS::Nova::Server", image="small", flavor="m1.nano")
+    stack = await Stack.create(
+        heat.tenant, hot({"s": server}) | outputs(url=["s", "console_urls", "novnc"])
+    )
+    assert "?token=" in (await heat.tenant.outputs(stack.path))["url"]
+    await stack.act("suspend")
+    output = (await heat.tenant.do("GET", f"{stack.path}/outputs/url"))["output"]
+    assert output["output_value"].startswith("Cannot get console url: ")
