@@ -9,6 +9,7 @@ from pathlib import Path
 
 from blake3 import blake3
 
+from atoll.aws.regions import Region
 from atoll.cluster import secret_of as secret_of
 from atoll.config import Config
 from atoll.control.addresses import (
@@ -46,6 +47,11 @@ def first_passwords(secret: bytes) -> Passwords:
         return blake3(secret, derive_key_context=context).hexdigest(_PASSWORD_SIZE_BYTES)
 
     return Passwords(derive("admin"), derive("demo"))
+
+
+def aws_region(config: Config) -> Region:
+    """Return the region, with its rule for the other names that AWS's clients use."""
+    return config[S3Settings].aws_region
 
 
 def region(config: Config) -> str:

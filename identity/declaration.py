@@ -81,7 +81,7 @@ async def _open(context: ServiceContext) -> AsyncIterator[Identity]:
         if isinstance(context.store, Accounts):
             config, world = context.config, context.world
             keys = RosterUsers(context.data, secret, config, world, identity.tokens)
-            users, aws_region = identity.fixed_users, config[S3Settings].region
+            users, aws_region = identity.fixed_users, config[S3Settings].aws_region
             identity.iam = LazyIam(context.store.engine, users, keys, secret, aws_region, world)
         context.sagas.know(DELETE_PROJECT, DeletionContext(identity, context.purge))
         identity.guest_catalog = guest_catalog(context.catalog, context.urls.get(STORE, ""))

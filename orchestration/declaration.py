@@ -27,7 +27,7 @@ from atoll.web import (
     version_document,
 )
 from atoll.world import wall_ms
-from identity.bootstrap import region
+from identity.bootstrap import aws_region, region
 from identity.facade import Identity
 from net.facade import Net
 from orchestration.api import (
@@ -129,6 +129,7 @@ def stacks_of(context: ServiceContext) -> Orchestration:
             operations=context.operations,
             store_url=context.urls["storage"],
             region=region(context.config),
+            aws_region=aws_region(context.config),
             guest_url="" if public_url else _guest_url(context),
             has_moving_url=context.has_moving_url,
         ),

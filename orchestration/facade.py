@@ -13,6 +13,7 @@ import trio
 from blake3 import blake3
 from sqlalchemy import Connection
 
+from atoll.aws.regions import Region
 from atoll.config import Config
 from atoll.gil import yielding
 from atoll.sealer import Sealer
@@ -48,6 +49,7 @@ class Clients:
     operations: Operations
     store_url: str
     region: str
+    aws_region: Region
     guest_url: str = ""
     has_moving_url: bool = False
 

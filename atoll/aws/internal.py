@@ -40,12 +40,14 @@ async def call_action(
     service: str,
     action: str,
     params: Mapping[str, Any],
+    region: str = "",
 ) -> dict[str, Any]:
     """Call an action, and return its result. On cancel: a change may have happened.
 
     Args:
         params: under their names on the wire, such as `{"InstanceId": ["i-…"]}` for EC2. They may
             be nested; None is left out.
+        region: an alias of the region; by default the service uses its own name.
 
     Returns:
         The members of the response. From XML, every value is text, and an empty list is "".
@@ -68,7 +70,7 @@ async def call_action(
         secret=credentials.secret,
         token=credentials.token,
         host="localhost",
-        region="us-east-1",
+        region=region,
         service=service,
     )
     digest = sha256(body.encode()).hexdigest()

@@ -17,12 +17,19 @@ from atoll.http.asgi import Scope, Send
 
 RELAY_HEADER: Final = b"x-atoll-relayed-for"
 _SERVICE: Final = re.compile(rb"(?:/|%2[Ff])([a-z0-9-]{1,64})(?:/|%2[Ff])aws4_request")
+_REGION: Final = re.compile(rb"(?:/|%2[Ff])([a-z0-9-]{1,63})" + _SERVICE.pattern)
 _CONTEXT: Final = b"atoll 2026 relayed request"
 
 
 def signed_service(scope: Scope) -> str:
     """Return the service in the credential scope of a request; empty if it has none."""
     match = _SERVICE.search(_signature(scope))
+    return match[1].decode() if match else ""
+
+
+def signed_region(scope: Scope) -> str:
+    """Return the region in the credential scope of a request; empty if it has no valid one."""
+    match = _REGION.search(_signature(scope))
     return match[1].decode() if match else ""
 
 
@@ -62,7 +69,9 @@ async def refuse_service(scope: Scope, send: Send, service: str) -> None:
 
 
 def _signature(scope: Scope) -> bytes:
-    signature: bytes = dict(scope["headers"]).get(b"authorization") or scope["query_string"]
+    signature: bytes = dict(scope["headers"]).get(b"authorization") or scope.get(
+        "query_string", b""
+    )
     return signature
 
 

@@ -31,7 +31,7 @@ from compute.ec2.companions import members, now, page, route
 from compute.ec2.ids import LAUNCH_TEMPLATE, SUBNET, Id
 from compute.ec2.instances.templates import TemplateName, find_template
 from compute.ec2.network.topology import find, read_topology
-from compute.ec2.zones import read_zones
+from compute.ec2.zones import read_zones, zone_in, zone_name
 from identity.facade.rights import delegate, release, rights_of_caller
 
 GROUPS_MAX: Final = 100
@@ -84,7 +84,7 @@ async def _locations(
 ) -> dict[str, str]:
     zones = await read_zones(account)
     letters = map(zones.letter, (*params.availability_zones, *params.availability_zone_ids))
-    names = [zones.name(letter or zones.letters[0]) for letter in letters]
+    names = [zone_name(account.ec2.region, letter or zones.letters[0]) for letter in letters]
     ids = [id_.strip() for id_ in params.subnets.split(",") if id_.strip()]
     if names and "subnets" not in params.model_fields_set:
         ids = group.subnet_ids
@@ -94,7 +94,7 @@ async def _locations(
     subnets = {id_: await find(account, SUBNET, topology.subnets, id_) for id_ in ids}
     if len({subnet.vpc_id for subnet in subnets.values()}) > 1:
         raise invalid("The subnets must be in one VPC")
-    locations = {id_: zones.name(subnet.zone) for id_, subnet in subnets.items()}
+    locations = {id_: zone_name(account.ec2.region, subnet.zone) for id_, subnet in subnets.items()}
     if names and set(names) != set(locations.values()):
         raise invalid("The availability zones of the subnets and of the group do not match")
     return locations
@@ -226,7 +226,7 @@ def _matches(group: Group, filter_: Filter) -> bool:
     return not set(filter_.values).isdisjoint(values.get(filter_.name, ()))
 
 
-def _show(group: Group, *, has_instances: bool) -> Json:
+def _show(group: Group, region: str, *, has_instances: bool) -> Json:
     return {
         "AutoScalingGroupName": group.name,
         "AutoScalingGroupARN": group.arn,
@@ -235,13 +235,13 @@ def _show(group: Group, *, has_instances: bool) -> Json:
         "TerminationPolicies": group.settings.termination_policies or ["Default"],
         "LaunchTemplate": members(group.template) if group.template else None,
         "LaunchConfigurationName": group.configuration_name,
-        "AvailabilityZones": sorted(set(group.locations.values())),
+        "AvailabilityZones": sorted({zone_in(region, zone) for zone in group.locations.values()}),
         "VPCZoneIdentifier": ",".join(group.subnet_ids),
         "AvailabilityZoneDistribution": {"CapacityDistributionStrategy": "balanced-best-effort"},
         "LoadBalancerNames": [],
         "TargetGroupARNs": group.target_groups,
         "TrafficSources": [{"Identifier": arn, "Type": "elbv2"} for arn in group.target_groups],
-        "Instances": [show_member(it) for it in group.members if it.id and has_instances],
+        "Instances": [show_member(it, region) for it in group.members if it.id and has_instances],
         "SuspendedProcesses": [
             {"ProcessName": name, "SuspensionReason": f"User suspended at {time}"}
             for name, time in group.suspended.items()
@@ -263,7 +263,7 @@ async def describe_auto_scaling_groups(
             )
     groups = (await service.documents.read(account.project_id)).groups
     views = {
-        name: _show(group, has_instances=params.include_instances)
+        name: _show(group, account.region, has_instances=params.include_instances)
         for name, group in groups.items()
         if name in (params.auto_scaling_group_names or groups)
         if all(_matches(group, filter_) for filter_ in params.filters)

@@ -13,14 +13,15 @@ from compute.autoscaling.service import NAME, AutoScaling
 from compute.ec2.account import Account
 from compute.ec2.companions import members, page, route
 from compute.ec2.forms import Text
+from compute.ec2.zones import zone_in
 
 
-def show_member(member: Member) -> Json:
+def show_member(member: Member, region: str) -> Json:
     """Return the view of an instance within its group."""
     return {
         "InstanceId": member.id,
         "InstanceType": member.instance_type,
-        "AvailabilityZone": member.zone,
+        "AvailabilityZone": zone_in(region, member.zone),
         "LifecycleState": member.state,
         "HealthStatus": "Healthy" if member.is_healthy else "Unhealthy",
         "LaunchTemplate": members(member.template) if member.template else None,
@@ -56,7 +57,7 @@ async def describe_auto_scaling_instances(
 ) -> Json:
     """List the instances of all groups."""
     views = {
-        member.id: show_member(member)
+        member.id: show_member(member, account.region)
         | {
             "AutoScalingGroupName": group.name,
             "HealthStatus": "HEALTHY" if member.is_healthy else "UNHEALTHY",

@@ -12,8 +12,7 @@ from typing import Any, Final
 
 from atoll.aws.principal import Access, Requirement, request_tag_keys, tag_keys
 from atoll.web import Call
-from compute.ec2.account import Account, Ec2
-from compute.ec2.companions import account_of
+from compute.ec2.account import Account, Ec2, account_of
 from compute.ec2.condition_keys import attribute_keys
 from compute.ec2.ebs.types import STANDARD
 from compute.ec2.ids import type_of

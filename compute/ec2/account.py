@@ -15,11 +15,13 @@ from sqlalchemy import Connection
 
 from atoll import policy
 from atoll.aws.internal import is_internal_call
+from atoll.aws.regions import Region
 from atoll.locks import Locks, NamedLocks
 from atoll.object_store import ObjectStore
 from atoll.reconciler import Duties
 from atoll.sql import Database
 from atoll.sql.transaction import Caller
+from atoll.web import Call
 from atoll.world import World
 from compute.ec2 import options, records
 from compute.ec2.errors import Ec2Error
@@ -51,7 +53,6 @@ class Ec2:
     """The state of the EC2 service: its database, and the services behind it.
 
     Attributes:
-        region: the region name that the cloud reports.
         url: the endpoint of this API.
     """
 
@@ -61,7 +62,7 @@ class Ec2:
     images: Images
     volumes: Volumes
     net: Net
-    region: str
+    aws_region: Region
     url: str
     store: ObjectStore
     identity: Identity
@@ -71,6 +72,11 @@ class Ec2:
     launch_locks: NamedLocks = field(default_factory=Locks)
     settings: Ec2Settings
 
+    @property
+    def region(self) -> str:
+        """The region's own name, which ARNs have."""
+        return self.aws_region.name
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Account:
@@ -78,6 +84,7 @@ class Account:
 
     Attributes:
         user: the authenticated user, with their roles.
+        region: the request's name for the region.
         require: checks permissions of the native services; see `Call.require`.
     """
 
@@ -85,6 +92,7 @@ class Account:
     project_id: str
     user: policy.Caller
     request_id: str
+    region: str
     require: Callable[..., None]
 
     @property
@@ -255,3 +263,15 @@ def tags_for(
 def tag_set(tags: Mapping[str, str]) -> list[Any]:
     """Return tags in the form of EC2's `tagSet`."""
     return [{"key": key, "value": tags[key]} for key in sorted(tags)]
+
+
+def account_of(ec2: Ec2, call: Call[Any]) -> Account:
+    """Return the context of a request."""
+    return Account(
+        ec2=ec2,
+        project_id=call.own_project(),
+        user=call.caller,
+        request_id=call.request_id,
+        region=ec2.aws_region.name_in(call.request.scope),
+        require=call.require,
+    )

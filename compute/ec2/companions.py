@@ -14,7 +14,7 @@ from atoll.sql.transaction import Caller
 from atoll.times import format_time
 from atoll.web import Call, ResponseBody, Route
 from atoll.world import wall_s
-from compute.ec2.account import Account, Ec2
+from compute.ec2.account import Account, Ec2, account_of
 from compute.ec2.forms import is_reserved
 from compute.ec2.ids import INSTANCE, Id
 from compute.ec2.instances.view import state_of
@@ -61,17 +61,6 @@ def route(service: str, perform: Handler[S], *requires: str) -> Route[S, Any]:
         requires=requires,
         action=form.__name__,
         is_change=not form.__name__.startswith("Describe"),
-    )
-
-
-def account_of(ec2: Ec2, call: Call[Any]) -> Account:
-    """Return the context of a request."""
-    return Account(
-        ec2=ec2,
-        project_id=call.own_project(),
-        user=call.caller,
-        request_id=call.request_id,
-        require=call.require,
     )
 
 

@@ -48,7 +48,7 @@ from compute.ec2.network import (
 )
 from compute.ec2.settings import Ec2Settings
 from compute.facade import Compute
-from identity.bootstrap import region
+from identity.bootstrap import aws_region
 from identity.facade import Identity
 from image.facade import Images
 from net.facade import Net
@@ -89,7 +89,7 @@ async def open_ec2(context: ServiceContext) -> AsyncIterator[Ec2]:
         images=context.service(Images),
         volumes=context.service(Volumes),
         net=context.service(Net),
-        region=region(context.config),
+        aws_region=aws_region(context.config),
         url=context.urls[NAME],
         store=context.store,
         identity=context.service(Identity),

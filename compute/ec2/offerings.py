@@ -116,7 +116,7 @@ async def describe_instance_type_offerings(
 ) -> Result:
     """List the locations of instance types. Every type is offered in every location."""
     if params.location_type == "region":
-        locations = [account.ec2.region]
+        locations = [account.region]
     elif params.location_type in ("availability-zone", "availability-zone-id"):
         zones = await read_zones(account)
         show = zones.id if params.location_type.endswith("-id") else zones.name
@@ -157,9 +157,9 @@ async def describe_availability_zones(
             "zoneName": zones.name(letter),
             "zoneId": zones.id(letter),
             "zoneState": "available" if zones.native(zones.id(letter)) in usable else "unavailable",
-            "regionName": account.ec2.region,
-            "groupName": account.ec2.region,
-            "networkBorderGroup": account.ec2.region,
+            "regionName": account.region,
+            "groupName": account.region,
+            "networkBorderGroup": account.region,
             "zoneType": "availability-zone",
             "optInStatus": _NO_OPT_IN,
             "messageSet": [],
@@ -182,13 +182,13 @@ class DescribeRegions(ListRequest):
 
 
 async def describe_regions(account: Account, params: DescribeRegions) -> Result:
-    """List the cloud's only region."""
-    region = {
-        "regionName": account.ec2.region,
-        "regionEndpoint": account.ec2.url,
-        "optInStatus": _NO_OPT_IN,
-    }
-    page, _ = await account.select([region], params.region_name, params, REGIONS)
+    """List the cloud's only region, under the names that the request uses."""
+    names = params.region_name if account.ec2.aws_region.has_aliases else ()
+    views: list[View] = [
+        {"regionName": name, "regionEndpoint": account.ec2.url, "optInStatus": _NO_OPT_IN}
+        for name in dict.fromkeys(names or (account.region,))
+    ]
+    page, _ = await account.select(views, params.region_name, params, REGIONS)
     return {"regionInfo": page}
 
 

@@ -22,7 +22,7 @@ from typing import Any, TypeAlias, TypeVar
 from atoll.failures import Failure
 from atoll.sql.rehearsal import RehearsedError, rehearsal
 from atoll.web import Call, ResponseBody, Route
-from compute.ec2.account import Account, Ec2
+from compute.ec2.account import Account, Ec2, account_of
 from compute.ec2.errors import DryRunError, code_of
 from compute.ec2.forms import Ec2Request
 from compute.ec2.permissions import NATIVE
@@ -45,13 +45,7 @@ def changes(perform: Handler[A], model: type[A]) -> Route[Ec2, A]:
 
 def _route(perform: Handler[A], model: type[A], *, is_change: bool) -> Route[Ec2, A]:
     async def handler(ec2: Ec2, call: Call[Any]) -> ResponseBody:
-        account = Account(
-            ec2=ec2,
-            project_id=call.own_project(),
-            user=call.caller,
-            request_id=call.request_id,
-            require=call.require,
-        )
+        account = account_of(ec2, call)
         try:
             if call.body.dry_run:
                 with suppress(RehearsedError), rehearsal():

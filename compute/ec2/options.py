@@ -28,6 +28,7 @@ class InstanceOptions(TypedDict, total=False):
 
     Attributes:
         zone: the letter of its availability zone.
+        region: the region's alias with which it was launched, for its guest.
         image_id: the UUID of the alias that it was launched from.
         descriptions: those of its network interfaces, by device index.
         hides_name: whether the tag Name was deleted, so that the native name must not replace it.
@@ -35,6 +36,7 @@ class InstanceOptions(TypedDict, total=False):
     """
 
     zone: str
+    region: str
     image_id: str
     disable_api_termination: bool
     disable_api_stop: bool

@@ -25,12 +25,21 @@ def zone_name(region: str, letter: str) -> str:
     return f"{region}{letter}"
 
 
+def zone_in(region: str, zone: str) -> str:
+    """Return a stored zone's name under another name of the region."""
+    return zone_name(region, zone[-1:])
+
+
 @dataclass(frozen=True, slots=True)
 class Zones:
-    """A region's zones. `natives` are the compute service's zones, the default one first."""
+    """A region's zones. `natives` are the compute service's zones, the default one first.
+
+    If `region` is an alias, requests may also use the zones of `own_region`.
+    """
 
     region: str
     natives: Sequence[str]
+    own_region: str = ""
 
     @property
     def letters(self) -> str:
@@ -51,8 +60,9 @@ class Zones:
         Raises:
             Ec2Error: there is no such zone.
         """
+        own = Zones(self.own_region or self.region, self.natives)
         for letter in self.letters:
-            if zone in (self.name(letter), self.id(letter)):
+            if zone in (self.name(letter), self.id(letter), own.name(letter), own.id(letter)):
                 return letter
         if zone and zone not in self.natives:
             names = ", ".join(map(self.name, self.letters))
@@ -72,7 +82,7 @@ class Zones:
 
 async def read_zones(account: Account) -> Zones:
     """Return the region's zones."""
-    return Zones(account.ec2.region, await account.read_compute(native_zones))
+    return Zones(account.region, await account.read_compute(native_zones), account.ec2.region)
 
 
 def native_zones(tx: Transaction) -> list[str]:

@@ -19,7 +19,7 @@ from compute.ec2.ids import GROUP, SUBNET, VPC, Id
 from compute.ec2.network.records import DEFAULT_GROUP, Subnet
 from compute.ec2.network.security_groups import groups_for, list_groups
 from compute.ec2.network.topology import find, provide, read_topology
-from compute.ec2.zones import zone_name
+from compute.ec2.zones import zone_in, zone_name
 from compute.elb.attributes import Attributes, set_attributes, show_attributes, values_of
 from compute.elb.forms import Arn, Arns, Name, Names, Paged, Tags
 from compute.elb.model import Balancer, not_found
@@ -112,7 +112,11 @@ async def _show_all(elb: Elb, account: Account, balancers: Iterable[Balancer]) -
                 "IpAddressType": "ipv4",
                 "SecurityGroups": [Id(GROUP, id_) for id_ in balancer.group_ids],
                 "AvailabilityZones": [
-                    {"ZoneName": zone, "SubnetId": Id(SUBNET, id_), "LoadBalancerAddresses": []}
+                    {
+                        "ZoneName": zone_in(account.region, zone),
+                        "SubnetId": Id(SUBNET, id_),
+                        "LoadBalancerAddresses": [],
+                    }
                     for id_, zone in zones
                 ],
             }

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from base64 import b64decode, b64encode
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -69,6 +70,8 @@ class Account:
 
     def split(self, reference: str) -> tuple[str, str]:
         """Return the name and the selector in `name:selector`; the name may be an ARN."""
+        if (region := self.ssm.ec2.aws_region).has_aliases:
+            reference = re.sub("^arn:aws:ssm:[^:]+", f"arn:aws:ssm:{region.name}", reference)
         for prefix in (self.arn(""), self.arn(PUBLIC).removesuffix(PUBLIC[1:])):
             if reference.startswith(prefix):
                 reference = f"/{reference.removeprefix(prefix)}"

@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from atoll.aws.regions import Region
 from atoll.world import World
 from identity.credentials.fixed_users import FixedUsers
 from storage.auth.keys import Keys
@@ -28,7 +29,7 @@ class LazyIam:
     fixed_users: FixedUsers
     keys: Keys
     secret: bytes
-    region: str
+    region: Region
     world: World
     _opened: Iam | None = None
 

@@ -85,7 +85,10 @@ class Account:
             return self
         clients = self.state.clients
         return replace(
-            self, client=ServiceClient(clients.identity, clients.operations, read_rights(role))
+            self,
+            client=ServiceClient(
+                clients.identity, clients.operations, read_rights(role), region=self.client.region
+            ),
         )
 
     async def heat(
@@ -195,7 +198,11 @@ def _route(
 ) -> Route[Orchestration, F]:
     async def handler(state: Orchestration, call: Call[Any]) -> ResponseBody | JSONResponse:
         project_id, clients = call.own_project(), state.clients
-        client = ServiceClient(clients.identity, clients.operations, rights_of_caller(call.caller))
+        rights, region = (
+            rights_of_caller(call.caller),
+            clients.aws_region.name_in(call.request.scope),
+        )
+        client = ServiceClient(clients.identity, clients.operations, rights, region=region)
         account = Account(state=state, client=client, project_id=project_id, caller=call.caller)
         result = await function(account, call.body)
         if isinstance(call.body, GuestRequest) and call.body.content_type:

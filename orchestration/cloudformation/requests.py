@@ -69,6 +69,7 @@ def new_inputs(account: Account) -> AwsInputs:
         "has_aws_ids": True,
         "uses_ec2": "ec2" in account.state.clients.operations,
         "checks_users": True,
+        "region": "" if account.client.region == account.region else account.client.region,
     }
 
 
@@ -91,6 +92,7 @@ def _aws_inputs(
         "has_aws_ids": old.get("has_aws_ids", False),
         "uses_ec2": old.get("uses_ec2", False),
         "checks_users": old.get("checks_users", False),
+        "region": old.get("region", ""),
         "tags": tags,
         "capabilities": list(params.capabilities),
         "deletes_new": params.retain_except_on_create,

@@ -28,9 +28,19 @@ class ServiceClient:
     """Calls the cloud's services with one user's delegated rights."""
 
     def __init__(
-        self, identity: Identity, operations: Operations, rights: DelegatedAccess, token: str = ""
+        self,
+        identity: Identity,
+        operations: Operations,
+        rights: DelegatedAccess,
+        token: str = "",
+        region: str = "",
     ) -> None:
-        """Use `token` until it is due for renewal; without one, issue a token on first use."""
+        """Use `token` until it is due for renewal; without one, issue a token on first use.
+
+        Args:
+            region: the name by which requests to AWS's APIs call the region, if it is an alias.
+        """
+        self.region = region
         self.identity = identity
         self.rights = rights
         self._operations = operations
@@ -78,7 +88,9 @@ class ServiceClient:
         """
         credentials, now_s = await self.credentials(), self.identity.now_s()
         try:
-            return await call_action(self._operations, credentials, now_s, service, action, params)
+            return await call_action(
+                self._operations, credentials, now_s, service, action, params, self.region
+            )
         except AwsError as error:
             raise RefusedError(error.status, f"{error.code}: {error}") from error
 

@@ -75,7 +75,8 @@ class ResourceWorker:
         self._stack_inputs = inputs
         clients = orchestration.clients
         rights = stacks.rights_of(stack)
-        self.client = ServiceClient(clients.identity, clients.operations, rights)
+        region = (inputs.aws or {}).get("region", "")
+        self.client = ServiceClient(clients.identity, clients.operations, rights, region=region)
         self._store = StoreClient(
             orchestration.world,
             orchestration.config,

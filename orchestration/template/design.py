@@ -35,6 +35,7 @@ class AwsInputs(TypedDict, total=False):
             earlier releases keep OpenStack's, because a change would replace their resources.
         uses_ec2: whether instances, volumes, groups and addresses have EC2's ids, likewise.
         checks_users: whether IAM users need a capability, unlike in stacks of earlier releases.
+        region: the region's alias with which the stack was created, if any.
         tags: the stack's tags, which its resources get too.
         resolved: SSM-typed parameter, or dynamic reference → its value when the request came.
         described: AWS-specific parameter → the attributes of each of its values, for `Rules`.
@@ -46,6 +47,7 @@ class AwsInputs(TypedDict, total=False):
 
     has_aws_ids: bool
     uses_ec2: bool
+    region: str
     checks_users: bool
     tags: Mapping[str, str]
     capabilities: Sequence[str]
@@ -336,7 +338,7 @@ class StackDefinition:
         return {
             "AWS::StackName": identity.name,
             "AWS::StackId": identity.aws_arn if is_aws else identity.arn,
-            "AWS::Region": identity.region,
+            "AWS::Region": self.aws.get("region") or identity.region,
             "AWS::AccountId": account_id(identity.project_id) if is_aws else identity.project_id,
             "AWS::Partition": "aws",
             "AWS::URLSuffix": "amazonaws.com",

@@ -29,7 +29,7 @@ from storage.s3.attributes.tags import parse_tags, to_xml
 from storage.s3.documents import allow_only, parse_document, read_body
 from storage.s3.errors import S3Error
 from storage.s3.extensions import refuse_forced_deletion
-from storage.s3.locations import choose_policy
+from storage.s3.locations import choose_policy, choose_region
 from storage.s3.marks import OBJECT_LOCK, ON, REGION, VERSIONING
 from storage.s3.names import is_addressable, is_bucket_name, is_marked
 from storage.s3.request import Request
@@ -145,9 +145,10 @@ class Buckets:
         location = {LOCATION: (constraint,)} if constraint else {}
         request.document_keys = {**location, **bucket_tag_keys(tags)}
         await self._authorizer.authorize(request, "s3:CreateBucket", Resource(bucket=name))
-        region = self._settings.region
+        policies = self._engine.policies
+        region = choose_region(policies, self._settings.aws_region, constraint, request.scope)
         storage_class = request.header(b"x-amz-storage-class")
-        policy = choose_policy(self._engine.policies, region, constraint, storage_class)
+        policy = choose_policy(policies, region, constraint, storage_class)
         values = {REGION: region, **self._granting.for_bucket(request)}
         if ACL in values:
             await self._authorizer.authorize(request, "s3:PutBucketAcl", Resource(bucket=name))

@@ -9,10 +9,19 @@ from __future__ import annotations
 
 from typing import TypeGuard
 
+from atoll.aws.regions import Region
+from atoll.http.asgi import Scope
 from storage.model.policies import Policies, Policy
 from storage.s3.errors import S3Error
 
 _ALIASES = {"EU": "eu-west-1"}
+
+
+def choose_region(policies: Policies, region: Region, constraint: str, scope: Scope) -> str:
+    """Return the name of the region that a new bucket reports as its location."""
+    name = constraint.partition(":")[0]
+    name = _ALIASES.get(name, name)
+    return name if region.is_called(name, scope) and not policies.find(constraint) else region.name
 
 
 def choose_policy(
@@ -22,7 +31,7 @@ def choose_policy(
 
     Args:
         policies: the cluster's policies.
-        region: the only region.
+        region: the result of `choose_region`.
         constraint: the location constraint; may be empty.
         storage_class: the storage class of the request; may be empty.
 

@@ -8,9 +8,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from atoll.aws.regions import DEFAULT_REGION, Region
 from atoll.config import setting
 
-_REGION = re.compile(r"[a-z0-9-]{1,63}")
+_REGION = re.compile(r"[a-z0-9-]{0,63}")
 _DOMAIN = re.compile(r"[a-z0-9.-]{1,253}")
 
 
@@ -61,9 +62,14 @@ class S3Settings:
     """The S3 API: names, signatures and limits."""
 
     region: str = setting(
-        "us-east-1",
-        "The region that buckets are in and that clients sign for.",
+        "",
+        "The cloud's region, in all APIs. If empty, it is us-east-1.",
         check=_check_region,
+    )
+    region_aliases: bool | None = setting(
+        None,
+        "Whether AWS's clients may call the region by any other name. By default they may unless "
+        "`region` is set.",
     )
     domains: tuple[str, ...] = setting(
         ("s3.localhost", "localhost"),
@@ -154,3 +160,14 @@ class S3Settings:
         low=0.1,
         high=86_400,
     )
+
+    def __post_init__(self) -> None:
+        """Fill in the region's defaults."""
+        if self.region_aliases is None:
+            object.__setattr__(self, "region_aliases", not self.region)
+        object.__setattr__(self, "region", self.region or DEFAULT_REGION)
+
+    @property
+    def aws_region(self) -> Region:
+        """The region, with its rule for other names."""
+        return Region(self.region, bool(self.region_aliases))

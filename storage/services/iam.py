@@ -11,6 +11,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
 from atoll.aws.principal import via_keys
+from atoll.aws.regions import Region
 from atoll.aws.signer import Credentials
 from atoll.failures import ForbiddenError, UnauthenticatedError
 from atoll.http import Scope
@@ -83,7 +84,7 @@ class Iam:
         users: Mapping[str, User],
         other_keys: Keys,
         secret: bytes,
-        region: str,
+        region: Region,
         world: World,
     ) -> None:
         self.users = users
@@ -105,14 +106,15 @@ class Iam:
         if not is_managed:  # the user's roles decide instead
             key = key._replace(identity_policies=None)
         caller, now_s = caller_of_key(key), wall_s(self._clock)
-        situation = Situation(scope, caller, key, now_s, self._region, caller.account)
+        situation = Situation(scope, caller, key, now_s, self._region.name, caller.account)
+        alias = self._region.name_in(scope)
         return Signatory(
             key.secret,
             session.account.removeprefix(ACCOUNT_PREFIX),
             session.id if is_managed else "",
             session.name,
             parent_key(session),
-            KeyPrincipal(key, situation, _grant(session)) if key.is_limited else None,
+            KeyPrincipal(key, situation, _grant(session), alias) if key.is_limited else None,
         )
 
     async def _find_key(self, access_key: str, token: str) -> AccessKey:

@@ -23,12 +23,12 @@ from tests.storage.s3.iam.iam_harness import trust
 class Client(Aws):
     """Calls any service at the root of the address, with the credentials that boto3 takes."""
 
-    def __init__(self, app, service, access_key, secret, token=None):
+    def __init__(self, app, service, access_key, secret, token=None, region=REGION):
         self.app = app
         config = Config(retries={"total_max_attempts": 1})
         url = "http://127.0.0.1:5000"
         self.client = boto3.client(
-            service, REGION, None, True, None, url, access_key, secret, token, config
+            service, region, None, True, None, url, access_key, secret, token, config
         )
         self.client.meta.events.register("before-send", self._send)
 
@@ -60,8 +60,8 @@ class Site:
         app = self._iam if signed_service(scope) in ("iam", "sts") else self.aws.app
         await app(scope, receive, send)
 
-    def client(self, service, *credentials):
-        return Client(self, service, *credentials)
+    def client(self, service, *credentials, **options):
+        return Client(self, service, *credentials, **options)
 
     async def user(self, name, *statements):
         """Create an IAM user; return its access key and secret."""
@@ -107,6 +107,6 @@ deny = partial(allow, effect="Deny")
 
 
 @asynccontextmanager
-async def open_site(data, **services):
-    async with aws_cloud(data, ssm=SSM, **services) as aws:
+async def open_site(data, settings=None, **services):
+    async with aws_cloud(data, settings, ssm=SSM, **services) as aws:
         yield Site(aws)

@@ -154,3 +154,15 @@ async def test_console_urls_are_fetched_when_they_are_shown(heat):
     await stack.act("suspend")
     output = (await heat.tenant.do("GET", f"{stack.path}/outputs/url"))["output"]
     assert output["output_value"].startswith("Cannot get console url: ")
+
+
+async def test_a_stack_keeps_the_region_that_created_it(stacks):
+    def template(size):
+        zone = {"Fn::Select": [1, {"Fn::GetAZs": "eu-west-1"}]}
+        volume = cfn.resource("EC2::Volume", Size=size, AvailabilityZone=zone)
+        return cfn.body({"V": volume}, Outputs={"Region": {"Value": cfn.ref("AWS::Region")}})
+
+    ireland = stacks.site.client("cloudformation", *stacks.site.key, region="eu-west-1")
+    await ireland.do("create_stack", StackName="s", **template(1))
+    await stacks.becomes("CREATE_COMPLETE")
+    assert (await stacks.update(template(2)))["Values"] == {"Region": "eu-west-1"}

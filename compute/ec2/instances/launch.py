@@ -242,6 +242,7 @@ def _options(
     descriptions = [interface.description for interface in interfaces]
     values = InstanceOptions(
         zone=letter,
+        region="" if account.region == account.ec2.region else account.region,
         image_id=ami.id if ami.alias else "",
         disable_api_termination=params.disable_api_termination,
         disable_api_stop=params.disable_api_stop,

@@ -50,15 +50,16 @@ class InstanceDocuments:
         return MetadataOptions(
             is_enabled=metadata.get("httpEndpoint") != "disabled",
             requires_token=metadata.get("httpTokens") == "required",
-            aws_region=self._ec2.region if stored.get("profile") else "",
+            aws_region=stored.get("region", self._ec2.region) if stored.get("profile") else "",
         )
 
     async def documents(
         self, project_id: str, server_id: str, path: str, *, has_token: bool = False
     ) -> Mapping[str, str]:
         """Return a server's documents by their paths below a version."""
-        documents = {"meta-data/placement/region": self._ec2.region}
         stored = await self._stored(server_id)
+        region = (stored or {}).get("region", self._ec2.region)
+        documents = {"meta-data/placement/region": region}
         # cloud-init fetches all of meta-data/ at each boot, which Nova's servers need not pay for.
         if stored is None and not path.startswith("dynamic"):
             return documents
@@ -68,6 +69,7 @@ class InstanceDocuments:
             project_id=project_id,
             user=user,
             request_id="",
+            region=region,
             require=partial(require, {}, user),
         )
         views = await show_instances(account, [await account.read_compute(servers.find, server_id)])
@@ -149,7 +151,7 @@ def _identity(account: Account, view: View) -> str:
             **{name: view[name] for name in ("imageId", "instanceId", "instanceType")},
             "pendingTime": f"{view['launchTime'][:19]}Z",
             "privateIp": view["privateIpAddress"],
-            "region": account.ec2.region,
+            "region": account.region,
             "version": "2017-09-30",
         }
     )

@@ -184,7 +184,7 @@ async def show_instances(account: Account, rows: Sequence[ServerRow]) -> list[Vi
         tokens=tokens,
         options=options,
         topology=topology,
-        zones=Zones(account.ec2.region, natives),
+        zones=Zones(account.region, natives),
     )
 
     def show_all(shorten: Shorten) -> list[View]:

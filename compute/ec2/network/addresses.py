@@ -66,7 +66,7 @@ def _show(account: Account, ip: FloatingIp, server_id: str | None) -> View:
         "publicIp": ip.address,
         "domain": "vpc",
         "publicIpv4Pool": "amazon",
-        "networkBorderGroup": account.ec2.region,
+        "networkBorderGroup": account.region,
         "tagSet": {},
     }
     if not ip.port_id:
@@ -127,8 +127,8 @@ class _RegionalRequest(Ec2Request):
 
     def check_region(self, account: Account) -> None:
         """Raise Ec2Error if the request names another region's addresses."""
-        if self.network_border_group not in ("", account.ec2.region):
-            reason = f"It must be {account.ec2.region}."
+        if self.network_border_group not in ("", account.region, account.ec2.region):
+            reason = f"It must be {account.region}."
             raise invalid_value(self.network_border_group, "NetworkBorderGroup", reason)
 
 

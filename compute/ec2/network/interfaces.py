@@ -101,7 +101,7 @@ def _show(account: Account, port: Port, topology: Topology) -> dict[str, Any]:
         "networkInterfaceId": Id(INTERFACE, port.id),
         "subnetId": Id(SUBNET, subnet_id) if vpc_id else None,
         "vpcId": Id(VPC, vpc_id) if vpc_id else None,
-        "availabilityZone": zone_name(account.ec2.region, topology.subnets[subnet_id].zone)
+        "availabilityZone": zone_name(account.region, topology.subnets[subnet_id].zone)
         if vpc_id
         else None,
         "description": port.description,

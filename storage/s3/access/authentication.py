@@ -44,7 +44,7 @@ class Authentication:
         self._keys = keys
         self._sessions = sessions
         self._allow_v2 = settings.signature_v2
-        self._region = settings.region
+        self._region = settings.aws_region.required
         self._clock = clock
 
     async def identify(self, request: Request) -> None:

@@ -33,11 +33,13 @@ class KeyPrincipal(NamedTuple):
     Attributes:
         key: has the policies. Without identity policies, only the session's restrict the caller.
         situation: provides the global condition keys.
+        region_alias: the request's name for the region. Policies may use either name in ARNs.
     """
 
     key: AccessKey
     situation: Situation
     grant: str
+    region_alias: str = ""
 
     @property
     def arn(self) -> str:
@@ -55,9 +57,12 @@ class KeyPrincipal(NamedTuple):
         if via := own.get("aws:calledvia"):
             own = {**own, **via_keys((*self.key.context.get("aws:calledvia", ()), *via))}
         keys = _Keys(own, self.situation)
-        question = Question(self.situation.caller, access.action, access.resource, keys)
+        parts, arns = access.resource.split(":", 4), [access.resource]
+        if self.region_alias and parts[3:4] == [self.situation.region]:
+            arns.append(":".join((*parts[:3], self.region_alias, *parts[4:])))
+        questions = [Question(self.situation.caller, access.action, arn, keys) for arn in arns]
         return all(
-            _is_met(policies, question, access)
+            _is_met(policies, questions, access)
             for policies in rights_of(self.key)
             if policies is not None
         )
@@ -71,7 +76,7 @@ def trusts_service(trust: str, service: str, source_arn: str, account_id: str) -
     return parse_policy(trust, Kind.TRUST).judge(question) is Verdict.ALLOWED
 
 
-def _is_met(policies: Sequence[Policy], question: Question, access: Access) -> bool:
+def _is_met(policies: Sequence[Policy], questions: Sequence[Question], access: Access) -> bool:
     statements = [
         statement
         for policy in policies
@@ -84,7 +89,12 @@ def _is_met(policies: Sequence[Policy], question: Question, access: Access) -> b
             denial.resources == _ANY_RESOURCE and not denial.conditions for denial in denials
         )
     adapt = _for_kms if access.action.startswith("kms:") else _cautious
-    verdicts = {adapt(statement, access).judge(question) for statement in statements}
+    verdicts: set[Verdict] = set()
+    for statement in statements:
+        results = {adapt(statement, access).judge(question) for question in questions}
+        # NotResource excludes a resource under either of its names.
+        if len(results) == 1 or not statement.resources.negated:
+            verdicts |= results
     return Verdict.DENIED not in verdicts and (
         Verdict.ALLOWED in verdicts or access.requirement is Requirement.NO_DENY
     )

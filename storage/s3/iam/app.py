@@ -99,7 +99,7 @@ class IamApp:
         providers = providers or {}
         self._issuers = [provider.settings.issuer for provider in providers.values()]
         self._sts = Sts(directories, principals.tokens, providers, principals.suspended)
-        self._regions = (settings.region, GLOBAL_REGION)
+        self._region = settings.aws_region
         self._world = world
         self._ids = RequestIds(world)
 
@@ -143,7 +143,7 @@ class IamApp:
         service = "sts" if version == STS_VERSION else "iam"
         action, now_s = parameters.get("Action"), self._now_s()
         if (service, action) == ("sts", "AssumeRoleWithWebIdentity"):
-            situation = Situation(scope, ANONYMOUS, None, now_s, self._regions[0], "")
+            situation = Situation(scope, ANONYMOUS, None, now_s, self._region.name, "")
             keys = ConditionKeys(situation, parameters)
             return await self._sts.assume_role_with_web_identity(parameters, keys, now_s)
         key, is_session = await self._identify(scope, body, service)
@@ -153,7 +153,7 @@ class IamApp:
             raise IamError("MissingAction", "The request must have an Action.")
         check_session(key, service, action)
         caller = caller_of_key(key)
-        situation = Situation(scope, caller, key, now_s, self._regions[0], caller.account)
+        situation = Situation(scope, caller, key, now_s, self._region.name, caller.account)
         keys = ConditionKeys(situation, parameters)
         if service == "sts" and action in self._sts.handlers:
             return await self._sts.handlers[action](Ask(parameters, key, is_session, keys, now_s))
@@ -235,9 +235,7 @@ class IamApp:
             message = "Request is missing Authentication Token"
             raise IamError("MissingAuthenticationToken", message)
         key = await find_key(self._principals, self._principals, claim.access_key, claim.token)
-        region = claim.credential.region
-        if region not in self._regions:
-            region = self._regions[0]
+        region = "" if claim.credential.region == GLOBAL_REGION else self._region.required
         claim.check_terms(signed, self._now_s(), region, service)
         digest = sha256(body).hexdigest().encode("ascii")
         claim.check_signature(signed, key.secret, digest)

@@ -104,7 +104,7 @@ class Posts:
         policy = None
         if claim is not None:
             found = await find_key(self._keys, self._sessions, claim.access_key, claim.token)
-            claim.check_terms(self._settings.region)
+            claim.check_terms(self._settings.aws_region.required)
             claim.check_signature(found.secret)
             request.access_key, request.claim, request.identity = found, claim, found.identity
             request.scope["atoll"]["user"] = found.identity.user

@@ -40,7 +40,7 @@ class PostClaim(NamedTuple):
     token: str
 
     def check_terms(self, region: str) -> None:
-        """Check region and service. The policy itself contains its expiry.
+        """Check the service, and a non-empty region. The policy itself contains its expiry.
 
         Raises:
             S3Error: InvalidArgument for another region or service.
@@ -53,7 +53,7 @@ class PostClaim(NamedTuple):
             raise _refuse(
                 f'incorrect service "{credential.service}". {belongs}', "x-amz-credential"
             )
-        if credential.region != region:
+        if region and credential.region != region:
             reason = f"the region '{credential.region}' is wrong; expecting '{region}'"
             raise _refuse(reason, "x-amz-credential")
 

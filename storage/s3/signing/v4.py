@@ -109,7 +109,7 @@ class ClaimV4:
         Args:
             request: the request with this claim.
             now_s: seconds since 1970.
-            region: the region here.
+            region: the region here; empty to accept any.
             service: the called service.
 
         Raises:
@@ -123,7 +123,7 @@ class ClaimV4:
         if credential.service != service:
             belongs = f'This endpoint belongs to "{service}".'
             raise self._refuse(f'incorrect service "{credential.service}". {belongs}')
-        if credential.region != region:
+        if region and credential.region != region:
             reason = f"the region '{credential.region}' is wrong; expecting '{region}'"
             raise self._refuse(reason, region)
         check_signed_headers(request, self.signed_headers)

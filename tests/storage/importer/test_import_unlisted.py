@@ -6,6 +6,7 @@ import re
 import pytest
 import trio
 
+from atoll.aws.regions import Region
 from atoll.errors import OperatorError
 from atoll.failures import ForbiddenError
 from atoll.object_store import Reader
@@ -109,7 +110,7 @@ async def test_a_leading_slash_evades_no_identity_policy_in_a_service(minio, aut
     s3, store = minio.target, minio.operations.store
     rights = policy("Allow", "s3:*"), policy("Deny", "s3:*", f"arn:aws:s3:::{BUCKET}/photo")
     user = await make_user(iam_of(s3.clients["test:tester"]), "ann", *rights)
-    iam = Iam(store, {}, s3.keys, SECRET, "us-east-1", store.world)
+    iam = Iam(store, {}, s3.keys, SECRET, Region(), store.world)
     principal = (await iam.find_signatory(user.access_key, "", {"headers": ()})).principal
     reader = Reader(project_id="test", user_id="", is_owner=False, principal=principal)
     await check_policy(store, reader, BUCKET, [HIDDEN])

@@ -6,7 +6,8 @@ import pytest
 import trio
 
 from storage.s3.settings import S3Settings
-from tests.storage.s3.s3_harness import S3, ApiError, Client, s3_api
+from tests.storage.s3.iam.iam_harness import Iam
+from tests.storage.s3.s3_harness import S3, USERS, ApiError, Client, access_key_of, s3_api
 
 
 async def refused(client: Client, operation: str, **parameters: object) -> tuple[int, str]:
@@ -59,6 +60,28 @@ async def test_ones_own_bucket_again_is_an_error_elsewhere() -> None:
         await tester.call("CreateBucket", Bucket="others", CreateBucketConfiguration=constraint)
 
 
+@pytest.fixture
+async def pinned():
+    async with s3_api(S3Settings(region="us-east-1")) as s3:
+        yield s3
+
+
+@pytest.mark.parametrize("region", ["eu-west-1", "auto"])
+async def test_any_region_unless_the_operator_set_one(s3, tester, pinned, region):
+    bucket = {"Bucket": "photos", "CreateBucketConfiguration": {"LocationConstraint": region}}
+    answer = await refused(pinned.clients["test:tester"], "CreateBucket", **bucket)
+    assert answer == (400, "InvalidLocationConstraint")
+    for api, status in ((s3, 200), (pinned, 403)):
+        sts = Iam(api, access_key_of(USERS[0].name), USERS[0].key)
+        who = b"Action=GetCallerIdentity&Version=2011-06-15"
+        assert (await sts.post(who, "sts", region)).status == status
+    s3.region = region
+    await tester.call("CreateBucket", **bucket)
+    s3.region = "us-west-2"
+    head = await s3.anonymous.request("HEAD", "/photos", tester.presign("HEAD", "/photos"))
+    assert (head.status, head.get("x-amz-bucket-region")) == (200, region)
+
+
 async def test_a_region_that_is_not_here(tester: Client) -> None:
     constraint = {"LocationConstraint": "mars-north-1"}
     answer = await refused(
@@ -88,7 +111,7 @@ async def test_location_or_storage_class_choose_the_policy() -> None:
         record = await store.container("AUTH_test", "classy")
         assert record is not None
         assert record.policy == 1
-        for constraint in ("eu-west-1:cold", "us-east-1:warm", "warm"):
+        for constraint in ("mars:cold", "us-east-1:warm", "warm"):
             configuration = {"LocationConstraint": constraint}
             answer = await refused(
                 tester, "CreateBucket", Bucket="photos", CreateBucketConfiguration=configuration
@@ -240,8 +263,9 @@ async def test_the_head_of_a_bucket_tells_its_region_even_where_it_is_refused(
 @pytest.mark.parametrize("method", ["GET", "HEAD"])
 @pytest.mark.parametrize("path", ["/photos", "/photos/cat.jpg"])
 async def test_a_signature_for_another_region_is_told_the_right_one(
-    s3: S3, tester: Client, method: str, path: str
+    pinned: S3, method: str, path: str
 ) -> None:
+    s3, tester = pinned, pinned.clients["test:tester"]
     right, s3.region = s3.region, "eu-west-9"
     answer = await tester.request(method, path)
     assert (answer.status, answer.get("x-amz-bucket-region")) == (400, right)

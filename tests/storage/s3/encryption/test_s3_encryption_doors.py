@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 import atoll.log
+from atoll.aws.regions import Region
 from atoll.config import LogSettings
 from atoll.failures import ForbiddenError
 from atoll.log import Sink
@@ -327,7 +328,7 @@ async def test_a_service_obeys_the_bucket_policy_of_links_and_segments(s3, clien
 
 async def test_a_denial_of_kms_covers_links_and_segments(s3, client, reference):
     store = s3.memory.store
-    iam = Iam(store, {}, s3.keys, bytes(range(32)), "us-east-1", s3.memory.world)
+    iam = Iam(store, {}, s3.keys, bytes(range(32)), Region(), s3.memory.world)
 
     async def user_without(key):
         denial = policy("Deny", "kms:Decrypt", f"arn:aws:kms:*:*:key/{key}")

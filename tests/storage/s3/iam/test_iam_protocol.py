@@ -88,7 +88,6 @@ async def test_signatures(s3: S3, admin: Iam) -> None:
         (LIST, "sts", "us-east-1"),
         (WHO, "iam", "us-east-1"),
         (LIST, "s3", "us-east-1"),
-        (LIST, "iam", "mars-north-1"),
     ):
         answer = await admin.post(form, service, region)
         assert (answer.status, code(answer)) == (403, "IncompleteSignature")

@@ -8,6 +8,7 @@ from urllib.parse import unquote
 import msgpack
 import pytest
 
+from atoll.aws.regions import Region
 from storage.auth.account_ids import account_id
 from storage.model.errors import UnavailableError
 from storage.s3.iam.store import DirectoryStore
@@ -94,9 +95,11 @@ async def test_grants_are_exchanged_with_0_3_0(s3, admin, title, is_forwarded):
     await create_role(admin, "r", {"AWS": ACCOUNT})
     role_id = (await admin.call("GetRole", RoleName="r"))["Role"]["RoleId"]
     stored = [1, "role", "AUTH_test", "r", role_id, title, 0, [], [], 0]
-    iam = Iam(s3.memory.store, {}, s3.keys, bytes(range(32)), "us-east-1", s3.memory.world)
+    iam = Iam(s3.memory.store, {}, s3.keys, bytes(range(32)), Region(), s3.memory.world)
     issued = iam.credentials(json.dumps(stored), 60, "cloudformation.amazonaws.com")
-    principal = (await iam.find_signatory(issued.access_key, issued.token, {})).principal
+    principal = (
+        await iam.find_signatory(issued.access_key, issued.token, {"headers": ()})
+    ).principal
     assert ("aws:calledvia" in principal.key.context) is is_forwarded
     written = json.loads(principal.grant)
     assert (len(written), written[1:6]) == (len(stored), stored[1:6])

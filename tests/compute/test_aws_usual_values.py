@@ -1,0 +1,34 @@
+"""The values that configurations written for AWS usually have."""
+
+import pytest
+
+from tests.compute.aws_iam import allow, deny, open_site
+
+pytestmark = pytest.mark.slow
+ONE = {"MinCount": 1, "MaxCount": 1, "InstanceType": "m1.nano"}
+
+
+@pytest.fixture
+async def site(tmp_path):
+    async with open_site(tmp_path) as opened:
+        yield opened
+
+
+async def test_an_alias_of_the_region_evades_no_policy(site):
+    ireland = site.client("ec2", *site.key, region="eu-west-1")
+    volume = await ireland.do("create_volume", Size=1, AvailabilityZone="eu-west-1b")
+    (same,) = (await site.ec2.do("describe_volumes"))["Volumes"]
+    assert (volume["AvailabilityZone"], same["AvailabilityZone"]) == ("eu-west-1b", "us-east-1b")
+    own, alias = (f"arn:aws:ec2:{name}:*:volume/*" for name in ("us-east-1", "eu-west-1"))
+    tagging = {"Resources": [same["VolumeId"]], "Tags": [{"Key": "k", "Value": "v"}]}
+    for number, (code, *statements) in enumerate(
+        [
+            ("DryRunOperation", allow("ec2:*", own)),
+            ("DryRunOperation", allow("ec2:*", alias)),
+            ("UnauthorizedOperation", allow("ec2:*"), deny("ec2:*", own)),
+            ("UnauthorizedOperation", allow("ec2:*"), deny("ec2:*", alias)),
+            ("UnauthorizedOperation", {"Effect": "Allow", "Action": "ec2:*", "NotResource": own}),
+        ]
+    ):
+        user = site.client("ec2", *await site.user(f"u{number}", *statements), region="eu-west-1")
+        await user.refused(code, "create_tags", **tagging, DryRun=True)
