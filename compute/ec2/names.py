@@ -17,18 +17,52 @@ _BURSTABLE_MIB: Final = {
     "xlarge": 16_384,
     "2xlarge": 32_768,
 }
-_M5_VCPUS: Final = {
-    "large": 2,
-    "xlarge": 4,
-    **{f"{factor}xlarge": 4 * factor for factor in (2, 4, 8, 12, 16, 24)},
-}
+_FIXED: Final = (
+    # families, MiB for each vCPU, sizes; a number N is the size Nxlarge
+    ("m3", 3840, "medium large xlarge 2"),
+    ("m4", 4096, "large xlarge 2 4 10 16"),
+    ("m5 m5a m5n", 4096, "large xlarge 2 4 8 12 16 24"),
+    ("m6i", 4096, "large xlarge 2 4 8 12 16 24 32"),
+    ("m6a", 4096, "large xlarge 2 4 8 12 16 24 32 48"),
+    ("m7i", 4096, "large xlarge 2 4 8 12 16 24 48"),
+    ("m7a", 4096, "medium large xlarge 2 4 8 12 16 24 32 48"),
+    ("m7i-flex", 4096, "large xlarge 2 4 8"),
+    ("c3 c4", 1920, "large xlarge 2 4"),
+    ("c5", 2048, "large xlarge 2 4 9 12 18 24"),
+    ("c5a", 2048, "large xlarge 2 4 8 12 16 24"),
+    ("c6i", 2048, "large xlarge 2 4 8 12 16 24 32"),
+    ("c6a", 2048, "large xlarge 2 4 8 12 16 24 32 48"),
+    ("c7i", 2048, "large xlarge 2 4 8 12 16 24 48"),
+    ("c7a", 2048, "medium large xlarge 2 4 8 12 16 24 32 48"),
+    ("c7i-flex", 2048, "large xlarge 2 4 8"),
+    ("r4", 7808, "large xlarge 2 4 8 16"),
+    ("r5 r5a r5n", 8192, "large xlarge 2 4 8 12 16 24"),
+    ("r6i", 8192, "large xlarge 2 4 8 12 16 24 32"),
+    ("r6a", 8192, "large xlarge 2 4 8 12 16 24 32 48"),
+    ("r7i", 8192, "large xlarge 2 4 8 12 16 24 48"),
+    ("r7a", 8192, "medium large xlarge 2 4 8 12 16 24 32 48"),
+)
+_VCPUS: Final = {"medium": 1, "large": 2, "xlarge": 4}
+
+
+def _sizes(mib: int, words: str) -> dict[str, tuple[int, int]]:
+    pairs = (
+        (word, _VCPUS[word]) if word in _VCPUS else (f"{word}xlarge", 4 * int(word))
+        for word in words.split()
+    )
+    return {size: (vcpus, vcpus * mib) for size, vcpus in pairs}
+
+
+_T3: Final = {size: (max(2, mib // 4096), mib) for size, mib in _BURSTABLE_MIB.items()}
 FAMILIES: Final[Mapping[str, Mapping[str, tuple[int, int]]]] = {
+    "t1": {"micro": (1, 627)},
     "t2": {
         size: (max(2 if mib > 2048 else 1, mib // 4096), mib)
         for size, mib in _BURSTABLE_MIB.items()
     },
-    "t3": {size: (max(2, mib // 4096), mib) for size, mib in _BURSTABLE_MIB.items()},
-    "m5": {size: (vcpus, vcpus * 4096) for size, vcpus in _M5_VCPUS.items()},
+    "t3": _T3,
+    "t3a": _T3,
+    **{name: _sizes(mib, words) for names, mib, words in _FIXED for name in names.split()},
 }
 """The vCPUs and MiB of memory of each size of a family."""
 

@@ -36,7 +36,7 @@ class Ec2Settings:
         "empty, lookups of that distribution find nothing.",
     )
     instance_families: tuple[str, ...] = setting(
-        ("t2", "t3", "m5"),
+        tuple(FAMILIES),
         "AWS's instance families that are offered in addition to the flavors.",
         check=_check_families,
     )

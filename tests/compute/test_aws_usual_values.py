@@ -2,6 +2,7 @@
 
 import pytest
 
+from compute.ec2.names import FAMILIES
 from tests.compute.aws_iam import allow, deny, open_site
 
 pytestmark = pytest.mark.slow
@@ -32,3 +33,14 @@ async def test_an_alias_of_the_region_evades_no_policy(site):
     ):
         user = site.client("ec2", *await site.user(f"u{number}", *statements), region="eu-west-1")
         await user.refused(code, "create_tags", **tagging, DryRun=True)
+
+
+async def test_the_common_families(site):
+    known = site.ec2.client.meta.service_model.shape_for("InstanceType").enum
+    assert {f"{name}.{size}" for name in FAMILIES for size in FAMILIES[name]} <= set(known)
+    sizes = {"t3a.nano": (2, 512), "c5.9xlarge": (36, 73_728), "r6i.large": (2, 16_384)}
+    types = (await site.ec2.do("describe_instance_types", InstanceTypes=[*sizes]))["InstanceTypes"]
+    assert sizes == {
+        it["InstanceType"]: (it["VCpuInfo"]["DefaultVCpus"], it["MemoryInfo"]["SizeInMiB"])
+        for it in types
+    }

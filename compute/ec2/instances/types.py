@@ -16,7 +16,7 @@ from compute.ec2.names import FAMILIES
 from compute.model.rows import ServerFlavor
 from compute.service import flavors
 
-_CPU_CREDITS: Final = {"t2": "standard", "t3": "unlimited"}
+_CPU_CREDITS: Final = {"t2": "standard", "t3": "unlimited", "t3a": "unlimited"}
 _ID_PREFIX: Final = "ec2."
 
 
