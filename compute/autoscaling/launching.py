@@ -64,6 +64,7 @@ def configured_request(configuration: Configuration, subnet_id: str | None) -> J
     values = members(configuration)
     same = ("ImageId", "InstanceType", "KeyName", "UserData", "EbsOptimized", "MetadataOptions")
     request = {name: values[name] for name in same if values.get(name)}
+    request["Monitoring"] = values["InstanceMonitoring"]
     request["BlockDeviceMapping"] = [
         device | {"NoDevice": "" if device.get("NoDevice") else None}
         for device in values["BlockDeviceMappings"]

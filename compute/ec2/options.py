@@ -41,6 +41,7 @@ class InstanceOptions(TypedDict, total=False):
     disable_api_termination: bool
     disable_api_stop: bool
     ebs_optimized: bool
+    monitoring: bool
     cpu_credits: str
     capacity_reservation: str
     descriptions: list[str]

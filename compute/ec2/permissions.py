@@ -22,6 +22,8 @@ NATIVE: Final[Mapping[str, tuple[str, ...]]] = {
     "DescribeInstanceAttribute": ("compute:get_server",),
     "ModifyInstanceAttribute": ("compute:update_server_security_groups", "network:update_port"),
     "DescribeInstanceCreditSpecifications": ("compute:list_servers",),
+    "MonitorInstances": ("compute:update_server",),
+    "UnmonitorInstances": ("compute:update_server",),
     "ModifyInstanceCreditSpecification": ("compute:update_server",),
     "ModifyImageAttribute": ("image:update_image",),
     "DescribeIamInstanceProfileAssociations": ("compute:list_servers",),

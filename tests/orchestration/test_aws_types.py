@@ -257,7 +257,7 @@ async def test_s3_accepts_the_configurations_of_a_bucket(stacks):
 @pytest.mark.parametrize(
     ("declared", "words"),
     [
-        (resource("EC2::Instance", ImageId="small", Monitoring=True), "does not support"),
+        (resource("EC2::Instance", ImageId="small", Tenancy="host"), "does not support"),
         (resource("EC2::Instance", ImageId="nothing"), "nothing"),
         (resource("EC2::InternetGateway", Tags=[{"Key": "aws:x"}]), "reserved"),
         (resource("ECR::Repository"), "could not be found"),

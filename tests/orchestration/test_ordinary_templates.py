@@ -166,3 +166,11 @@ async def test_a_stack_keeps_the_region_that_created_it(stacks):
     await ireland.do("create_stack", StackName="s", **template(1))
     await stacks.becomes("CREATE_COMPLETE")
     assert (await stacks.update(template(2)))["Values"] == {"Region": "eu-west-1"}
+
+
+async def test_detailed_monitoring(stacks):
+    for apply, state in ((stacks.create, "enabled"), (stacks.update, "disabled")):
+        properties = PLAIN["I"]["Properties"] | {"Monitoring": state == "enabled"}
+        await apply(cfn.body({"I": cfn.resource("EC2::Instance", **properties)}))
+        instance = await stacks.site.ec2.instance((await stacks.ids())["I"])
+        assert instance["Monitoring"] == {"State": state}

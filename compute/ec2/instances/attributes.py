@@ -307,6 +307,36 @@ async def modify_instance_credit_specification(
     }
 
 
+class MonitorInstances(Ec2Request):
+    """Selects instances."""
+
+    UNSUPPORTED = ("MetricCategoryId",)
+
+    instance_id: Texts
+
+
+class UnmonitorInstances(MonitorInstances):
+    """Selects instances."""
+
+
+async def monitor_instances(account: Account, params: MonitorInstances) -> Result:
+    """Report detailed monitoring as enabled."""
+    return await _set_monitoring(account, params, "enabled")
+
+
+async def unmonitor_instances(account: Account, params: UnmonitorInstances) -> Result:
+    """Report detailed monitoring as disabled."""
+    return await _set_monitoring(account, params, "disabled")
+
+
+async def _set_monitoring(account: Account, params: MonitorInstances, state: str) -> Result:
+    ids = await account.find_all(INSTANCE, params.instance_id)
+    await account.read_compute(lambda tx: [servers.find(tx, id_) for id_ in ids])
+    await account.set_options(INSTANCE, {id_: {"monitoring": state == "enabled"} for id_ in ids})
+    views = [{"instanceId": Id(INSTANCE, id_), "monitoring": {"state": state}} for id_ in ids]
+    return {"instancesSet": views}
+
+
 def check_burstable(flavor: ServerFlavor) -> None:
     """Raise Ec2Error unless an instance type has a credit option."""
     if not default_cpu_credits(flavor["name"]):
@@ -315,6 +345,8 @@ def check_burstable(flavor: ServerFlavor) -> None:
 
 
 ROUTES = (
+    changes(monitor_instances, MonitorInstances),
+    changes(unmonitor_instances, UnmonitorInstances),
     reads(describe_instance_attribute, DescribeInstanceAttribute),
     changes(modify_instance_attribute, ModifyInstanceAttribute),
     reads(describe_instance_credit_specifications, DescribeInstanceCreditSpecifications),

@@ -247,6 +247,7 @@ def _options(
         disable_api_termination=params.disable_api_termination,
         disable_api_stop=params.disable_api_stop,
         ebs_optimized=params.ebs_optimized,
+        monitoring=params.monitoring.enabled,
         cpu_credits=params.credit_specification.cpu_credits,
         capacity_reservation="" if preference == "open" else preference,
         descriptions=descriptions if any(descriptions) else [],

@@ -99,6 +99,14 @@ class CreditSpecification(Form):
     cpu_credits: CpuCredits | Literal[""] = ""
 
 
+class Monitoring(Form):
+    """Detailed monitoring. It is only reported, because there is no CloudWatch."""
+
+    UNSUPPORTED = ("MetricCategoryId",)
+
+    enabled: bool = False
+
+
 class CpuOptions(Form):
     """The CPU topology, which must be the instance type's own."""
 
@@ -142,7 +150,7 @@ class Specification(Form):
     """The image, type, networks, disks and options of new instances."""
 
     UNSUPPORTED: ClassVar[tuple[str, ...]] = (
-        *("KernelId", "Monitoring", "ElasticGpuSpecification", "ElasticInferenceAccelerator"),
+        *("KernelId", "ElasticGpuSpecification", "ElasticInferenceAccelerator"),
         *("InstanceMarketOptions=on-demand", "HibernationOptions", "LicenseSpecification"),
         *("EnclaveOptions", "PrivateDnsNameOptions=ip-name", "MaintenanceOptions", "Operator"),
         *("NetworkPerformanceOptions", "SecondaryInterface"),
@@ -162,6 +170,7 @@ class Specification(Form):
     capacity_reservation_specification: CapacityReservation = CapacityReservation()
     iam_instance_profile: IamInstanceProfile = IamInstanceProfile()
     metadata_options: MetadataOptions = MetadataOptions()
+    monitoring: Monitoring = Monitoring()
     ebs_optimized: bool = False
     disable_api_termination: bool = False
     disable_api_stop: bool = False

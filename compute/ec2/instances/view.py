@@ -259,7 +259,7 @@ def _show(row: ServerRow, related: Related) -> View:
         "instanceType": row["flavor"]["name"],
         "launchTime": row["launched_at"] or row["created_at"],
         "placement": _constant(availabilityZone=zone, groupName="", tenancy="default"),
-        "monitoring": _constant(state="disabled"),
+        "monitoring": _constant(state="enabled" if options.get("monitoring") else "disabled"),
         "subnetId": first.get("subnetId"),
         "vpcId": first.get("vpcId"),
         "privateIpAddress": first.get("privateIpAddress"),

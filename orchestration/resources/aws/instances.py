@@ -61,10 +61,11 @@ class Instance(Ec2Type):
         "NetworkInterfaces:maps PrivateIpAddress LaunchTemplate:map CpuOptions:map",
         in_place=f"InstanceType UserData SecurityGroupIds:groups IamInstanceProfile {_DISKS}:maps "
         "MetadataOptions:map CreditSpecification:map DisableApiTermination:bool EbsOptimized:bool "
-        "InstanceInitiatedShutdownBehavior PropagateTagsToVolumeOnCreation:bool Tags",
+        "InstanceInitiatedShutdownBehavior PropagateTagsToVolumeOnCreation:bool Tags "
+        "Monitoring:bool",
         off="AdditionalInfo Affinity ElasticGpuSpecifications ElasticInferenceAccelerators "
         "EnclaveOptions HibernationOptions HostId HostResourceGroupArn Ipv6AddressCount "
-        "Ipv6Addresses KernelId LicenseSpecifications Monitoring PlacementGroupName "
+        "Ipv6Addresses KernelId LicenseSpecifications PlacementGroupName "
         "PrivateDnsNameOptions RamdiskId SsmAssociations Tenancy",
         SourceDestCheck=SOURCE_DEST_CHECK,
         Volumes=Property(
@@ -93,6 +94,7 @@ class Instance(Ec2Type):
             | {"UserData": user_data(job, job["UserData"]) or None},
             Placement=sent(job, "AvailabilityZone"),
             IamInstanceProfile=_profile(job),
+            Monitoring={"Enabled": job["Monitoring"]},
             TagSpecification=[tag_specification(job, name) for name in tagged],
             MinCount=1,
             MaxCount=1,
@@ -136,6 +138,9 @@ class Instance(Ec2Type):
             option = pick(job["CreditSpecification"], ["CPUCredits"]) or "standard"
             entries = [{"InstanceId": job.id, "CpuCredits": option}]
             await ec2(job, "ModifyInstanceCreditSpecification", InstanceCreditSpecification=entries)
+        if "Monitoring" in changed:
+            action = "MonitorInstances" if job["Monitoring"] else "UnmonitorInstances"
+            await ec2(job, action, InstanceId=[job.id])
         if "IamInstanceProfile" in changed:
             await _change_profile(job)
         await super().update(job)
