@@ -44,3 +44,11 @@ async def test_the_common_families(site):
         it["InstanceType"]: (it["VCpuInfo"]["DefaultVCpus"], it["MemoryInfo"]["SizeInMiB"])
         for it in types
     }
+
+
+async def test_provisioned_iops(site):
+    io1 = {"Size": 4, "VolumeType": "io1", "AvailabilityZone": "us-east-1a"}
+    await site.ec2.refused("InvalidParameterCombination", "create_volume", **io1)
+    await site.ec2.refused("InvalidParameterValue", "create_volume", **io1, Iops=64_001)
+    volume = await site.ec2.do("create_volume", **io1, Iops=200)
+    assert (volume["VolumeType"], volume["Iops"]) == ("io1", 200)

@@ -111,7 +111,7 @@ async def test_an_instance_of_a_tutorial_changes_in_place(cloud):
     assert (change["TargetSize"], change["TargetVolumeType"]) == (9, "gp2")
     far = {"Size": 1, "AvailabilityZone": "us-east-1c", "Encrypted": True}
     await aws.refused("InvalidParameterCombination", "create_volume", **far, Iops=3000)
-    await aws.refused("InvalidParameterValue", "create_volume", **far, VolumeType="io2")
+    await aws.refused("InvalidParameterValue", "create_volume", **far, VolumeType="io9")
     created = await aws.do("create_volume", **far)
     assert [tag["Key"] for tag in created["Tags"]] == ["aws:atoll:encryption"]
     other = {"VolumeId": created["VolumeId"]}

@@ -1,4 +1,4 @@
-"""EBS volume types. AWS's general-purpose ones are Cinder's default type under another name.
+"""EBS volume types. AWS's own are Cinder's default type under another name.
 
 A Cinder type of the same name replaces them. IOPS and throughput are validated and reported as in
 AWS, but only the QoS of a Cinder type limits a volume.
@@ -17,8 +17,17 @@ STANDARD: Final = "standard"
 """EC2's name for the default volume type."""
 GP2, GP3 = "gp2", "gp3"
 UNENCRYPTED_TAG: Final = {"aws:atoll:encryption": "recorded only; Atoll does not encrypt volumes"}
-_GP3_RANGES: Final = {"Iops": (100, 80_000), "Throughput": (125, 2000)}
-"""Below the baseline too, because Terraform may repeat a gp2 volume's IOPS for gp3."""
+_RANGES: Final[Mapping[str, Mapping[str, tuple[int, int]]]] = {
+    GP2: {},
+    # Below the baseline too, because Terraform may repeat a gp2 volume's IOPS for gp3.
+    GP3: {"Iops": (100, 80_000), "Throughput": (125, 2000)},
+    "io1": {"Iops": (100, 64_000)},
+    "io2": {"Iops": (100, 256_000)},
+    "st1": {},
+    "sc1": {},
+    STANDARD: {},
+}
+_PROVISIONED: Final = ("io1", "io2")
 _GP3_IOPS: Final = 3000
 _GP2_IOPS_PER_GIB, _GP2_IOPS_MIN, _GP2_IOPS_MAX = 3, 100, 16_000
 
@@ -40,8 +49,8 @@ async def choose_type(
         Ec2Error: the type does not exist, or does not have the requested performance.
     """
     name, natives = params.volume_type or default, await account.volumes.type_names()
-    if name not in (STANDARD, GP2, GP3, *natives):
-        valid = ", ".join(dict.fromkeys((GP2, GP3, STANDARD, *natives)))
+    if name not in (*_RANGES, *natives):
+        valid = ", ".join(dict.fromkeys((*_RANGES, *natives)))
         raise invalid_value(name, "VolumeType", f"Valid types: {valid}.")
     if is_encrypted and not account.ec2.settings.accepts_encrypted:
         raise Ec2Error(
@@ -49,9 +58,12 @@ async def choose_type(
             "This cloud does not encrypt volumes. The operator of a cloud for tests can accept "
             "Encrypted=true without effect, with the setting ec2.accepts_encrypted.",
         )
+    if name in _PROVISIONED and not params.iops and name not in (default, *natives):
+        message = f"The parameter Iops must be specified for {name} volumes."
+        raise Ec2Error("InvalidParameterCombination", message)
     for parameter, value in (("Iops", params.iops), ("Throughput", params.throughput)):
-        low, high = _GP3_RANGES[parameter]
-        if value and name != GP3:
+        low, high = _RANGES.get(name, {}).get(parameter, (0, 0))
+        if value and not high:
             message = f"The parameter {parameter} is not supported for {name} volumes."
             raise Ec2Error("InvalidParameterCombination", message)
         if value and not low <= value <= high:
@@ -70,7 +82,9 @@ def show_type(native: str | None, size_gib: int, options: VolumeOptions) -> Mapp
     iops = throughput = None
     if name == GP3:
         iops = options.get("iops") or _GP3_IOPS
-        throughput = options.get("throughput") or _GP3_RANGES["Throughput"][0]
+        throughput = options.get("throughput") or _RANGES[GP3]["Throughput"][0]
+    elif name in _PROVISIONED:
+        iops = options.get("iops") or None
     elif name == GP2:
         iops = min(max(size_gib * _GP2_IOPS_PER_GIB, _GP2_IOPS_MIN), _GP2_IOPS_MAX)
     return {"volumeType": name, "iops": iops, "throughput": throughput}

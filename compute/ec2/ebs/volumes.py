@@ -248,7 +248,7 @@ class ModifyVolume(Ec2Request):
 
 
 async def modify_volume(account: Account, params: ModifyVolume) -> Result:
-    """Extend a volume, which may be attached, or change it between gp2, gp3 and standard."""
+    """Extend a volume, which may be attached, or change it between AWS's types."""
     volume_id = await account.find(VOLUME, params.volume_id)
     volume = await account.volumes.volume(volume_id)
     stored: VolumeOptions = (await account.options([volume_id])).get(volume_id, {})
