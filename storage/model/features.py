@@ -53,6 +53,9 @@ GROWING_INDEXES = ReleaseFeature("growing-indexes", "0.4.0", Scope.CLUSTER, "ind
 LISTING_CLASSES = ReleaseFeature(
     "listing-classes", "0.4.0", Scope.CLUSTER, "device classes for listings"
 )
+REPEATED_SIDS = ReleaseFeature(
+    "repeated-sids", "0.4.0", Scope.CLUSTER, "bucket policies that repeat a Sid"
+)
 
 FEATURES = declared_in(globals())  # declare features above this line
 CLUSTER_FEATURES = tuple(one for one in FEATURES if one.scope is Scope.CLUSTER)

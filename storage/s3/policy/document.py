@@ -235,19 +235,31 @@ def parse_policy(text: str, kind: Kind, bucket: str = "") -> Policy:
     listed = document["Statement"]
     listed = listed if isinstance(listed, list) else [listed]
     statements = tuple(_statement(fields, kind, bucket, has_variables) for fields in listed)
-    sids = [statement.sid for statement in statements if statement.sid]
-    if len(set(sids)) != len(sids):
-        raise PolicyError("Statement IDs (SID) in a single policy must be unique.")
+    if kind is not Kind.BUCKET:
+        _check_sids(statements)
     return Policy(statements, frozenset(key for one in statements for key in one.keys))
 
 
-def parse_new_policy(text: str, kind: Kind, bucket: str = "") -> Policy:
+def _check_sids(statements: tuple[Statement, ...]) -> None:
+    sids = [statement.sid for statement in statements if statement.sid]
+    if len(set(sids)) != len(sids):
+        raise PolicyError("Statement IDs (SID) in a single policy must be unique.")
+
+
+def parse_new_policy(
+    text: str, kind: Kind, bucket: str = "", *, repeats_sids: bool = False
+) -> Policy:
     """Return the policy in a new document; see `parse_policy`.
+
+    Args:
+        repeats_sids: whether all nodes can read a bucket policy that repeats a Sid, as S3 allows.
 
     Raises:
         PolicyError: the policy is invalid, or depends on an unsupported condition key.
     """
     policy = parse_policy(text, kind, bucket)
+    if not repeats_sids:
+        _check_sids(policy.statements)
     if policy.unknown_keys:
         raise PolicyError(f"Policy has an invalid condition key: {min(policy.unknown_keys)}")
     return policy

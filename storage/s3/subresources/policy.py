@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from storage.model.features import REPEATED_SIDS
 from storage.s3.access.gate import POLICY, bucket_acl, read_policy
 from storage.s3.access.granting import block_of
 from storage.s3.documents import read_body
@@ -26,6 +27,7 @@ class BucketPolicies:
 
     def __init__(self, services: Services) -> None:
         self._configurations = services.configurations
+        self._engine = services.engine
         self._size_bytes_max = services.settings.document_bytes_max
 
     def handlers(self) -> Mapping[str, Handler]:
@@ -49,7 +51,8 @@ class BucketPolicies:
         data = await read_body(request, self._size_bytes_max)
         try:
             text = decode_json(data)
-            policy = parse_new_policy(text, Kind.BUCKET, request.bucket)
+            repeats = self._engine.features.is_active(REPEATED_SIDS)
+            policy = parse_new_policy(text, Kind.BUCKET, request.bucket, repeats_sids=repeats)
         except UnicodeDecodeError:
             raise S3Error("MalformedPolicy") from None
         except PolicyError as error:

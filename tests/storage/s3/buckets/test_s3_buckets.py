@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 import trio
 
+from atoll.features import FixedFeatures
+from storage.model.features import REPEATED_SIDS
 from storage.s3.settings import S3Settings
 from tests.storage.s3.iam.iam_harness import Iam
 from tests.storage.s3.s3_harness import S3, USERS, ApiError, Client, access_key_of, s3_api
@@ -279,3 +283,15 @@ async def test_a_signature_for_another_region_is_told_the_right_one(
             "expecting 'us-east-1'"
         )
         assert presigned.code == "AuthorizationQueryParametersError"
+
+
+async def test_a_policy_may_repeat_a_sid_once_all_nodes_can_read_it(s3, tester):
+    await tester.call("CreateBucket", Bucket="photos")
+    shared = {"Sid": "a", "Effect": "Allow", "Principal": "*", "Resource": "arn:aws:s3:::photos"}
+    statements = [shared | {"Action": name} for name in ("s3:ListBucket", "s3:GetBucketLocation")]
+    policy = {"Bucket": "photos", "Policy": json.dumps({"Statement": statements})}
+    await tester.call("PutBucketPolicy", **policy)
+    for query in ("", "location"):
+        assert (await s3.anonymous.request("GET", "/photos", query)).status == 200
+    s3.memory.store.features = FixedFeatures([REPEATED_SIDS])
+    assert await refused(tester, "PutBucketPolicy", **policy) == (400, "MalformedPolicy")

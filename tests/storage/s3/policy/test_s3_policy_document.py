@@ -102,8 +102,10 @@ def test_what_is_not_a_statement(fields: dict[str, Any], message: str) -> None:
 
 def test_version_sids_and_size() -> None:
     assert "version" in message_of(document(statement(), Version="2020-01-01"))
-    twice = document(statement(Sid="a"), statement(Sid="a"))
-    assert message_of(twice) == "Statement IDs (SID) in a single policy must be unique."
+    twice = document(*[{"Sid": "a", "Effect": "Allow", "Action": "*", "Resource": "*"}] * 2)
+    assert (
+        message_of(twice, Kind.IDENTITY) == "Statement IDs (SID) in a single policy must be unique."
+    )
     large = [statement(Resource=f"{BUCKET_ARN}/{number:0900d}") for number in range(22)]
     assert "maximum allowed size of 20480 bytes" in message_of(document(*large))
     spaced = json.dumps(json.loads(document(statement())), indent=2000)
