@@ -186,6 +186,7 @@ CONFIG_SECTIONS: Mapping[str, str] = MappingProxyType(
         "http": "atoll.http.limits:Limits",
         "swift": "storage.swift.settings:SwiftSettings",
         "ratelimit": "storage.ratelimit.settings:RateLimitSettings",
+        "aws": "atoll.aws.settings:AwsApiSettings",
         "s3": "storage.s3.settings:S3Settings",
         "multipart": "storage.proxy.multipart.multipart:MultipartSettings",
         "identity": "identity.settings:IdentitySettings",

@@ -71,6 +71,7 @@ class Ec2:
     network_locks: NamedLocks = field(default_factory=Locks)
     launch_locks: NamedLocks = field(default_factory=Locks)
     settings: Ec2Settings
+    substitute_image: str
 
     @property
     def region(self) -> str:

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from itertools import chain
 
+from atoll.aws.settings import AwsApiSettings
 from atoll.web import CatalogEntry, Duty, Service, ServiceContext
 from compute.ec2 import (
     key_pairs,
@@ -82,6 +84,8 @@ PERMISSIONS = {
 @asynccontextmanager
 async def open_ec2(context: ServiceContext) -> AsyncIterator[Ec2]:
     """Look up the services behind the EC2 API; raises RefusedError if one is not running."""
+    settings = context.config[Ec2Settings]
+    substitute = context.config[AwsApiSettings].substitute_image
     ec2 = Ec2(
         database=context.database,
         ids=ShortIds(context.database),
@@ -97,7 +101,8 @@ async def open_ec2(context: ServiceContext) -> AsyncIterator[Ec2]:
         world=context.world,
         network_locks=context.locks("ec2.network"),
         launch_locks=context.locks("ec2.launch"),
-        settings=context.config[Ec2Settings],
+        substitute_image=substitute,
+        settings=replace(settings, fallback_image=substitute or settings.fallback_image),
     )
     ec2.compute.metadata_extension = InstanceDocuments(ec2)
     yield ec2

@@ -30,6 +30,7 @@ class InstanceOptions(TypedDict, total=False):
         zone: the letter of its availability zone.
         region: the region's alias with which it was launched, for its guest.
         image_id: the UUID of the alias that it was launched from.
+        foreign_image_id: the unknown AMI id that it was launched with, in a test cloud.
         descriptions: those of its network interfaces, by device index.
         hides_name: whether the tag Name was deleted, so that the native name must not replace it.
         metadata: its metadata options, under their names in responses.
@@ -38,6 +39,7 @@ class InstanceOptions(TypedDict, total=False):
     zone: str
     region: str
     image_id: str
+    foreign_image_id: str
     disable_api_termination: bool
     disable_api_stop: bool
     ebs_optimized: bool

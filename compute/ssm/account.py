@@ -87,7 +87,7 @@ class Account:
         name, selector = self.split(reference)
         database = self.ssm.database
         if name.startswith(PUBLIC):
-            row = next((row for row in await self.public() if row["name"] == name), None)
+            row = next((row for row in await self.public(name) if row["name"] == name), None)
         else:
             row = await database.read(parameters.find, self.project_id, name)
         if row is None:
@@ -100,9 +100,9 @@ class Account:
                 return older
         raise CodedError("ParameterVersionNotFound", f"{name} has no version {selector}.")
 
-    async def public(self) -> list[ParameterRow]:
+    async def public(self, requested: str = "") -> list[ParameterRow]:
         """Return the public parameters, which name images."""
-        values = await public_parameters(self.ssm.ec2, self.project_id)
+        values = await public_parameters(self.ssm.ec2, self.project_id, requested)
         return [self.new_row(name, value) for name, value in values.items()]
 
     def new_row(self, name: str, value: str) -> ParameterRow:

@@ -9,6 +9,7 @@ from typing import Any
 
 import trio
 
+from atoll.aws.settings import AwsApiSettings
 from atoll.config import Config, MetricsSettings
 from atoll.control.addresses import url_of_dashboard
 from atoll.data_folder import DataFolder
@@ -139,6 +140,7 @@ def _open(
         keyring=keyring,
         tokens=others,
         rate_limits=rate_limits,
+        accepts_any_class=bool(context.config[AwsApiSettings].substitute_image),
         read_only=ReadOnly(swift_settings) if ReadOnly.is_set(swift_settings) else None,
     )
     bucket_of_host = s3.addressing.bucket_of_host

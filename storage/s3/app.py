@@ -102,6 +102,7 @@ class S3App:
         read_only: ReadOnlyAccounts | None = None,
         tokens: Sequence[TokenKeys] = (),
         rate_limits: RateLimits | None = None,
+        accepts_any_class: bool = False,
     ) -> None:
         self._ids = RequestIds(world)
         sessions = sessions or NoSessions()
@@ -126,6 +127,7 @@ class S3App:
             self._configurations,
             self._authorizer,
             keyring,
+            accepts_any_class,
         )
         handlers: dict[str, Handler] = {}
         for part in PARTS:

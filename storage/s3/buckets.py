@@ -25,6 +25,7 @@ from storage.s3.access.authorization import Resource
 from storage.s3.access.condition_keys import LOCATION, bucket_tag_keys
 from storage.s3.access.granting import Granting
 from storage.s3.access.owner import owner_content
+from storage.s3.attributes.new import STORAGE_CLASSES
 from storage.s3.attributes.tags import parse_tags, to_xml
 from storage.s3.documents import allow_only, parse_document, read_body
 from storage.s3.errors import S3Error
@@ -76,6 +77,7 @@ class Buckets:
         self._configurations = services.configurations
         self._granting = Granting(services.engine, services.settings)
         self._settings = services.settings
+        self._accepts_any_class = services.accepts_any_class
         self._random = services.world.random
 
     async def list_own(self, request: Request) -> Response:
@@ -148,6 +150,11 @@ class Buckets:
         policies = self._engine.policies
         region = choose_region(policies, self._settings.aws_region, constraint, request.scope)
         storage_class = request.header(b"x-amz-storage-class")
+        is_unmapped = storage_class in STORAGE_CLASSES and not policies.of_storage_class(
+            storage_class
+        )
+        if is_unmapped and self._accepts_any_class:
+            storage_class = ""
         policy = choose_policy(policies, region, constraint, storage_class)
         values = {REGION: region, **self._granting.for_bucket(request)}
         if ACL in values:

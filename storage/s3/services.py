@@ -31,6 +31,7 @@ class Services:
         authorizer: checks permissions; used by handlers that need more than their operation's
             action.
         keyring: the master keys of encrypted objects.
+        accepts_any_class: whether buckets and lifecycle rules may name an unmapped storage class.
     """
 
     engine: Engine
@@ -43,3 +44,4 @@ class Services:
     configurations: Configurations
     authorizer: Authorizer
     keyring: Keyring
+    accepts_any_class: bool = False

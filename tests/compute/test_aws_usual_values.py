@@ -2,7 +2,9 @@
 
 import pytest
 
+from atoll.sql.transaction import SYSTEM
 from compute.ec2.names import FAMILIES
+from image.model import images
 from tests.compute.aws_iam import allow, deny, open_site
 
 pytestmark = pytest.mark.slow
@@ -52,3 +54,24 @@ async def test_provisioned_iops(site):
     await site.ec2.refused("InvalidParameterValue", "create_volume", **io1, Iops=64_001)
     volume = await site.ec2.do("create_volume", **io1, Iops=200)
     assert (volume["VolumeType"], volume["Iops"]) == ("io1", 200)
+
+
+async def test_a_test_cloud_substitutes_unknown_images_and_says_so(tmp_path):
+    async with open_site(tmp_path, {"aws.substitute_image": "small"}) as site:
+        ec2, foreign, real = site.ec2, "ami-0abcdef1", await site.ec2.image()
+        message = await ec2.refused("InvalidAMIID.NotFound", "describe_images", ImageIds=[foreign])
+        assert "no active public image" in message
+        glance = site.aws.cloud.apps["image"].state
+        await glance.write(SYSTEM, lambda tx: tx.update(images, visibility="public"))
+        for query in (
+            {"ImageIds": [foreign]},
+            {"Filters": [{"Name": "image-id", "Values": [foreign]}]},
+        ):
+            (image,) = (await ec2.do("describe_images", **query))["Images"]
+            assert (image["ImageId"], image["SourceImageId"]) == (foreign, real)
+        (instance,) = (await ec2.do("run_instances", ImageId=foreign, **ONE))["Instances"]
+        assert instance["ImageId"] == foreign
+        assert {"Key": "aws:atoll:image", "Value": real} in instance["Tags"]
+        await ec2.refused("AuthFailure", "deregister_image", ImageId=foreign)
+        response = await site.ssm.do("get_parameter", Name="/aws/service/suse/sles/latest")
+        assert response["Parameter"]["Value"] == real

@@ -12,7 +12,7 @@ from compute.ec2.ebs.types import GP2, GP3
 from compute.ec2.errors import Ec2Error, invalid_value, unsupported
 from compute.ec2.forms import CreateRequest, Ec2Request, Form, ListRequest, Text, Texts
 from compute.ec2.ids import IMAGE, INSTANCE, Id
-from compute.ec2.images.aliases import ROOT_DEVICE, Ami, aliases, find_ami
+from compute.ec2.images.aliases import ROOT_DEVICE, Ami, aliases, find_ami, find_substitute
 from compute.ec2.images.copies import start_copy
 from compute.ec2.instances.disks import ROOT_SIZE_GIB
 from compute.ec2.instances.specification import DEVICES_MAX, BlockDevice
@@ -62,6 +62,8 @@ def _show(ami: Ami, problems: Mapping[str, str]) -> View:
         owner, name = distribution.owner, ami.alias
         relation = "which is" if image.os == distribution.os else "which stands in for"
         description = f"Alias of this cloud's image '{image.name}', {relation} {distribution.title}"
+    if ami.foreign_id:
+        description = f"This cloud's image '{image.name}', which stands in for {ami.foreign_id}"
     problem = problems.get(image.id)
     ebs = {
         "deleteOnTermination": True,
@@ -70,7 +72,7 @@ def _show(ami: Ami, problems: Mapping[str, str]) -> View:
         "encrypted": False,
     }
     view: dict[str, object] = {
-        "imageId": Id(IMAGE, ami.id),
+        "imageId": ami.foreign_id or Id(IMAGE, ami.id),
         "imageLocation": f"{account_id(image.owner)}/{image.name}",
         "imageState": "failed" if problem else _STATES.get(image.status, "failed"),
         "imageOwnerId": owner,
@@ -88,7 +90,7 @@ def _show(ami: Ami, problems: Mapping[str, str]) -> View:
         "hypervisor": "xen",  # AWS's value for every AMI, whatever runs it
         "enaSupport": True,
         "platformDetails": "Linux/UNIX",
-        "sourceImageId": Id(IMAGE, image.id) if distribution else None,
+        "sourceImageId": Id(IMAGE, image.id) if distribution or ami.foreign_id else None,
         "tagSet": {},
     }
     if problem:
@@ -117,6 +119,8 @@ async def describe_images(account: Account, params: DescribeImages) -> Result:
         amis = [await find_ami(account, image_id) for image_id in dict.fromkeys(params.image_id)]
     elif params.owner or any(filter_.name in _LOOKUP_FILTERS for filter_ in params.filter):
         amis += aliases(account.ec2.settings, images, account.project_id)
+        ids = {id_ for it in params.filter if it.name == "image-id" for id_ in it.value}
+        amis += [ami for id_ in ids if (ami := await find_substitute(account, id_))]
     problems = await account.facts(Fact.PROBLEM)
     views = [_show(ami, problems) for ami in amis]
     if params.owner:
@@ -194,7 +198,7 @@ async def modify_image_attribute(account: Account, params: ModifyImageAttribute)
 async def _own_image(account: Account, short_id: str) -> str:
     """Return the UUID of an image that is to be changed, which an alias cannot be."""
     ami = await find_ami(account, short_id)
-    if ami.alias:
+    if ami.alias or ami.foreign_id:
         raise Ec2Error("AuthFailure", f"{short_id} is an alias, and cannot be changed.")
     return ami.id
 

@@ -7,6 +7,7 @@ depends on that image, so an AMI id never changes its contents.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
@@ -27,11 +28,15 @@ _PUBLIC: Final = "/aws/service/"
 
 @dataclass(frozen=True, slots=True)
 class Ami:
-    """An image, under its own name or, with `distribution`, under the name `alias`."""
+    """An image, under its own name or, with `distribution`, under the name `alias`.
+
+    As a test cloud's substitute, it answers to `foreign_id`, an AMI id that this cloud never had.
+    """
 
     image: ProjectImage
     distribution: Distribution | None = None
     alias: str = ""
+    foreign_id: str = ""
 
     @property
     def id(self) -> str:
@@ -79,11 +84,13 @@ async def find_ami(account: Account, image_id: str) -> Ami:
     """Return the AMI for an id, or for `resolve:ssm:` and a public parameter; raises Ec2Error."""
     if image_id.startswith(SSM_PREFIX):
         name = image_id.removeprefix(SSM_PREFIX)
-        parameters = await public_parameters(account.ec2, account.project_id)
+        parameters = await public_parameters(account.ec2, account.project_id, name)
         if name not in parameters:
             message = f"{name} is not one of SSM's public parameters for images."
             raise Ec2Error("SsmInvalidParameter", message)
         image_id = parameters[name]
+    if substitute := await find_substitute(account, image_id):
+        return substitute
     uuid, images = await account.find(IMAGE, image_id), await account.images.images()
     for candidates in (map(Ami, images), all_aliases(images, account.project_id)):
         for ami in candidates:
@@ -94,15 +101,42 @@ async def find_ami(account: Account, image_id: str) -> Ami:
     raise not_found(IMAGE, image_id)
 
 
-async def public_parameters(ec2: Ec2, project_id: str) -> Mapping[str, str]:
-    """Return the AMI ids in SSM's public parameters, by the parameters' full names."""
+async def find_substitute(account: Account, image_id: str) -> Ami | None:
+    """Return the substitute for a well-formed AMI id, if one is set and the id is foreign."""
+    ec2 = account.ec2
+    if not (ec2.substitute_image and re.fullmatch("ami-([0-9a-f]{8}|[0-9a-f]{17})", image_id)):
+        return None
+    images = await account.images.images()
+    await ec2.ids.resolve([Id(IMAGE, image.id) for image in images])  # ids are assigned on demand
+    try:
+        await account.find(IMAGE, image_id)
+    except Ec2Error:
+        return Ami(_substitute(ec2, images), foreign_id=image_id)
+    return None
+
+
+def _substitute(ec2: Ec2, images: Sequence[ProjectImage]) -> ProjectImage:
+    name = ec2.substitute_image
+    usable = [image for image in images if image.is_public and image.status == "active"]
+    if named := [image for image in usable if name in (image.name, image.id)]:
+        return max(named, key=lambda image: (image.created_at, image.id))
+    message = f"The setting aws.substitute_image names '{name}', which is no active public image."
+    raise Ec2Error("InvalidAMIID.NotFound", message)
+
+
+async def public_parameters(ec2: Ec2, project_id: str, requested: str = "") -> Mapping[str, str]:
+    """Return the AMI ids in SSM's public parameters, by the parameters' full names.
+
+    In a cloud with a substitute image, they include the `requested` one.
+    """
     images = await ProjectImages(ec2.images, project_id).images()
-    parameters: Mapping[str, str] = await ec2.ids.resolve(
-        {
-            _PUBLIC + path: Id(IMAGE, ami.id)
-            for ami in aliases(ec2.settings, images, project_id)
-            if ami.distribution
-            for path in ami.distribution.names[ami.alias]
-        }
-    )
+    ids = {
+        _PUBLIC + path: Id(IMAGE, ami.id)
+        for ami in aliases(ec2.settings, images, project_id)
+        if ami.distribution
+        for path in ami.distribution.names[ami.alias]
+    }
+    if ec2.substitute_image and requested.startswith(_PUBLIC) and requested not in ids:
+        ids[requested] = Id(IMAGE, _substitute(ec2, images).id)
+    parameters: Mapping[str, str] = await ec2.ids.resolve(ids)
     return parameters

@@ -56,6 +56,7 @@ _UNNAMED: Final = "instance"
 _TAGGED: Final = (INSTANCE, VOLUME, INTERFACE)
 _TEMPLATE_ID: Final = "aws:ec2launchtemplate:id"
 _TEMPLATE_VERSION: Final = "aws:ec2launchtemplate:version"
+_REAL_IMAGE: Final = "aws:atoll:image"
 _RESERVATION_DIGITS: Final = 17
 
 
@@ -177,6 +178,8 @@ async def _plan(account: Account, request: RunInstances) -> Launch:
     tags[INSTANCE] |= template_tags
     name = tags[INSTANCE].get(NAME, "")
     ami = await find_ami(account, params.image_id)
+    if ami.foreign_id:
+        tags[INSTANCE][_REAL_IMAGE] = await account.ec2.ids.resolve(Id(IMAGE, ami.id))
     params = params.model_copy(update={"instance_type": params.instance_type or DEFAULT_TYPE})
     flavor = await find_type(account, params.instance_type)
     key = await find_key_pair(account, params.key_name) if params.key_name else None
@@ -244,6 +247,7 @@ def _options(
         zone=letter,
         region="" if account.region == account.ec2.region else account.region,
         image_id=ami.id if ami.alias else "",
+        foreign_image_id=ami.foreign_id,
         disable_api_termination=params.disable_api_termination,
         disable_api_stop=params.disable_api_stop,
         ebs_optimized=params.ebs_optimized,

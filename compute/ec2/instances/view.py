@@ -249,7 +249,8 @@ def _show(row: ServerRow, related: Related) -> View:
     public_ip = first.get("association", {}).get("publicIp")
     view = {
         "instanceId": related.shorten(INSTANCE, row["id"]),
-        "imageId": related.shorten(IMAGE, image_id) if image_id else None,
+        "imageId": options.get("foreign_image_id")
+        or (related.shorten(IMAGE, image_id) if image_id else None),
         "instanceState": show_state(state_of(row)),
         # No DNS server knows instances' names, but an address works wherever a name does.
         "privateDnsName": first.get("privateIpAddress") or "",

@@ -40,6 +40,7 @@ class Lifecycles:
         self._configurations = services.configurations
         self._engine = services.engine
         self._size_bytes_max = services.settings.document_bytes_max
+        self._accepts_any_class = services.accepts_any_class
         self._random = services.world.random
 
     def handlers(self) -> Mapping[str, Handler]:
@@ -59,7 +60,9 @@ class Lifecycles:
     async def put(self, request: Request) -> Response:
         """PutBucketLifecycleConfiguration. Rules without an id get one."""
         data = with_ids(await read_body(request, self._size_bytes_max), self._draw_id)
-        check_mapped(parse_lifecycle(data), self._engine.policies)
+        rules = parse_lifecycle(data)
+        if not self._accepts_any_class:
+            check_mapped(rules, self._engine.policies)
         minimum = request.header(_HEADER) or MINIMUMS[0]
         if minimum not in MINIMUMS:
             name = _HEADER.decode()

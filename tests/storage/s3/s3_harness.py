@@ -331,6 +331,7 @@ async def s3_api(
     read_only: ReadOnlyAccounts | None = None,
     rate_limits: RateLimitSettings | None = None,
     oidc: OidcSettings | None = None,
+    accepts_any_class: bool = False,
     **store: Any,
 ) -> AsyncIterator[S3]:
     """Open the API over a store in memory."""
@@ -357,6 +358,7 @@ async def s3_api(
             principals,
             keyring=keyring,
             read_only=read_only,
+            accepts_any_class=accepts_any_class,
             rate_limits=rate_limits and RateLimits(memory.store, limiter, rate_limits),
         )
         api = S3(app, memory, keys, settings.region, iam)

@@ -295,3 +295,18 @@ async def test_a_policy_may_repeat_a_sid_once_all_nodes_can_read_it(s3, tester):
         assert (await s3.anonymous.request("GET", "/photos", query)).status == 200
     s3.memory.store.features = FixedFeatures([REPEATED_SIDS])
     assert await refused(tester, "PutBucketPolicy", **policy) == (400, "MalformedPolicy")
+
+
+async def test_a_test_cloud_accepts_unmapped_storage_classes():
+    async with s3_api(accepts_any_class=True) as s3:
+        tester = s3.clients["test:tester"]
+        for name, status in (("DEEP", 400), ("GLACIER", 200)):
+            answer = await tester.request("PUT", "/photos", headers={"x-amz-storage-class": name})
+            assert answer.status == status
+        rule = {
+            "Status": "Enabled",
+            "Filter": {},
+            "Transitions": [{"Days": 1, "StorageClass": name}],
+        }
+        rules = {"LifecycleConfiguration": {"Rules": [rule]}}
+        await tester.call("PutBucketLifecycleConfiguration", Bucket="photos", **rules)
