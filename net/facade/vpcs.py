@@ -160,6 +160,7 @@ class ProjectVpcs(ProjectNetworks):
     ) -> bool:
         """Associate a floating IP with a port, and delete the floating IP `old_id` if it exists.
 
+        Another floating IP of that fixed IP is disassociated.
         Returns False, and changes nothing, if the floating IP is taken and not `may_move`.
         """
 
@@ -169,6 +170,9 @@ class ProjectVpcs(ProjectNetworks):
                 return False
             for old in tx.where(model.floating_ips, id=old_id, **self._owner):
                 floating_ips.remove(tx, old)
+            for other in tx.where(model.floating_ips, port_id=port_id, **self._owner):
+                if other["id"] != row["id"] and fixed_ip in ("", other["fixed_ip_address"]):
+                    floating_ips.change(tx, other, {"port_id": None})
             floating_ips.change(tx, row, {"port_id": port_id, "fixed_ip_address": fixed_ip or None})
             return True
 

@@ -1,10 +1,14 @@
 """The values that configurations written for AWS usually have."""
 
+from ipaddress import IPv4Network
+
 import pytest
 
 from atoll.sql.transaction import SYSTEM
 from compute.ec2.names import FAMILIES
 from image.model import images
+from net.defaults.first_start import create_networks
+from tests.compute.aws import HOST
 from tests.compute.aws_iam import allow, deny, open_site
 
 pytestmark = pytest.mark.slow
@@ -75,3 +79,16 @@ async def test_a_test_cloud_substitutes_unknown_images_and_says_so(tmp_path):
         await ec2.refused("AuthFailure", "deregister_image", ImageId=foreign)
         response = await site.ssm.do("get_parameter", Name="/aws/service/suse/sles/latest")
         assert response["Parameter"]["Value"] == real
+
+
+async def test_a_second_elastic_address_replaces_the_first(site):
+    ec2, net = site.ec2, site.aws.cloud.apps["network"].state
+    await net.write(SYSTEM, create_networks, HOST, IPv4Network("172.24.0.0/24"))
+    (instance,) = (await ec2.do("run_instances", ImageId=await ec2.image(), **ONE))["Instances"]
+    await ec2.becomes(id_ := instance["InstanceId"], "running")
+    first, second = [(await ec2.do("allocate_address"))["AllocationId"] for _ in range(2)]
+    for address in (first, second):
+        await ec2.do("associate_address", AllocationId=address, InstanceId=id_)
+    addresses = (await ec2.do("describe_addresses"))["Addresses"]
+    owners = {it["AllocationId"]: it.get("InstanceId") for it in addresses}
+    assert (owners[first], owners[second]) == (None, id_)

@@ -76,6 +76,10 @@ class EipAssociation(AwsType, Unmarked):
         if not properties.keys() & {"AllocationId", "EIP"}:
             raise StackValidationFailed("It needs an AllocationId or an EIP.")
 
+    def collides(self, former: Mapping[str, Any], properties: Mapping[str, Any]) -> bool:
+        """Return True: the new association may displace the old one, which a rollback must redo."""
+        return True
+
     async def existing(self, job: Job) -> str:
         """Return the id of the address's association."""
         name, key = (
