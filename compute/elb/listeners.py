@@ -64,7 +64,11 @@ async def create_listener(elb: Elb, account: Account, params: CreateListener) ->
     async with elb.changing(account) as records:
         balancer = records.get(Balancer, params.load_balancer_arn)
         listener = Listener(
-            arn=elb.new_arn(account, f"listener/{balancer.arn.partition('/')[2]}"),
+            arn=elb.new_arn(
+                account,
+                f"listener/{balancer.arn.partition('/')[2]}",
+                (it.arn for it in records.listeners_of(balancer.arn)),
+            ),
             balancer_arn=balancer.arn,
             port=params.port,
             tags=read_tags(params.tags),

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from atoll.failures import CodedError, Failure
-from atoll.ids import new_uuid
+from atoll.ids import new_uuid, sorted_after
 from atoll.log import get_logger
 from atoll.reconciler import Report
 from atoll.sql.documents import Documents
@@ -54,9 +54,10 @@ class Elb:
         """Return the ARN of a resource, such as `targetgroup/web/ID`."""
         return f"arn:aws:{NAME}:{self.ec2.region}:{account_id}:{resource}"
 
-    def new_arn(self, account: Account, start: str) -> str:
-        """Return an ARN that ends with a new id."""
+    def new_arn(self, account: Account, start: str, peers: Iterable[str] = ()) -> str:
+        """Return an ARN that ends with a new id, and is listed after the ARNs of its peers."""
         suffix = new_uuid(self.ec2.world.random).replace("-", "")[-16:]
+        suffix = sorted_after(suffix, max(peers, default="")[-16:])
         return self.arn(account.id, f"{start}/{suffix}")
 
     def octavia(self, project_id: str) -> ProjectBalancers:

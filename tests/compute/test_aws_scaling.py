@@ -295,3 +295,18 @@ async def test_a_restored_group_that_changed_since_is_suspended(tmp_path):
         idle, web = (await scaling.do("describe_auto_scaling_groups"))["AutoScalingGroups"]
     assert (idle["SuspendedProcesses"], web["MaxSize"]) == ([], 3)
     assert {"Launch", "Terminate"} <= {it["ProcessName"] for it in web["SuspendedProcesses"]}
+
+
+async def test_listeners_are_listed_in_the_order_of_their_creation(tmp_path, applied):
+    async with open_site(tmp_path, **SERVICES) as site:
+        await web_tier(site)
+        elb = site.client("elbv2", *site.key, region="eu-west-1")
+        (balancer,) = (await elb.do("describe_load_balancers"))["LoadBalancers"]
+        assert balancer["AvailabilityZones"][0]["ZoneName"].startswith("eu-west-1")
+        own, ports = {"LoadBalancerArn": balancer["LoadBalancerArn"]}, [87, 81, 86, 82]
+        (first,) = (await elb.do("describe_listeners", **own))["Listeners"]
+        same = {"Protocol": "HTTP", "DefaultActions": first["DefaultActions"]}
+        for port in ports:
+            await elb.do("create_listener", Port=port, **own, **same)
+        listeners = (await elb.do("describe_listeners", **own))["Listeners"]
+        assert [it["Port"] for it in listeners[1:]] == ports

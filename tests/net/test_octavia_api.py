@@ -268,3 +268,10 @@ async def test_pools_are_filtered_by_what_refers_to_them(cloud: Neutron, balance
     assert await cloud.alice.get(f"lbaas/pools?healthmonitor_id={pool['healthmonitor_id']}") == [
         pool
     ]
+
+
+async def test_listeners_are_listed_in_the_order_of_their_creation(cloud, balancer):
+    ports, within = [80, 87, 81, 86, 82, 85], {"loadbalancer_id": balancer["id"]}
+    for port in ports[1:]:
+        await cloud.alice.make("listener", "lbaas", protocol="TCP", protocol_port=port, **within)
+    assert [it["protocol_port"] for it in await cloud.alice.get("lbaas/listeners")] == ports

@@ -21,7 +21,8 @@ from net.service.transaction import Transaction
 
 def create(tx: Transaction, body: Json) -> BalancerRow:
     """Create a load balancer, with the pools and listeners that the request includes."""
-    id_: str = body.get("id") or tx.new_id()  # only the facade chooses one
+    # Only the facade chooses an id.
+    id_: str = body.get("id") or BALANCERS.new_id(tx, body["project_id"])
     if body.get("availability_zone"):
         zones.check_usable(tx, body["availability_zone"])
     port = (

@@ -38,7 +38,8 @@ def create(tx: Transaction, body: Json) -> ListenerRow:
         raise BalancerConflict(f"Another listener is using protocol_port {body['protocol_port']}")
     if body.get("default_pool"):
         body = {**body, "default_pool_id": pools.embedded(tx, balancer["id"], body["default_pool"])}
-    row = LISTENERS.add(tx, balancer, _checked(tx, {**body, "id": tx.new_id()}))
+    id_ = LISTENERS.new_id(tx, balancer["project_id"])
+    row = LISTENERS.add(tx, balancer, _checked(tx, {**body, "id": id_}))
     for policy in body.get("l7policies") or ():
         create_policy(tx, {**policy, "listener_id": row["id"]})
     return row

@@ -6,7 +6,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import partial
 
+from sqlalchemy import select
+
 from atoll.failures import FormattedFailure
+from atoll.ids import sorted_after
 from atoll.json_types import Json
 from atoll.quotas import check_quota
 from net import model
@@ -51,7 +54,15 @@ class Part(ResourceType[ResourceT]):
         count = partial(tx.count, self.table, project_id=body["project_id"])
         check_quota(tx.caller.quotas, self.table.name, count, lambda *_: BalancerQuota(self.name))
         _revise(tx, body)
-        return super().create(tx, body)
+        return super().create(
+            tx, {**body, "id": body.get("id") or self.new_id(tx, body["project_id"])}
+        )
+
+    def new_id(self, tx: Transaction, project_id: str) -> str:
+        """Return an id that keeps lists in the order of creation, whose time has whole seconds."""
+        peers = select(self.table.c.id).filter_by(project_id=project_id, created_at=tx.now())
+        last = tx.column(peers.order_by(self.table.c.id.desc()).limit(1))
+        return sorted_after(tx.new_id(), "".join(last))
 
     def add(self, tx: Transaction, parent: ResourceRow, body: Json) -> ResourceT:
         """Create a child resource in the load balancer and project of its parent."""

@@ -51,7 +51,8 @@ def create(tx: Transaction, body: Json) -> PoolRow:
         listener = LISTENERS.get_owned(tx, body["listener_id"])
         balancer_id = balancer_id or listener["loadbalancer_id"]
     balancer = BALANCERS.get_owned(tx, balancer_id)
-    row = _checked(POOLS.add(tx, balancer, tls.checked(tx, {**body, "id": tx.new_id()})))
+    id_ = POOLS.new_id(tx, balancer["project_id"])
+    row = _checked(POOLS.add(tx, balancer, tls.checked(tx, {**body, "id": id_})))
     if listener:
         if listener["default_pool_id"]:
             raise BalancerConflict(f"Listener {listener['id']} already has a default pool")
