@@ -55,6 +55,17 @@ def check_certificate(config: Config) -> list[str]:
     return [f"Clients will refuse these addresses: the certificate {problem}. Use --name {example}"]
 
 
+def names_to_use(config: Config) -> list[str]:
+    """Return the names in the operator's certificate, if it does not cover the cloud's address."""
+    server = config[ServerSettings]
+    if server.name or server.tls_certificate is None or server.tls_key is None:
+        return []
+    names = _names_of(_check_pair(server.tls_certificate, server.tls_key))
+    if _covers(names, hosts_for_clients(config)[0]):
+        return []
+    return [name for name in names if "*" not in name and ":" not in name]
+
+
 def _check_pair(certificate_path: Path, key_path: Path) -> x509.Certificate:
     chain = _read_pem("server.tls_certificate", certificate_path, "x509")
     _read_pem("server.tls_key", key_path, "pkey")

@@ -79,7 +79,7 @@ def up(
     from atoll.registry import NODE_DEFAULTS, load, load_registry
     from atoll.supervisor.nodes import resolve_nodes
     from atoll.up.flags import parse_assignment, with_absolute_paths
-    from atoll.up.request import StartRequest
+    from atoll.up.request import StartRequest, default_name
     from atoll.up.start import start
     from atoll.world import real_world
 
@@ -94,6 +94,7 @@ def up(
     world, explicit = real_world(), config.explicit()
     stored = load(NODE_DEFAULTS)(world.disk, folder.root)
     defaults = {name: value for name, value in stored.items() if name not in explicit}
+    defaults |= default_name(config.replace("the node", defaults))
     request = StartRequest(
         folder=folder,
         config=resolve_nodes(config.replace("the node", defaults), folder),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shlex
+from contextlib import suppress
 from dataclasses import dataclass
 from ipaddress import ip_address
 from pathlib import Path
@@ -79,6 +80,21 @@ def _check_file_owner(config: Config) -> None:
             f"{name} belongs to the cloud's unprivileged user, so root does not start with it; "
             f"check its content, and run: chown root {name}"
         )
+
+
+def default_name(config: Config) -> dict[str, str]:
+    """Return `server.name` as the first name of the certificate that `--name` would accept."""
+    # The nodes of a cluster have stored each other's URLs.
+    if config[ServerSettings].tls_certificate is None or config.value("identity.home"):
+        return {}
+    from atoll.up.certificate import names_to_use
+
+    with suppress(OperatorError):  # `check_start` reports an unusable certificate
+        for name in names_to_use(config):
+            with suppress(OperatorError):
+                _check_name(config.replace("--name", {"server.name": name})[ServerSettings])
+                return {"server.name": name}
+    return {}
 
 
 def _check_name(server: ServerSettings) -> None:

@@ -11,7 +11,7 @@ from cryptography.x509.verification import PolicyBuilder, Store
 from atoll.config import Config
 from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError
-from atoll.up import certificate
+from atoll.up import certificate, request
 from atoll.up.certificate import check_certificate, with_own_certificate
 from atoll.world import real_world
 
@@ -34,6 +34,17 @@ def test_a_certificate_for_the_name(check):
 def test_a_certificate_for_a_name_that_was_not_given(check):
     (note,) = check()
     assert note.endswith("not for 127.0.0.1. Use --name cloud.example")
+
+
+@pytest.mark.parametrize(
+    ("addresses", "expected"),
+    [(["127.0.0.1"], {"server.name": "cloud.example"}), (["192.0.2.1"], {}), ([], {})],
+)
+def test_the_certificates_name_is_the_default(check, tmp_path, monkeypatch, addresses, expected):
+    monkeypatch.setattr(request, "resolve", lambda host: addresses if "example" in host else [host])
+    files = {"tls_certificate": tmp_path / "cert", "tls_key": tmp_path / "key"}
+    assert request.default_name(Config({"server": files})) == expected
+    assert request.default_name(Config({"server": files | {"name": "a.s3.example"}})) == {}
 
 
 def test_a_missing_certificate(check, tmp_path):
