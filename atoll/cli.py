@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 EXIT_REFUSED = 2
 EXIT_INTERRUPTED = 130
-SYNONYMS = {"start": "up", "stop": "down", "login": "dashboard", "list": "ls", "delete": "rm"}
+SYNONYMS = {"reboot": "restart", "login": "dashboard", "list": "ls", "delete": "rm"}
 """Words that other tools use, and the command that is suggested for them."""
 
 

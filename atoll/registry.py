@@ -222,6 +222,9 @@ COMMANDS: Mapping[str, tuple[str, str]] = MappingProxyType(
             "Connect to a server's serial console.",
         ),
         "ls": ("compute.cli.servers.commands:list_command", "List servers."),
+        "stop": ("compute.cli.servers.commands:stop_command", "Shut servers down."),
+        "start": ("compute.cli.servers.commands:start_command", "Start stopped servers."),
+        "restart": ("compute.cli.servers.commands:restart_command", "Reboot servers."),
         "rm": (
             "compute.cli.servers.commands:remove_command",
             "Delete servers, and what launch created for them.",

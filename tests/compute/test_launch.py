@@ -263,3 +263,14 @@ async def test_an_iso_needs_a_host_with_a_cd_drive(tmp_path):
         await cloud.alice.act(server_id, "rebuild", {"imageRef": cloud.shelf.new_image().id})
         await cloud.alice.becomes(server_id, "ACTIVE")
         assert len(await cloud.compute.read(SYSTEM, servers.disks_of, server_id)) == 1
+
+
+async def test_stop_start_and_restart(shell):
+    await shell.run("launch small web --size nano --timeout 0")
+    assert "no server 'wbe'" in await shell.run("stop web wbe")
+    for verb in ("restart", "stop", "stop", "start", "stop", "restart"):
+        assert (await shell.run(f"{verb} web")).endswith("ed web\n")
+        (web,) = await shell.get("compute/v2.1/servers/detail")
+        assert web["status"] == ("SHUTOFF" if verb == "stop" else "ACTIVE")
+    actions = await shell.get(f"compute/v2.1/servers/{web['id']}/os-instance-actions")
+    assert sorted(it["action"] for it in actions)[1:] == ["reboot", *["start"] * 2, *["stop"] * 2]

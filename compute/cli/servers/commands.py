@@ -1,4 +1,4 @@
-"""``atoll launch``, ``ssh``, ``console``, ``ls`` and ``rm``: thin wrappers over the public APIs.
+"""``atoll launch`` and the other commands for servers: thin wrappers over the public APIs.
 
 The cloud and the user are those of the OS_* variables, or else of the data folder.
 """
@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 import shlex
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import NoReturn
 
@@ -29,6 +29,7 @@ from compute.cli.servers.inputs import parse_disk_gib, parse_ports, read_user_da
 from compute.cli.servers.keys import read_key
 from compute.cli.servers.launch import IMAGE, Launch, LaunchOptions, describe_flavor
 from compute.cli.servers.login import check_ssh, ssh_command
+from compute.cli.servers.power import switch
 from compute.cli.servers.removal import remove_server
 from compute.cli.servers.terminal import attach
 
@@ -270,20 +271,58 @@ def remove_command(data: Path, servers: tuple[str, ...]) -> None:
 
     Images, and volumes that were attached later, are kept.
     """
-    cloud, has_failed = _connect(data), False
-    targets = [trio.run(cloud.find_server, name) for name in servers]  # a typo deletes nothing
-    for server in {server["id"]: server for server in targets}.values():
-        name = printable(server["name"])
-        try:
-            with progress(f"Deleting {name}"):
-                kept = trio.run(remove_server, cloud, server)
-        except OperatorError as error:
-            click.echo(f"atoll: {name}: {error}", err=True)
-            has_failed = True
-            continue
+
+    def remove(cloud: Cloud, server: Resource, name: str) -> None:
+        with progress(f"Deleting {name}"):
+            kept = trio.run(remove_server, cloud, server)
         click.echo(f"deleted {name}")
         if kept:
             _notify(f"Kept, because it is still in use: {', '.join(kept)}.")
+
+    _for_each(data, servers, remove)
+
+
+def _power_command(verb: str, done: str, for_cloud: str, description: str) -> click.Command:
+    def perform(cloud: Cloud, server: Resource, name: str) -> None:
+        with progress(f"Waiting for {name} to {verb}"):
+            trio.run(switch, cloud, server, verb)
+        click.echo(f"{done} {name}")
+
+    @click.command(verb, help=description)
+    @data_option
+    @click.argument("servers", nargs=-1, metavar="SERVERS...")
+    def command(data: Path, servers: tuple[str, ...]) -> None:
+        if not servers:
+            raise click.UsageError(
+                f"Name the servers. Did you mean {for_cloud}, for the whole cloud?"
+            )
+        _for_each(data, servers, perform)
+
+    return command
+
+
+stop_command = _power_command(
+    "stop", "stopped", "'down'", "Shut SERVERS down. They keep their disks and addresses."
+)
+start_command = _power_command("start", "started", "'up'", "Start SERVERS that are stopped.")
+restart_command = _power_command(
+    "restart", "restarted", "'down' and 'up'", "Reboot SERVERS, and start those that are stopped."
+)
+
+
+def _for_each(
+    data: Path, names: Sequence[str], perform: Callable[[Cloud, Resource, str], None]
+) -> None:
+    """Act on each named server, and exit with 1 at the end if that failed for any."""
+    cloud, has_failed = _connect(data), False
+    targets = [trio.run(cloud.find_server, name) for name in names]  # a typo changes nothing
+    for server in {server["id"]: server for server in targets}.values():
+        name = printable(server["name"])
+        try:
+            perform(cloud, server, name)
+        except OperatorError as error:
+            click.echo(f"atoll: {name}: {error}", err=True)
+            has_failed = True
     if has_failed:
         raise SystemExit(EXIT_SOME_FAILED)
 
