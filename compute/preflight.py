@@ -77,6 +77,13 @@ def check_qemu() -> str:
     return ""
 
 
+def check_setup() -> str:
+    """Return a message if `atoll setup` has yet to prepare this host, or else an empty string."""
+    if which(PROGRAM) and first_image().exists():
+        return ""
+    return f"This host is not set up for servers. Run {setup_command()}, and start the cloud anew."
+
+
 def check_artifacts() -> str:
     """Return a message if the default image or the consoles are not built, or an empty string."""
     paths = {f"the image {FIRST_IMAGE}": first_image(), "the browser consoles": LIBRARIES}

@@ -13,7 +13,7 @@ from atoll.cli import cli
 from atoll.errors import OperatorError
 from atoll.http.client import HttpAnswer
 from atoll.sql.transaction import SYSTEM
-from compute import model
+from compute import model, preflight
 from compute.cli.servers import boot, commands
 from compute.cli.servers.cloud import Cloud
 from compute.cli.servers.launch import Launch
@@ -21,7 +21,7 @@ from compute.service import servers
 from compute.service.desired_state import changes_since
 from net.defaults.first_start import create_networks
 from tests.chassis.asgi_client import ask
-from tests.compute.aws import HOST, aws_cloud
+from tests.compute.aws import HOST, aws_cloud, upload_image
 from tests.compute.launch_samples import bootable_iso, write_catalog
 from tests.compute.nova import nova
 from tests.compute.test_metadata import KEY
@@ -125,6 +125,7 @@ async def shell(tmp_path, monkeypatch):
             monkeypatch.chdir(tmp_path)
             monkeypatch.setattr(commands, "cloud_variables", lambda _data: variables)
             monkeypatch.setattr(commands, "_exec", shell.executed.append)
+            monkeypatch.setattr(commands, "check_setup", str)
             monkeypatch.setattr(commands, "check_ssh", lambda: None)
             monkeypatch.setattr("atoll.client.session.HttpClient", lambda *_, **__: shell)
             monkeypatch.setattr(boot, "answers_ssh", shell.answers_ssh)
@@ -274,3 +275,14 @@ async def test_stop_start_and_restart(shell):
         assert web["status"] == ("SHUTOFF" if verb == "stop" else "ACTIVE")
     actions = await shell.get(f"compute/v2.1/servers/{web['id']}/os-instance-actions")
     assert sorted(it["action"] for it in actions)[1:] == ["reboot", *["start"] * 2, *["stop"] * 2]
+
+
+async def test_a_failed_launch_suggests_setup_and_tiny(shell, monkeypatch):
+    await upload_image(shell.cloud, "tiny")
+    shell.web.put("SUMS", b"")
+    monkeypatch.delenv("OS_AUTH_URL", raising=False)
+    monkeypatch.setattr(commands, "check_setup", preflight.check_setup)
+    monkeypatch.setattr(preflight, "PROGRAM", "no-such-qemu")
+    output = await shell.run("launch debian-13 web")
+    assert "atoll setup" in output
+    assert "atoll launch tiny" in output

@@ -6,6 +6,7 @@ The cloud and the user are those of the OS_* variables, or else of the data fold
 from __future__ import annotations
 
 import os
+import re
 import shlex
 import sys
 from collections.abc import Callable, Sequence
@@ -32,6 +33,7 @@ from compute.cli.servers.login import check_ssh, ssh_command
 from compute.cli.servers.power import switch
 from compute.cli.servers.removal import remove_server
 from compute.cli.servers.terminal import attach
+from compute.preflight import check_setup
 
 EXIT_SOME_FAILED = 1
 _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
@@ -104,6 +106,11 @@ def launch_command(
         key=read_key(key) if key else None,
         needs_login=logs_in,
     )
+    is_local = re.search(
+        r"//(localhost|127\.|\[::1])", os.environ.get("OS_AUTH_URL", "//localhost")
+    )
+    if is_local and (problem := check_setup()):
+        _notify(problem)  # only a hint, because another node may run the server
     cloud = _connect(data)
     server = trio.run(_launch, cloud, options, timeout_s)
     if logs_in:

@@ -11,6 +11,7 @@ from atoll.client.session import CloudError
 from atoll.console import progress
 from atoll.errors import OperatorError
 from compute.cli.servers.cloud import Cloud
+from compute.defaults.names import FIRST_IMAGE
 
 
 async def resolve_image(cloud: Cloud, source: str, kept: list[str]) -> Resource:
@@ -75,5 +76,7 @@ async def _download(cloud: Cloud, entry: str, kept: list[str]) -> str:
         if image_id and error.status == 400:  # the import failed, which leaves an empty image
             await glance.request("DELETE", f"/v2/images/{image_id}")
             kept.pop()
-        raise OperatorError(f"{entry} could not be downloaded: {error}") from error
+        has_tiny = error.status and await cloud.images(name=FIRST_IMAGE)
+        hint = f" (offline, try: atoll launch {FIRST_IMAGE} NAME)" if has_tiny else ""
+        raise OperatorError(f"{entry} could not be downloaded: {error}{hint}") from error
     return image_id
