@@ -65,7 +65,6 @@ def requirements(distribution: Distribution) -> list[Requirement]:
         Package("servers without root", ("newuidmap",), "uidmap", "shadow-utils"),
         *common,
         Artifact(f"the image {FIRST_IMAGE}", first_image(), _TINY / "build.sh", (_TINY,), tools),
-        Condition("access to /dev/kvm", check_kvm, is_required=False),
         Condition("user namespaces", check_user_namespaces, is_required=False),
     ]
 
@@ -89,18 +88,6 @@ def check_artifacts() -> str:
     paths = {f"the image {FIRST_IMAGE}": first_image(), "the browser consoles": LIBRARIES}
     missing = [title for title, path in paths.items() if not path.exists()]
     return f"to build {' and '.join(missing)}, run: {setup_command()}" if missing else ""
-
-
-def check_kvm(device: Path = Path("/dev/kvm")) -> str:
-    """Return why guests would be emulated, with the remedy, or an empty string."""
-    if not device.exists():
-        return (
-            f"there is no {device}, so guests are emulated; enable VT-x or AMD-V in the firmware, "
-            "or nested virtualization if this host is a virtual machine"
-        )
-    if os.geteuid() and device.stat().st_mode & 0o006 != 0o006:
-        return f"guests are emulated unless root starts the cloud, or after: chmod 666 {device}"
-    return ""
 
 
 def check_user_namespaces(settings: Path = Path("/proc/sys")) -> str:

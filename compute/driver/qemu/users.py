@@ -16,8 +16,8 @@ from pathlib import Path
 from atoll.errors import OperatorError
 
 KVM = Path("/dev/kvm")
-"""An ordinary user's guests can use KVM only if this is open to all. Root's guests can also use it
-if it belongs to a dedicated group.
+"""Guests can use KVM if this is open to all, or to a dedicated group. An ordinary user needs that
+group as a subordinate gid: being a member does not help, because guests drop the user's groups.
 """
 COUNT = 10_000
 ROOTS_FIRST = 1_900_000_000
@@ -33,7 +33,7 @@ class GuestUsers:
         first_user: the uid of user 0.
         first_group: the gid of user 0.
         is_root: whether this process can switch to any uid.
-        kvm_group: a supplementary group for access to /dev/kvm, if any.
+        kvm_group: the group for access to /dev/kvm, if any.
     """
 
     first_user: int
@@ -52,8 +52,13 @@ class GuestUsers:
         if os.geteuid() == 0:
             return cls(ROOTS_FIRST, ROOTS_FIRST, COUNT, is_root=True, kvm_group=_kvm_group())
         name = pwd.getpwuid(os.geteuid()).pw_name
-        (first_user, users), (first_group, groups) = (_range(path, name) for path in _RANGES)
-        return cls(first_user, first_group, min(users, groups, COUNT), is_root=False)
+        user_ranges, group_ranges = (_ranges(path, name) for path in _RANGES)
+        users, kvm = user_ranges[0], _kvm_group()
+        groups = next((ids for ids in group_ranges if len(ids) > 1), group_ranges[0])
+        if kvm is not None and not any(kvm in ids for ids in group_ranges):
+            kvm = None
+        count = min(len(users), len(groups), COUNT)
+        return cls(users.start, groups.start, count, is_root=False, kvm_group=kvm)
 
     def free_number(self, taken: Collection[int]) -> int:
         """Return the number of a user that no guest has.
@@ -76,21 +81,25 @@ class GuestUsers:
         if self.is_root:
             groups = "--clear-groups" if self.kvm_group is None else f"--groups={self.kvm_group}"
             return ("setpriv", f"--reuid={user}", f"--regid={group}", groups, "--")
+        group = self.kvm_group or group  # older versions of unshare map only one range
         mapped = (f"--map-users={user},{user},1", f"--map-groups={group},{group},1")
         return ("unshare", *mapped, f"--setuid={user}", f"--setgid={group}", "--")
 
 
-def _range(path: Path, name: str) -> tuple[int, int]:
-    """Return the start and length of a user's range in /etc/subuid or /etc/subgid."""
+def _ranges(path: Path, name: str) -> list[range]:
+    """Return a user's ranges in /etc/subuid or /etc/subgid."""
     try:
         lines = path.read_text(encoding="utf-8").splitlines()
     except FileNotFoundError:
         lines = []
+    ranges = []
     for line in lines:
         owner, _, numbers = line.partition(":")
         if owner in (name, str(os.geteuid())):
             first, _, count = numbers.partition(":")
-            return int(first), int(count)
+            ranges.append(range(int(first), int(first) + int(count)))
+    if ranges:
+        return ranges
     raise OperatorError(
         f"{path}: has no ids for {name}, so that its guests would share one user; "
         f"usermod --add-subuids 100000-165535 --add-subgids 100000-165535 {name}"
