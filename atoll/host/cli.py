@@ -85,7 +85,7 @@ def _repeat_as_root(flags: list[str]) -> NoReturn:
     type=click.Path(readable=False, path_type=Path),
     default=DEFAULT_FOLDER,
     envvar="ATOLL_DATA",
-    help="Data folder whose index disks are checked, if this user can read it.",
+    help="Data folder whose index disks and names are checked, if this user can read it.",
 )
 @json_option
 def doctor(data: Path, as_json: bool) -> None:

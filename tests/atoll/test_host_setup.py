@@ -76,6 +76,7 @@ def host(tmp_path, monkeypatch):
     monkeypatch.setattr("atoll.host.diagnosis.has_user", lambda: bool(users))
     monkeypatch.setattr(cli, "this_host", lambda: host)
     monkeypatch.setattr(os, "geteuid", lambda: 0)
+    monkeypatch.setattr("storage.preflight.resolve", lambda _name: ["127.0.0.1"])
     return host
 
 
@@ -274,3 +275,15 @@ def test_a_package_that_shadows_a_checkout_is_named(tmp_path):
     install(checkout, "sources", FOLDERS, "")
     install(site, "image-1.5", ["image"], "")
     assert "package image 1.5 replaces" in find_collision(checkout, [str(site), str(checkout)])
+
+
+def test_the_doctor_warns_if_s3_control_does_not_resolve(host, tmp_path, monkeypatch):
+    monkeypatch.setenv("ATOLL_DATA", str(tmp_path))
+    monkeypatch.setattr(
+        "storage.preflight.resolve", lambda name: ["192.0.2.1"] * (name == "c.example")
+    )
+    lines = "ST_USER=111122223333:ann\nAWS_ENDPOINT_URL_S3_CONTROL=https://c.example:8080"
+    (tmp_path / "credentials.env").write_text(lines)
+    finding = doctor()[1]["S3 Control's host name"]
+    assert finding["status"] == "warning"
+    assert finding["detail"].endswith("192.0.2.1 111122223333.c.example")

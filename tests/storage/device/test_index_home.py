@@ -61,7 +61,8 @@ def test_new_devices_share_the_folders_and_fail_with_them(folders):
         opened(devices[0])
     assert not any(ssd.iterdir())
     assert [watch.look() for _ in range(LOOKS_FAILED_MAX)][-1]
-    assert [bool(one.check()) for one in conditions(WORLD.disk, data)] == [True, False] * 2
+    required = [one for one in conditions(WORLD.disk, data) if one.is_required]
+    assert [bool(one.check()) for one in required] == [True, False] * 2
     (data / "unmounted").rename(ssd)
     assert watch.look() is None
     devices[1].index_link.rename(devices[0].index_link)
