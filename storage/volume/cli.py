@@ -20,7 +20,15 @@ from atoll.commands import data_option
 from atoll.console import print_table, progress
 from atoll.errors import OperatorError
 from storage.volume.errors import InUseError, MissingError
-from storage.volume.model import DEFAULT_ATTACHMENT, Limits, Mode, Rate, VolumeInfo
+from storage.volume.model import (
+    CINDER_POOL,
+    DEFAULT_ATTACHMENT,
+    DEFAULT_POOL,
+    Limits,
+    Mode,
+    Rate,
+    VolumeInfo,
+)
 from storage.volume.offsite.cli import offsite_group
 from storage.volume.printing import (
     UNITS,
@@ -115,10 +123,13 @@ def _check_reservation(data: Path, name: str) -> None:
 @data_option
 @_json_option
 def list_volumes(data: Path, as_json: bool) -> None:
-    """List volumes and their snapshots."""
+    """List volumes and their snapshots, except those of Cinder and EC2."""
     found = _do(data, lambda client: client.volumes())
     lines = [line for one in found for line in volume_lines(one)]
     _print([facts(one) for one in found], lines, as_json)
+    if not as_json and _do(data, lambda client: client.volumes(), CINDER_POOL):
+        hint = "Cinder's volumes and servers' disks are not shown; see: openstack volume list"
+        click.echo(f"# {hint}", err=True)
 
 
 @volume_group.command()
@@ -525,7 +536,7 @@ def _split(source: str) -> tuple[str, str | None]:
     return name, kept if mark else None
 
 
-def _do(data: Path, work: Callable[[VolumeClient], Awaitable[T]]) -> T:
+def _do(data: Path, work: Callable[[VolumeClient], Awaitable[T]], pool: str = DEFAULT_POOL) -> T:
     """Do something with the volumes of a cloud.
 
     Raises:
@@ -537,7 +548,7 @@ def _do(data: Path, work: Callable[[VolumeClient], Awaitable[T]]) -> T:
     from storage.node.running import find_node
     from storage.volume.client import VolumeClient
 
-    client = VolumeClient(real_world().network, find_node(data).root)
+    client = VolumeClient(real_world().network, find_node(data).root, pool)
     return trio.run(explained, work(client))
 
 

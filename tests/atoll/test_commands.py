@@ -127,3 +127,12 @@ def test_ctrl_c_within_a_nursery_prints_no_traceback(monkeypatch):
     monkeypatch.setattr(cli, "main", interrupt)
     with pytest.raises(SystemExit, match="130"):
         main()
+
+
+def test_volume_list_mentions_cinders_volumes(monkeypatch):
+    def volumes(_data, _request, pool="default"):
+        return [] if pool == "default" else ["disk"]
+
+    monkeypatch.setattr("storage.volume.cli._do", volumes)
+    result = CliRunner().invoke(cli, ["volume", "list"])
+    assert (result.stdout, "openstack volume list" in result.stderr) == ("", True)
