@@ -297,6 +297,7 @@ async def test_a_restored_group_that_changed_since_is_suspended(tmp_path):
     assert {"Launch", "Terminate"} <= {it["ProcessName"] for it in web["SuspendedProcesses"]}
 
 
+@pytest.mark.long
 async def test_listeners_are_listed_in_the_order_of_their_creation(tmp_path, applied):
     async with open_site(tmp_path, **SERVICES) as site:
         await web_tier(site)

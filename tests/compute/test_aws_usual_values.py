@@ -41,6 +41,7 @@ async def test_an_alias_of_the_region_evades_no_policy(site):
         await user.refused(code, "create_tags", **tagging, DryRun=True)
 
 
+@pytest.mark.long
 async def test_the_common_families(site):
     known = site.ec2.client.meta.service_model.shape_for("InstanceType").enum
     assert {f"{name}.{size}" for name in FAMILIES for size in FAMILIES[name]} <= set(known)
@@ -52,6 +53,7 @@ async def test_the_common_families(site):
     }
 
 
+@pytest.mark.long
 async def test_provisioned_iops(site):
     io1 = {"Size": 4, "VolumeType": "io1", "AvailabilityZone": "us-east-1a"}
     await site.ec2.refused("InvalidParameterCombination", "create_volume", **io1)
@@ -81,6 +83,7 @@ async def test_a_test_cloud_substitutes_unknown_images_and_says_so(tmp_path):
         assert response["Parameter"]["Value"] == real
 
 
+@pytest.mark.long
 async def test_a_second_elastic_address_replaces_the_first(site):
     ec2, net = site.ec2, site.aws.cloud.apps["network"].state
     await net.write(SYSTEM, create_networks, HOST, IPv4Network("172.24.0.0/24"))

@@ -266,6 +266,7 @@ async def test_an_iso_needs_a_host_with_a_cd_drive(tmp_path):
         assert len(await cloud.compute.read(SYSTEM, servers.disks_of, server_id)) == 1
 
 
+@pytest.mark.long
 async def test_stop_start_and_restart(shell):
     await shell.run("launch small web --size nano --timeout 0")
     assert "no server 'wbe'" in await shell.run("stop web wbe")
@@ -277,6 +278,7 @@ async def test_stop_start_and_restart(shell):
     assert sorted(it["action"] for it in actions)[1:] == ["reboot", *["start"] * 2, *["stop"] * 2]
 
 
+@pytest.mark.long
 async def test_a_failed_launch_suggests_setup_and_tiny(shell, monkeypatch):
     await upload_image(shell.cloud, "tiny")
     shell.web.put("SUMS", b"")

@@ -37,6 +37,7 @@ async def test_validation_knows_all_properties_and_needs_no_values(stacks):
         assert "Typo" in await stacks.refused("ValidationError", "validate_template", **template)
 
 
+@pytest.mark.long
 async def test_a_replicated_bucket(stacks):
     rule = {
         "Status": "Enabled",
@@ -57,6 +58,7 @@ async def test_a_replicated_bucket(stacks):
     assert await stacks.s3("GET", "photos?replication") == 404
 
 
+@pytest.mark.long
 async def test_the_pattern_of_a_list_applies_to_each_entry(stacks):
     def template(default):
         declared = {"Type": "CommaDelimitedList", "AllowedPattern": "(?!x)[a-z]+"}
@@ -71,6 +73,7 @@ def outputs(**paths):
     return {"outputs": {name: {"value": {"get_attr": path}} for name, path in paths.items()}}
 
 
+@pytest.mark.long
 async def test_a_null_gateway_is_no_gateway(heat):
     resources = {
         "net": resource("OS::Neutron::Net"),
@@ -123,6 +126,7 @@ PLAIN = {
 }
 
 
+@pytest.mark.long
 async def test_plain_user_data_in_heat(heat):
     stack = await Stack.create(heat.tenant, {"Resources": PLAIN})
     nova, path = (await admin_of(heat)).at("compute"), f"/v2.1/servers/{(await stack.ids())['I']}"
@@ -130,6 +134,7 @@ async def test_plain_user_data_in_heat(heat):
     assert b64encode(SCRIPT.encode()) in response.body
 
 
+@pytest.mark.long
 async def test_plain_user_data_in_cloudformation(stacks):
     await stacks.create(cfn.body(PLAIN))
     params = {"InstanceId": (await stacks.ids())["I"], "Attribute": "userData"}
@@ -145,6 +150,7 @@ async def test_a_user_needs_a_capability(stacks):
     await stacks.do("update_stack", **user, Capabilities=["CAPABILITY_IAM"])
 
 
+@pytest.mark.long
 async def test_console_urls_are_fetched_when_they_are_shown(heat):
     server = resource("OS::Nova::Server", image="small", flavor="m1.nano")
     stack = await Stack.create(
@@ -156,6 +162,7 @@ async def test_console_urls_are_fetched_when_they_are_shown(heat):
     assert output["output_value"].startswith("Cannot get console url: ")
 
 
+@pytest.mark.long
 async def test_a_stack_keeps_the_region_that_created_it(stacks):
     def template(size):
         zone = {"Fn::Select": [1, {"Fn::GetAZs": "eu-west-1"}]}
@@ -168,6 +175,7 @@ async def test_a_stack_keeps_the_region_that_created_it(stacks):
     assert (await stacks.update(template(2)))["Values"] == {"Region": "eu-west-1"}
 
 
+@pytest.mark.long
 async def test_detailed_monitoring(stacks):
     for apply, state in ((stacks.create, "enabled"), (stacks.update, "disabled")):
         properties = PLAIN["I"]["Properties"] | {"Monitoring": state == "enabled"}
