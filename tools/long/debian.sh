@@ -1,7 +1,8 @@
 #!/bin/sh
 # Builds build/debian.qcow2: Debian 12 with systemd, OpenSSH, QEMU's guest agent and an unchanged
 # cloud-init, from where this machine has its packages. It boots with BIOS, and with UEFI and
-# secure boot. The script needs root, and takes some minutes.
+# secure boot. /opt/agents has AWS's command line and Heat's agents, which nothing starts.
+# The script needs root, and takes some minutes.
 set -eu
 cd "$(dirname "$0")/../.."
 target=build/debian.qcow2
@@ -25,11 +26,19 @@ root_mib=1400
 
 sources=/etc/apt/sources.list.d/debian.sources
 [ -e $sources ] || sources=/etc/apt/sources.list
-packages=linux-image-amd64,zstd,cloud-init,cloud-guest-utils,openssh-server,sudo,qemu-guest-agent
+packages=linux-image-amd64,zstd,cloud-init,cloud-guest-utils,openssh-server,sudo,qemu-guest-agent,curl
 mkdir -p "$work/etc/initramfs-tools/conf.d"
 echo MODULES=list >"$work/etc/initramfs-tools/conf.d/few"
 mkdir -p "$work/modules.d"
 printf 'virtio_pci\nvirtio_blk\nvirtio_scsi\nahci\nsd_mod\next4\n' >"$work/modules.d/virtio"
+
+say "installing the agents"
+pip=".venv/bin/python -m pip --quiet"
+$pip install --target "$work/agents" --python-version 3.11 --only-binary :all: --no-warn-conflicts \
+    'awscli>=1.29' heat-cfntools==2.0.0 'setuptools<81' \
+    os-collect-config==14.1.0 os-apply-config==14.1.0 os-refresh-config==14.1.0
+$pip download --dest "$work" --no-deps --no-binary heat-agents heat-agents==13.0.0 # the wheel is empty
+tar -xzf "$work"/heat_agents-*.tar.gz -C "$work"
 
 say "installing its packages"
 mmdebstrap --quiet --variant=important --mode=root --include=$packages \
@@ -45,6 +54,18 @@ echo LANG=C.UTF-8 >"$root/etc/default/locale" # or cloud-init fails to set one t
 rm -f "$root/etc/hostname" "$root"/etc/ssh/ssh_host_*
 : >"$root/etc/machine-id"
 : >"$root/etc/resolv.conf"
+
+chroot "$root" python3 -m venv --without-pip /opt/agents
+heat=$work/heat_agents-13.0.0
+libexec=$root/usr/libexec
+find "$work/agents/bin" "$heat/heat-config/bin" -maxdepth 1 -type f \
+    -exec sed -i '1s|^#!.*python.*|#!/opt/agents/bin/python|' {} \; \
+    -exec install {} "$root/opt/agents/bin" \;
+mv "$work"/agents/* "$root/opt/agents/lib/python3.11/site-packages"
+install -D -t "$libexec/os-refresh-config/configure.d" "$heat"/heat-config/os-refresh-config/configure.d/*
+install -D "$heat/heat-config-script/install.d/hook-script.py" "$libexec/heat-config/hooks/script"
+mkdir "$libexec/os-apply-config"
+cp -R "$heat/heat-config/os-apply-config" "$libexec/os-apply-config/templates"
 
 say "writing $target"
 mkfs.vfat -C -n BOOT -h 2048 "$work/boot.fat" $((boot_mib * 1024)) >/dev/null
