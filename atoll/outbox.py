@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any
 
-from sqlalchemy import Connection, delete, not_, or_, select
+from sqlalchemy import Connection, bindparam, delete, not_, or_, select
 
 from atoll.bus import Bus
 from atoll.failures import UnavailableError
@@ -14,6 +14,7 @@ from atoll.log import get_logger
 from atoll.reconciler import Duties, Report
 from atoll.sql import Database
 from atoll.sql.outbox import HELD, outbox
+from atoll.sql.prepared import PreparedQuery
 from atoll.world import wall_s
 
 INTERVAL_S = 15.0
@@ -21,6 +22,13 @@ INTERVAL_S = 15.0
 HELD_S_MAX = 600
 """After which the process that holds a notification has died."""
 _BATCH = 100
+_OLDEST = PreparedQuery(
+    select(outbox)
+    .where(or_(not_(outbox.c.topic.startswith(HELD)), outbox.c.topic < bindparam("abandoned")))
+    .order_by(outbox.c.number)
+    .limit(_BATCH)
+)
+_FORGET = delete(outbox).where(outbox.c.number == bindparam("sent"))
 
 log = get_logger()
 
@@ -49,8 +57,8 @@ async def send_notifications(database: Database, bus: Bus) -> Report:
         taken: list[int] = []
         try:
             for row in rows:
-                await bus.notify(_topic(row), {**row.body, "message_id": row.message_id})
-                taken.append(row.number)
+                await bus.notify(_topic(row), {**row["body"], "message_id": row["message_id"]})
+                taken.append(row["number"])
         except UnavailableError as error:
             log.warning("cannot publish notifications; will retry", reason=str(error))
         if taken:
@@ -59,22 +67,21 @@ async def send_notifications(database: Database, bus: Bus) -> Report:
         sent += len(taken)
         if len(taken) < len(rows):
             return {"sent": sent, "is_waiting": True}
+        if len(rows) < _BATCH:  # a later notification triggers the duty again
+            break
     return {"sent": sent, "is_waiting": False}
 
 
 def _oldest(connection: Connection, abandoned_s: int) -> Sequence[Any]:
     """Return what can be sent: not what a request holds that is under way."""
-    topic = outbox.c.topic
-    is_free = or_(not_(topic.startswith(HELD)), topic < f"{HELD}{abandoned_s:012}")
-    statement = select(outbox).where(is_free)
-    return connection.execute(statement.order_by(outbox.c.number).limit(_BATCH)).all()
+    return _OLDEST.rows(connection, abandoned=f"{HELD}{abandoned_s:012}")
 
 
 def _topic(row: Any) -> str:
     """Return the topic of a notification, also of one that nobody has released."""
-    topic: str = row.topic
+    topic: str = row["topic"]
     return topic.split(".", 2)[2] if topic.startswith(HELD) else topic
 
 
 def _forget(connection: Connection, numbers: list[int]) -> None:
-    connection.execute(delete(outbox).where(outbox.c.number.in_(numbers)))
+    connection.execute(_FORGET, [{"sent": number} for number in numbers])

@@ -76,8 +76,13 @@ def sqlite_engines(
     def engine(size: int, begin: str, pragma: str) -> Engine:
         made = create_engine(
             URL.create("sqlite", database=str(path)),
-            connect_args={"check_same_thread": False, "timeout": deadline_s},
+            connect_args={
+                "check_same_thread": False,
+                "timeout": deadline_s,
+                "cached_statements": 512,
+            },
             pool_size=size,
+            pool_use_lifo=True,  # the last one has its statements prepared
             max_overflow=0,
             pool_timeout=deadline_s,
             hide_parameters=True,  # keeps secrets out of the log
@@ -96,7 +101,8 @@ def sqlite_engines(
             until_s = monotonic_s() + deadline_s
             driver: Any = connection.connection.driver_connection
             driver.set_progress_handler(lambda: monotonic_s() > until_s, _STEPS_PER_LOOK)
-            connection.exec_driver_sql(begin)
+            # Only a writer can fail here, and needs SQLAlchemy's handling of errors.
+            (driver.execute if begin == "BEGIN" else connection.exec_driver_sql)(begin)
 
         return made
 

@@ -50,6 +50,7 @@ outbox = Table(
     Column("topic", String(TOPIC_LENGTH_MAX), nullable=False),
     Column("body", JSON, nullable=False),
 )
+_INSERT = insert(outbox)
 
 
 def notify(connection: Connection, topic: str, body: Mapping[str, Any]) -> None:
@@ -143,5 +144,5 @@ def work_and_notify(
     ]
     rows += [one.row() for one in held]
     if rows:
-        connection.execute(insert(outbox), rows)
+        connection.execute(_INSERT, rows)
     return result, bool(waiting)

@@ -22,7 +22,9 @@ from sqlalchemy import (
     ColumnElement,
     Connection,
     CursorResult,
+    Delete,
     Executable,
+    Insert,
     Select,
     Table,
     Update,
@@ -38,6 +40,7 @@ from sqlalchemy import (
 from atoll.failures import NotFoundError
 from atoll.ids import new_uuid
 from atoll.json_types import Json
+from atoll.sql.prepared import PreparedQuery
 from atoll.sql.typed_table import PlainTable, RowT, TypedTable
 from atoll.times import TimeFormat, format_time_ms
 from atoll.world import Random
@@ -139,6 +142,8 @@ class Transaction:
 
     def count(self, source: Table | Select[*tuple[Any, ...]], /, **values: object) -> int:
         """Count the rows of a table or query that have the given column values."""
+        if isinstance(source, Table) and all(type(value) is str for value in values.values()):
+            return int(_count_by(source, *values).rows(self.connection, **values)[0]["count"])
         rows = source if isinstance(source, Table) else source.subquery()
         query = select(func.count()).select_from(rows).filter_by(**values)
         return self.connection.scalar(query) or 0
@@ -159,9 +164,14 @@ class Transaction:
         self, table: Any, /, *conditions: ColumnElement[bool], **values: str | int
     ) -> list[Any]:
         """Return the rows that meet the conditions and have the given column values."""
-        query = _select_by(table, self.ORDER, *values)
-        query = query.where(*conditions) if conditions else query
-        return _as_dicts(self.connection.execute(query, values))
+        prepared = _select_by(table, self.ORDER, *values)
+        if not conditions:
+            return prepared.rows(self.connection, **values)
+        return _as_dicts(self.connection.execute(prepared.query.where(*conditions), values))
+
+    def ordered(self, table: TypedTable[RowT], order: str, /, **values: str | int) -> list[RowT]:
+        """Return the rows that have the given column values, sorted by the column `order`."""
+        return _select_by(table, (order,), *values).rows(self.connection, **values)
 
     @overload
     def find(self, table: TypedTable[RowT], id_: str) -> RowT | None: ...
@@ -198,7 +208,7 @@ class Transaction:
 
     def insert(self, table: Table, /, **values: object) -> Any:
         """Insert a row, and return the first column of its primary key."""
-        key = self.connection.execute(insert(table), values).inserted_primary_key
+        key = self.connection.execute(_insert_into(table), values).inserted_primary_key
         return key and key[0]
 
     @overload
@@ -221,7 +231,15 @@ class Transaction:
         """Update the row with an id, and its `updated_at` if it has one."""
         if "updated_at" in table.c:
             values.setdefault("updated_at", self.now())
-        self.connection.execute(_update_by_id(table), {**values, "row_id": id_})
+        self.update_by(table, "id", id_, **values)
+
+    def update_by(self, table: Table, column: str, key: str | int, /, **values: object) -> int:
+        """Like `update` for one column's value, but with a cached statement where possible."""
+        if any(isinstance(value, ColumnElement) for value in values.values()):
+            return self.update(table, table.c[column] == key, **values)
+        return self.connection.execute(
+            _update_by(table, column), {**values, "row_id": key}
+        ).rowcount
 
     def delete(self, table: Table, *conditions: ColumnElement[bool]) -> int:
         """Delete the rows that meet the conditions, and return their number."""
@@ -230,7 +248,7 @@ class Transaction:
     def remove(self, table: Table, *ids: str) -> None:
         """Delete the rows with the given ids."""
         if ids:
-            self.delete(table, table.c.id.in_(ids))
+            self.connection.execute(_delete_by_ids(table), {"ids": ids})
 
 
 def _as_dicts(result: CursorResult[*tuple[Any, ...]]) -> list[Json]:
@@ -239,13 +257,29 @@ def _as_dicts(result: CursorResult[*tuple[Any, ...]]) -> list[Json]:
 
 
 @cache  # building a statement takes longer than running it
-def _select_by(table: Table, order: tuple[str, ...], *names: str) -> Select[Any]:
+def _select_by(table: Table, order: tuple[str, ...], *names: str) -> PreparedQuery:
     query = select(table).where(*(table.c[name] == bindparam(name) for name in names))
     if all(name in table.c for name in order):
-        return query.order_by(*(table.c[name] for name in order))
-    return query
+        query = query.order_by(*(table.c[name] for name in order))
+    return PreparedQuery(query)
 
 
 @cache
-def _update_by_id(table: Table) -> Update:
-    return update(table).where(table.c.id == bindparam("row_id"))
+def _count_by(table: Table, *names: str) -> PreparedQuery:
+    query = select(func.count().label("count")).select_from(table)
+    return PreparedQuery(query.where(*(table.c[name] == bindparam(name) for name in names)))
+
+
+@cache
+def _insert_into(table: Table) -> Insert:
+    return insert(table)
+
+
+@cache
+def _update_by(table: Table, column: str) -> Update:
+    return update(table).where(table.c[column] == bindparam("row_id"))
+
+
+@cache
+def _delete_by_ids(table: Table) -> Delete:
+    return delete(table).where(table.c.id.in_(bindparam("ids", expanding=True)))

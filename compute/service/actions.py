@@ -58,12 +58,12 @@ def add_event(tx: Transaction, number: int, name: str, began_ms: int, reason: st
         "ended_ms": tx.now_ms,
         "message": reason,
     }
-    tx.update(ACTIONS, ACTIONS.c.number == number, events=[*others, event])
+    tx.update_by(ACTIONS, "number", number, events=[*others, event])
 
 
 def end(tx: Transaction, number: int, reason: str = "") -> None:
     """Mark an action as finished. A `reason` marks it as failed."""
-    tx.update(ACTIONS, ACTIONS.c.number == number, ended_ms=tx.now_ms, message=reason)
+    tx.update_by(ACTIONS, "number", number, ended_ms=tx.now_ms, message=reason)
 
 
 def end_power(tx: Transaction, server_id: str, reason: str = "") -> None:

@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from sqlalchemy import or_, select
+from sqlalchemy import Integer, bindparam, select
 
 from atoll.agent.revisions import fill_page
 from atoll.booleans import WORDS, parse_boolean
 from atoll.bus import Body
 from atoll.json_types import Json
+from atoll.sql.prepared import PreparedQuery
 from compute import model
 from compute.model.rows import MigrationRow, ServerRow, TombstoneRow
 from compute.protocol.desired_state import Disk, Document, Guest, Migration, Power, dump
@@ -24,11 +25,21 @@ DOCUMENTS_MAX = 1000
 SERIAL_LENGTH = 20
 _GIB = 2**30
 _Change = tuple[ServerRow | TombstoneRow, Guest | None]
+_DEFINED, _DELETED = (
+    PreparedQuery(
+        select(table)
+        .filter_by(host=bindparam("host"), **values)
+        .where(table.c.revision > bindparam("since"))
+        .order_by(table.c.revision)
+        .limit(bindparam("count", type_=Integer))
+    )
+    for table, values in ((SERVERS, {"is_defined": True}), (model.tombstones, {}))
+)
 
 
 def changes_since(tx: Transaction, cloud: str, epoch: int, host: str, since: int) -> Json:
     """Return a host's desired-state documents after the revision `since`, oldest first."""
-    last = int(tx.connection.scalar(select(model.progress.c.revision)) or 0)
+    last = tx.revision()
     newer = _newer(tx, host, since) if since != last else []
     is_truncated = len(newer) == DOCUMENTS_MAX
 
@@ -45,20 +56,26 @@ def changes_since(tx: Transaction, cloud: str, epoch: int, host: str, since: int
 
 
 def _newer(tx: Transaction, host: str, since: int) -> Sequence[_Change]:
-    moving, tombstones = migrations.running_at(tx, host), model.tombstones
-    is_here = or_(SERVERS.c.host == host, SERVERS.c.id.in_(moving))
-    defined = select(SERVERS).where(is_here, SERVERS.c.revision > since, SERVERS.c.is_defined)
-    deleted = select(tombstones).where(tombstones.c.host == host, tombstones.c.revision > since)
-    rows = tx.rows(defined.order_by(SERVERS.c.revision).limit(DOCUMENTS_MAX), ServerRow)
-    takes_hardware = rows and hosts.capabilities_of(hosts.get(tx, host)["facts"])
+    moving = migrations.running_at(tx, host)
+    rows: list[ServerRow] = _DEFINED.rows(
+        tx.connection, host=host, since=since, count=DOCUMENTS_MAX
+    )
+    rows += [
+        row
+        for row in tx.by_id(SERVERS, moving).values()
+        if row["host"] != host and row["revision"] > since and row["is_defined"]
+    ]
+    takes_hardware = rows and hosts.capabilities_of(tx.where(hosts.HOSTS, name=host)[0]["facts"])
     changes: list[_Change] = []
     for row in rows:
         guest = _guest(tx, row, host, moving.get(row["id"]))
         changes.append(
             (row, replace(guest, hardware=hardware.current(row)) if takes_hardware else guest)
         )
-    deleted = deleted.order_by(tombstones.c.revision).limit(DOCUMENTS_MAX)
-    changes += [(row, None) for row in tx.rows(deleted, TombstoneRow)]
+    changes += [
+        (row, None)
+        for row in _DELETED.rows(tx.connection, host=host, since=since, count=DOCUMENTS_MAX)
+    ]
     return sorted(changes, key=lambda change: change[0]["revision"])[:DOCUMENTS_MAX]
 
 

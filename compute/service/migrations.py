@@ -6,7 +6,7 @@ host resumes it.
 
 from __future__ import annotations
 
-from sqlalchemy import or_, select
+from sqlalchemy import select
 
 from compute import model
 from compute.model.rows import MigrationRow, ServerRow
@@ -56,9 +56,8 @@ def change(tx: Transaction, server_id: str, **values: object) -> None:
 
 def running_at(tx: Transaction, host: str) -> dict[str, MigrationRow]:
     """Return the running live migrations from or to a host, by server id."""
-    is_here = or_(MIGRATIONS.c.source == host, MIGRATIONS.c.destination == host)
-    rows = tx.where(MIGRATIONS, is_here, status=RUNNING)
-    return {row["server_id"]: row for row in rows}
+    rows = tx.where(MIGRATIONS, status=RUNNING)
+    return {row["server_id"]: row for row in rows if host in (row["source"], row["destination"])}
 
 
 def commit(tx: Transaction, migration: MigrationRow) -> None:

@@ -53,8 +53,8 @@ def used(tx: Transaction, project_id: str, user_id: str = "") -> dict[str, int]:
 
 def of_user(tx: Transaction, project_id: str, user_id: str) -> dict[str, int]:
     """Return the quotas that were set for a user in a project."""
-    query = select(OF_USERS.c.quotas).filter_by(project_id=project_id, user_id=user_id)
-    return next(iter(tx.column(query)), {})
+    rows = tx.where(OF_USERS, project_id=project_id, user_id=user_id)
+    return dict(rows[0]["quotas"]) if rows else {}
 
 
 def set_of_user(tx: Transaction, project_id: str, user_id: str, limits: Mapping[str, int]) -> None:

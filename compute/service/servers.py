@@ -262,14 +262,15 @@ def free_number(tx: Transaction, table: Table, server_id: str) -> int:
 
 def disks_of(tx: Transaction, *server_ids: str) -> list[DiskRow]:
     """Return the disks of servers, each server's in boot order."""
+    if len(server_ids) == 1:
+        return tx.ordered(DISKS, "number", server_id=server_ids[0])
     query = select(DISKS).where(DISKS.c.server_id.in_(server_ids))
     return tx.rows(query.order_by(DISKS.c.server_id, DISKS.c.number), DiskRow)
 
 
 def interfaces_of(tx: Transaction, server_id: str) -> list[InterfaceRow]:
     """Return a server's interfaces, including planned ones, ordered by number."""
-    query = select(INTERFACES).where(INTERFACES.c.server_id == server_id)
-    return tx.rows(query.order_by(INTERFACES.c.number), InterfaceRow)
+    return tx.ordered(INTERFACES, "number", server_id=server_id)
 
 
 def change(tx: Transaction, /, server_id: str, **values: Any) -> None:
@@ -277,7 +278,7 @@ def change(tx: Transaction, /, server_id: str, **values: Any) -> None:
     values["updated_at"] = tx.now()
     if "vm_state" in values:
         notifications.publish_state(tx, server_id, values["vm_state"])
-    tx.update(SERVERS, SERVERS.c.id == server_id, **values)
+    tx.update_by(SERVERS, "id", server_id, **values)
     tx.changed.add(server_id)
     if not usage.COLUMNS.isdisjoint(values):
         usage.publish(tx, server_id)

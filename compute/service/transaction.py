@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from sqlalchemy import insert, select, update
-
 from atoll.agent.loop import wake_up
 from atoll.quotas import check_quota
 from atoll.sql import notify, transaction
@@ -28,13 +26,16 @@ class Transaction(transaction.Transaction):
     started_sagas: set[str] = field(default_factory=set)
     excused_ms: int = 0
 
+    def revision(self) -> int:
+        """Return the revision of the hosts' desired state."""
+        return max((int(row["revision"]) for row in self.where(model.progress)), default=0)
+
     def next_revision(self) -> int:
-        """Increment the revision of the hosts' desired state, and return it."""
-        table = model.progress
-        counted = update(table).values(revision=table.c.revision + 1)
-        if not self.connection.execute(counted).rowcount:
-            self.connection.execute(insert(table).values(id=1, revision=1))
-        return int(self.connection.scalar(select(table.c.revision)) or 0)
+        """Increment that revision, and return it."""
+        revision = self.revision() + 1
+        if not self.update_by(model.progress, "id", 1, revision=revision):
+            self.insert(model.progress, id=1, revision=revision)
+        return revision
 
     def check_quota(self, name: str, amount: int, used: int) -> None:
         """Raise `QuotaError` if `used` plus `amount` exceeds the project's limit."""

@@ -7,10 +7,12 @@ above or below it.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import cache
 
-from sqlalchemy import and_, func, select
+from sqlalchemy import and_, bindparam, func, select
 
 from atoll.json_types import Json
+from atoll.sql.prepared import PreparedQuery
 from identity.driver.query import where
 from identity.errors import ConflictError, ForbiddenError, InvalidError, NotFoundError
 from identity.model.catalog import services
@@ -65,20 +67,29 @@ def set_defaults(tx: Transaction, type_: str, quotas: Mapping[str, int]) -> None
 
 def of_project(tx: Transaction, type_: str, project_id: str) -> dict[str, int]:
     """Return a project's limits for a service type, by resource; its own override the defaults."""
+    rows = _limits_query().rows(tx.connection, type=type_, project_id=project_id)
+    return {row["resource_name"]: row["amount"] for row in rows}
+
+
+@cache
+def _limits_query() -> PreparedQuery:
     own = and_(
-        limits.c.registered_limit_id == registered_limits.c.id, limits.c.project_id == project_id
+        limits.c.registered_limit_id == registered_limits.c.id,
+        limits.c.project_id == bindparam("project_id"),
     )
     statement = (
         select(
             registered_limits.c.resource_name,
-            func.coalesce(limits.c.resource_limit, registered_limits.c.default_limit),
+            func.coalesce(limits.c.resource_limit, registered_limits.c.default_limit).label(
+                "amount"
+            ),
         )
         .join(services, services.c.id == registered_limits.c.service_id)
         .outerjoin(limits, own)
-        .where(services.c.type == type_)
+        .where(services.c.type == bindparam("type"))
         .order_by(registered_limits.c.region_id)  # limits for a region take precedence
     )
-    return {row[0]: row[1] for row in tx.connection.execute(statement)}
+    return PreparedQuery(statement)
 
 
 def set_of_project(tx: Transaction, type_: str, project_id: str, quotas: Mapping[str, int]) -> None:

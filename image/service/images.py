@@ -270,6 +270,9 @@ def _set_tags(tx: Transaction, image_id: str, names: Sequence[str]) -> None:
 
 def _with_tags(tx: Transaction, rows: list[ImageRow]) -> list[TaggedImage]:
     """Add the tags to images, with a single query."""
+    if len(rows) == 1:
+        own = tx.where(tags, image_id=rows[0]["id"])
+        return [{**rows[0], "tags": sorted(tag["tag"] for tag in own)}]
     query = select(tags).where(tags.c.image_id.in_([image["id"] for image in rows]))
     by_image: dict[str, list[str]] = {}
     for image_id, name in tx.execute(query.order_by(tags.c.tag)):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from sqlalchemy import insert, select, update
+from sqlalchemy import insert
 
 from atoll.world import Moment
 from metering import model
@@ -28,8 +28,7 @@ def advance(tx: Transaction) -> Anchor:
         "axis_ms": anchor.axis_ms,
     }
     boot = tx.moment.boot
-    is_row = ANCHORS.c.boot == boot
-    if not tx.connection.execute(update(ANCHORS).where(is_row).values(row)).rowcount:
+    if not tx.update_by(ANCHORS, "boot", boot, **row):
         tx.connection.execute(insert(ANCHORS).values(boot=boot, **row))
     return anchor
 
@@ -42,7 +41,7 @@ def to_axis(tx: Transaction, now: Anchor, moment: Moment) -> int:
 
 def _find(tx: Transaction, boot: str) -> tuple[Anchor | None, Anchor | None]:
     """Return the stored clock mapping of a boot, and the newest mapping of any boot."""
-    rows = tx.rows(select(ANCHORS).order_by(ANCHORS.c.axis_ms))
+    rows = sorted(tx.where(ANCHORS), key=lambda row: row["axis_ms"])
     by_boot = {
         row["boot"]: Anchor(Moment(row["wall_ms"], row["steady_ms"], row["boot"]), row["axis_ms"])
         for row in rows

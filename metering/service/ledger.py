@@ -73,7 +73,7 @@ def write(
         readings = [Reading(first + index, *entry) for index, entry in enumerate(chunk)]
         previous = signer.seal(previous, readings, tx.moment.wall_ms)
         tx.connection.execute(insert(READINGS), [_columns(one) for one in readings])
-        tx.connection.execute(insert(BATCHES).values(_columns(previous)))
+        tx.connection.execute(insert(BATCHES), _columns(previous))
     if entries:
         _add_sums(tx.connection, TOTALS, sum_up(entries))
         _add_sums(tx.connection, SUBTOTALS, sum_up_by_price(entries, prices.stored(tx.connection)))
@@ -187,9 +187,9 @@ def _add_sums(connection: Connection, table: Table, sums: Mapping[Key, int]) -> 
             row = {**key._asdict(), "amount": str(old.get(key, 0) + sums[key])}
             if key in old:
                 is_row = [table.c[name] == value for name, value in key._asdict().items()]
-                connection.execute(update(table).where(*is_row).values(row))
+                connection.execute(update(table).where(*is_row), {"amount": row["amount"]})
             else:
-                connection.execute(insert(table).values(row))
+                connection.execute(insert(table), row)
 
 
 def _columns(record: Reading | Batch) -> dict[str, Any]:

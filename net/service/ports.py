@@ -185,9 +185,7 @@ def show(tx: Transaction, rows: Sequence[PortRow]) -> list[Json]:
 
 def subnets_of(tx: Transaction, network_id: str) -> list[SubnetRow]:
     """Return the subnets of a network, oldest first."""
-    table = model.subnets
-    statement = select(table).where(table.c.network_id == network_id)
-    return tx.rows(statement.order_by(table.c.ordinal, table.c.created_at, table.c.id), SubnetRow)
+    return sorted(tx.where(model.subnets, network_id=network_id), key=lambda row: row["ordinal"])
 
 
 def groups_of(tx: Transaction, port_ids: Iterable[str]) -> dict[str, list[str]]:

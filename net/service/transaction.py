@@ -8,7 +8,6 @@ from dataclasses import dataclass, field
 from sqlalchemy import (
     ColumnElement,
     Table,
-    select,
     update,
 )
 
@@ -78,7 +77,7 @@ class Transaction(transaction.Transaction):
 
     def next_revision(self) -> int:
         """Return the first desired-state revision that will include this transaction (from 1)."""
-        return int(self.connection.scalar(select(model.progress.c.revision)) or 0) + 1
+        return max((int(row["revision"]) for row in self.where(model.progress)), default=0) + 1
 
     def revise(self, table: Table, condition: ColumnElement[bool], **values: object) -> None:
         """Update the matching rows, set `updated_at`, and increment their revision numbers."""

@@ -31,6 +31,8 @@ MOVING = ("attaching", "reserved", "detaching")
 
 def of_volumes(tx: Transaction, *volume_ids: str) -> list[AttachmentRow]:
     """Return the attachments of some volumes."""
+    if len(volume_ids) == 1:
+        return tx.ordered(attachments, "id", volume_id=volume_ids[0])
     query = select(attachments).where(attachments.c.volume_id.in_(volume_ids))
     return tx.rows(query.order_by(attachments.c.id), AttachmentRow)
 

@@ -10,13 +10,14 @@ from sqlalchemy import bindparam, func, select, update
 
 from atoll.agent import liveness
 from atoll.failures import InvalidError
+from atoll.sql.prepared import PreparedQuery
 from volume.errors import NotFoundError
 from volume.model import hosts, volumes
 from volume.protocol import GIB, Report
 from volume.service.scheduler import Backend, Request, choose
 from volume.service.transaction import Transaction
 
-_ALL = select(hosts).order_by(hosts.c.name)
+_ALL = PreparedQuery(select(hosts).order_by(hosts.c.name))
 _CHANGE = update(hosts).where(hosts.c.name == bindparam("backend"))
 _PROVISIONED = (
     select(volumes.c.host, func.sum(volumes.c.size_gib))
@@ -45,7 +46,7 @@ def change(tx: Transaction, name: str, **values: Any) -> bool:
 def by_name(tx: Transaction) -> dict[str, Backend]:
     """Return all back ends by name, without `provisioned_bytes`."""
     backends = {}
-    for row in tx.rows(_ALL):
+    for row in _ALL.rows(tx.connection):
         del row["number"]
         is_up = tx.now_ms - tx.excused_ms - row["heard_ms"] <= liveness.VOLUME.down_ms
         backends[row["name"]] = Backend(

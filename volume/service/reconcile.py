@@ -69,7 +69,7 @@ def handle_report(tx: Transaction, report: Report, epoch: int) -> dict[str, Task
     backends.handle_report(tx, report)
     for id_, outcome in report.outcomes.items():
         task = outcome.order
-        if rows := tasks.queued(tx, model.tasks.c.id == id_):
+        if rows := tasks.queued(tx, id=id_):
             _finish(tx, rows[0], outcome)
         elif (
             isinstance(task, Open)

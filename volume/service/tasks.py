@@ -5,15 +5,12 @@ from __future__ import annotations
 from enum import Enum
 from typing import Any
 
-from sqlalchemy import ColumnElement, select
-
 from volume.model import DiskRow, TaskRow, tasks
 from volume.protocol import GIB, TASK, Clone, Delete, NewDisk, Task, due
 from volume.service.transaction import Transaction
 
 DEADLINE_MS = 12 * 3600 * 1000
 """A task fails if a live back end has not finished it after this time."""
-_ALL = select(tasks).order_by(tasks.c.number)
 
 
 class QueuedTask(TaskRow):
@@ -72,15 +69,15 @@ def enqueue(
     tx.woken.add(host)
 
 
-def queued(tx: Transaction, *conditions: ColumnElement[bool]) -> list[QueuedTask]:
-    """Return the queued tasks that meet the conditions, oldest first."""
-    rows = tx.rows(_ALL.where(*conditions) if conditions else _ALL, TaskRow)
+def queued(tx: Transaction, **values: str) -> list[QueuedTask]:
+    """Return the queued tasks that have the given column values, oldest first."""
+    rows = tx.ordered(tasks, "number", **values)
     return [{**row, "task": TASK.validate_python(row["body"])} for row in rows]
 
 
 def of_subject(tx: Transaction, subject_id: str) -> list[QueuedTask]:
     """Return the tasks that a resource waits for."""
-    return queued(tx, tasks.c.subject_id == subject_id)
+    return queued(tx, subject_id=subject_id)
 
 
 def ready(tx: Transaction) -> list[QueuedTask]:

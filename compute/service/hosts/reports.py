@@ -31,7 +31,7 @@ def handle_report(
     moving = migrations.running_at(tx, report.name)
     for migration in moving.values():
         _handle_migration(tx, report, migration)
-    defined = tx.where(SERVERS, SERVERS.c.is_defined, host=report.name)
+    defined = tx.where(SERVERS, is_defined=True, host=report.name)
     for server in defined:
         is_informed = known >= server["revision"]
         problem = report.problems.get(server["id"], "") if is_informed else ""
@@ -54,7 +54,7 @@ def handle_report(
         "baseline": hardware.baseline_of(report.host),
         "unknown": sorted(report.guests.keys() - moving - expected),
     }
-    if not tx.update(HOSTS, HOSTS.c.name == report.name, **values):
+    if not tx.update_by(HOSTS, "name", report.name, **values):
         tx.insert(HOSTS, id=tx.new_id(), name=report.name, zone=hosts.ZONE, **values)
 
 
@@ -76,7 +76,7 @@ def _handle_guest(tx: Transaction, server: ServerRow, guest: Found | None, probl
     elif problem:
         reported["troubled_ms"] = server["found"].get("troubled_ms", tx.now_ms)
     if reported != server["found"]:
-        tx.update(SERVERS, SERVERS.c.id == server["id"], found=reported)
+        tx.update_by(SERVERS, "id", server["id"], found=reported)
         tx.changed.add(server["id"])
     if server["task_state"] == states.SUSPENDING and problem and not is_as_desired:
         _fail(tx, server, f"Server {server['id']} could not be suspended: {problem}.", 500)

@@ -216,7 +216,7 @@ class Runner:
 
     def _take(self, tx: Transaction, server_id: str) -> tuple[SagaRow, ServerRow] | None:
         """Lease a server's oldest saga, and return it with the server; None if that fails."""
-        row = tx.row(select(SAGAS).filter_by(server_id=server_id).order_by(SAGAS.c.action), SagaRow)
+        row = next(iter(tx.ordered(SAGAS, "action", server_id=server_id)), None)
         if row is None or not self._leases.acquire(tx.connection, SAGAS.c.action == row["action"]):
             return None
         return row, servers.find(tx, server_id)
@@ -265,6 +265,8 @@ class Runner:
         elif is_stuck:
             servers.set_fault(tx, row["server_id"], reason, states.TRANSIENT)
             return None
+        else:  # its lease has just been renewed
+            return tx.where(SAGAS, action=row["action"])[0], servers.find(tx, row["server_id"])
         return self._take(tx, row["server_id"])
 
 

@@ -31,7 +31,7 @@ async def interfaces(job: Job) -> list[InterfaceRow]:
 
 async def change(job: Job, table: Table, row: DiskRow | InterfaceRow, /, **values: object) -> None:
     """Change columns of a disk or an interface."""
-    await job.compute.write(SYSTEM, Transaction.update, table, table.c.id == row["id"], **values)
+    await job.compute.write(SYSTEM, Transaction.update_by, table, "id", row["id"], **values)
 
 
 async def open_port(job: Job, row: InterfaceRow) -> None:

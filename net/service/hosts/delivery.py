@@ -148,8 +148,9 @@ def _deliver(tx: Transaction, id_: str, hosts: set[str], revision: int) -> set[s
     """Assign a document to exactly the given hosts; return the hosts to notify."""
     old = {row["host"]: row["is_gone"] for row in tx.where(_DELIVERIES, id=id_)}
     woken = {host for host, is_gone in old.items() if host in hosts or not is_gone}
-    stale = update(_DELIVERIES).where(_DELIVERIES.c.id == id_, _DELIVERIES.c.host.in_(woken))
-    tx.execute(stale.values(revision=revision, is_gone=_DELIVERIES.c.host.not_in(hosts)))
+    if woken:
+        stale = update(_DELIVERIES).where(_DELIVERIES.c.id == id_, _DELIVERIES.c.host.in_(woken))
+        tx.execute(stale.values(revision=revision, is_gone=_DELIVERIES.c.host.not_in(hosts)))
     for host in hosts - old.keys() - {""}:
         if tx.count(model.hosts, name=host):  # else it gets its documents when it joins
             tx.execute(
