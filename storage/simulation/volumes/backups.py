@@ -39,7 +39,7 @@ class _Container:
     async def read(self, _: str, name: str) -> AsyncIterator[OpenObject]:
         await self._travel()
         if name not in self.objects:
-            raise NotFoundError(name)
+            raise NotFoundError("object", name)
         yield OpenObject(self.objects[name][0], once(self.objects[name][1]))
 
     async def write(self, _: str, name: str, chunks: AsyncIterable[bytes]) -> None:
@@ -132,7 +132,7 @@ class BackupOperator:
                     await backups.restore(await backups.get(name), sink := _Sink(len(content)))
                 except OperatorError as error:
                     raise ViolationError(f"backup {name} cannot be restored: {error}") from error
-                if sink != content:
+                if bytes(sink) != content:
                     raise ViolationError(f"backup {name} restores wrong data")
             await backups.remove(name)
         if left := sorted(self._container.objects):
