@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import Any, Final
 
 from atoll.aws.principal import Access, Requirement, request_tag_keys, tag_keys
@@ -46,7 +47,8 @@ class Accesses:
     """Describes the accesses of one request."""
 
     def __init__(self, account: Account, action: str, params: Any) -> None:
-        self.inventory = Inventory(account)
+        # Condition keys must not depend on the alias that the caller chose.
+        self.inventory = Inventory(replace(account, region=account.ec2.region))
         self._account = account
         self._action = action
         tags = {tag.key: tag.value or "" for tag in getattr(params, "tag", ())}

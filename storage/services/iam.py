@@ -107,14 +107,14 @@ class Iam:
             key = key._replace(identity_policies=None)
         caller, now_s = caller_of_key(key), wall_s(self._clock)
         situation = Situation(scope, caller, key, now_s, self._region.name, caller.account)
-        alias = self._region.name_in(scope)
+        has_aliases = self._region.has_aliases
         return Signatory(
             key.secret,
             session.account.removeprefix(ACCOUNT_PREFIX),
             session.id if is_managed else "",
             session.name,
             parent_key(session),
-            KeyPrincipal(key, situation, _grant(session), alias) if key.is_limited else None,
+            KeyPrincipal(key, situation, _grant(session), has_aliases) if key.is_limited else None,
         )
 
     async def _find_key(self, access_key: str, token: str) -> AccessKey:

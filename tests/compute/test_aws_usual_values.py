@@ -8,8 +8,10 @@ from atoll.sql.transaction import SYSTEM
 from compute.ec2.names import FAMILIES
 from image.model import images
 from net.defaults.first_start import create_networks
+from storage.s3.policy import Kind, parse_policy
+from storage.s3.policy.regions import in_region
 from tests.compute.aws import HOST
-from tests.compute.aws_iam import allow, deny, open_site
+from tests.compute.aws_iam import allow, deny, document, open_site
 
 pytestmark = pytest.mark.slow
 ONE = {"MinCount": 1, "MaxCount": 1, "InstanceType": "m1.nano"}
@@ -28,17 +30,39 @@ async def test_an_alias_of_the_region_evades_no_policy(site):
     assert (volume["AvailabilityZone"], same["AvailabilityZone"]) == ("eu-west-1b", "us-east-1b")
     own, alias = (f"arn:aws:ec2:{name}:*:volume/*" for name in ("us-east-1", "eu-west-1"))
     tagging = {"Resources": [same["VolumeId"]], "Tags": [{"Key": "k", "Value": "v"}]}
+    everything = allow("ec2:*")
+    in_zone, in_alias_zone = (
+        deny("ec2:*", StringEquals={"ec2:AvailabilityZone": it["AvailabilityZone"]})
+        for it in (same, volume)
+    )
     for number, (code, *statements) in enumerate(
         [
+            ("UnauthorizedOperation", everything, in_zone),
+            ("UnauthorizedOperation", everything, in_alias_zone),
+            ("UnauthorizedOperation", allow("ec2:*", "arn:aws:ec2:*dev*")),
             ("DryRunOperation", allow("ec2:*", own)),
             ("DryRunOperation", allow("ec2:*", alias)),
-            ("UnauthorizedOperation", allow("ec2:*"), deny("ec2:*", own)),
-            ("UnauthorizedOperation", allow("ec2:*"), deny("ec2:*", alias)),
+            ("UnauthorizedOperation", everything, deny("ec2:*", own)),
+            ("UnauthorizedOperation", everything, deny("ec2:*", alias)),
             ("UnauthorizedOperation", {"Effect": "Allow", "Action": "ec2:*", "NotResource": own}),
+            ("UnauthorizedOperation", {"Effect": "Allow", "Action": "ec2:*", "NotResource": alias}),
         ]
     ):
-        user = site.client("ec2", *await site.user(f"u{number}", *statements), region="eu-west-1")
+        user = site.client("ec2", *await site.user(f"u{number}", *statements), region="dev")
         await user.refused(code, "create_tags", **tagging, DryRun=True)
+    user = site.client("ec2", *await site.user("launcher", everything, in_zone), region="dev")
+    launch = {"ImageId": await site.ec2.image(), "DryRun": True, **ONE}
+    for code, zone in (("UnauthorizedOperation", "devb"), ("DryRunOperation", "deva")):
+        await user.refused(code, "run_instances", Placement={"AvailabilityZone": zone}, **launch)
+
+
+@pytest.mark.parametrize("operator", ["ArnEquals", "StringEquals", "StringLike"])
+def test_an_arn_in_a_condition_may_have_an_alias(operator):
+    arn = "arn:aws:ec2:{}:111122223333:vpc/{}".format
+    text = document(deny("ec2:*", **{operator: {"ec2:Vpc": arn("eu-west-1", "a")}}))
+    (statement,) = parse_policy(text, Kind.IDENTITY).statements
+    (condition,) = in_region(statement, "us-east-1").conditions
+    assert [condition.holds({"ec2:vpc": [arn("us-east-1", id_)]}) for id_ in "ab"] == [True, False]
 
 
 @pytest.mark.long

@@ -16,7 +16,7 @@ from compute.ec2.listing import View
 from compute.ec2.network.launch import InterfacePlan
 from compute.ec2.options import InstanceOptions
 from compute.ec2.selection import default_groups
-from compute.ec2.zones import read_zones
+from compute.ec2.zones import read_zones, zone_name
 
 
 async def authorize_launch(
@@ -44,8 +44,8 @@ async def authorize_launch(
     ids = [*used, *snapshots, *await _networking(account, accesses, params, nics)]
     needed: list[Access] = await accesses.existing(await account.ec2.ids.resolve(ids))
     # Without a zone the scheduler chooses one, so policies cannot rely on any.
-    zones = await read_zones(account)
-    zone = {"availabilityZone": zones.name(zones.letter(nics.zone))} if nics.zone else {}
+    letter = (await read_zones(account)).letter(nics.zone)
+    zone = {"availabilityZone": zone_name(account.ec2.region, letter)} if nics.zone else {}
     instance = {
         "ebsOptimized": params.ebs_optimized,
         "iamInstanceProfile": options.get("profile"),

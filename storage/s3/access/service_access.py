@@ -14,6 +14,7 @@ from storage.s3.policy import Caller, Kind, Policy, Question, Verdict, parse_pol
 from storage.s3.policy.document import Patterns, Statement
 from storage.s3.policy.glob import parse_glob
 from storage.s3.policy.keys import is_supported_outside
+from storage.s3.policy.regions import in_region
 
 _ANY_RESOURCE: Final = Patterns((parse_glob("*", has_variables=False),))
 _KMS_KEY: Final = re.compile(r"^arn:aws:kms:[^:]*:[^:]*:(?:key/|alias/(?!\*))")
@@ -33,13 +34,13 @@ class KeyPrincipal(NamedTuple):
     Attributes:
         key: has the policies. Without identity policies, only the session's restrict the caller.
         situation: provides the global condition keys.
-        region_alias: the request's name for the region. Policies may use either name in ARNs.
+        has_region_aliases: whether every region that a policy names is this cloud's.
     """
 
     key: AccessKey
     situation: Situation
     grant: str
-    region_alias: str = ""
+    has_region_aliases: bool = False
 
     @property
     def arn(self) -> str:
@@ -57,12 +58,10 @@ class KeyPrincipal(NamedTuple):
         if via := own.get("aws:calledvia"):
             own = {**own, **via_keys((*self.key.context.get("aws:calledvia", ()), *via))}
         keys = _Keys(own, self.situation)
-        parts, arns = access.resource.split(":", 4), [access.resource]
-        if self.region_alias and parts[3:4] == [self.situation.region]:
-            arns.append(":".join((*parts[:3], self.region_alias, *parts[4:])))
-        questions = [Question(self.situation.caller, access.action, arn, keys) for arn in arns]
+        question = Question(self.situation.caller, access.action, access.resource, keys)
+        region = self.situation.region if self.has_region_aliases else ""
         return all(
-            _is_met(policies, questions, access)
+            _is_met(policies, question, access, region)
             for policies in rights_of(self.key)
             if policies is not None
         )
@@ -76,9 +75,9 @@ def trusts_service(trust: str, service: str, source_arn: str, account_id: str) -
     return parse_policy(trust, Kind.TRUST).judge(question) is Verdict.ALLOWED
 
 
-def _is_met(policies: Sequence[Policy], questions: Sequence[Question], access: Access) -> bool:
+def _is_met(policies: Sequence[Policy], question: Question, access: Access, region: str) -> bool:
     statements = [
-        statement
+        in_region(statement, region) if region else statement
         for policy in policies
         for statement in policy.statements
         if statement.actions.match(access.action, {}, ignore_case=True)
@@ -89,12 +88,7 @@ def _is_met(policies: Sequence[Policy], questions: Sequence[Question], access: A
             denial.resources == _ANY_RESOURCE and not denial.conditions for denial in denials
         )
     adapt = _for_kms if access.action.startswith("kms:") else _cautious
-    verdicts: set[Verdict] = set()
-    for statement in statements:
-        results = {adapt(statement, access).judge(question) for question in questions}
-        # NotResource excludes a resource under either of its names.
-        if len(results) == 1 or not statement.resources.negated:
-            verdicts |= results
+    verdicts = {adapt(statement, access).judge(question) for statement in statements}
     return Verdict.DENIED not in verdicts and (
         Verdict.ALLOWED in verdicts or access.requirement is Requirement.NO_DENY
     )
