@@ -23,6 +23,7 @@ FLAGS = (
     *("--services", "identity,orchestration,cloudformation", "--workers", "1"),
     *("--set", "control.listen=127.0.0.1:0"),
 )
+IAM = {"Capabilities": ["CAPABILITY_NAMED_IAM"]}
 BUCKET = """
 AWSTemplateFormatVersion: 2010-09-09
 Parameters:
@@ -86,7 +87,7 @@ def wait(stacks: Any, state: str) -> None:
 
 def test_a_bucket_by_cloudformation(cloud: RunningCloud) -> None:
     stacks, store = client(cloud, "cloudformation"), client(cloud, "s3")
-    stacks.create_stack(StackName="films", TemplateBody=BUCKET)
+    stacks.create_stack(StackName="films", TemplateBody=BUCKET, **IAM)
     wait(stacks, "stack_create_complete")
     (shown,) = stacks.describe_stacks(StackName="films")["Stacks"]
     bucket = next(o["OutputValue"] for o in shown["Outputs"] if o["OutputKey"] == "Bucket")
@@ -95,7 +96,7 @@ def test_a_bucket_by_cloudformation(cloud: RunningCloud) -> None:
 
     asked = {"StackName": "films", "UsePreviousTemplate": True, "ChangeSetName": "c"}
     mode = {"ParameterKey": "Mode", "ParameterValue": "Suspended"}
-    stacks.create_change_set(**asked, Parameters=[mode])
+    stacks.create_change_set(**asked, Parameters=[mode], **IAM)
     told = stacks.describe_change_set(StackName="films", ChangeSetName="c")
     changed = [one["ResourceChange"]["LogicalResourceId"] for one in told["Changes"]]
     assert (told["Status"], changed) == ("CREATE_COMPLETE", ["Films"])
@@ -104,9 +105,9 @@ def test_a_bucket_by_cloudformation(cloud: RunningCloud) -> None:
     assert store.get_bucket_versioning(Bucket=bucket)["Status"] == "Suspended"
 
     with pytest.raises(ClientError, match="No updates are to be performed"):
-        stacks.update_stack(StackName="films", UsePreviousTemplate=True, Parameters=[mode])
+        stacks.update_stack(StackName="films", UsePreviousTemplate=True, Parameters=[mode], **IAM)
     with pytest.raises(ClientError, match=r"AlreadyExistsException.* The Stack \(films\)"):
-        stacks.create_stack(StackName="films", TemplateBody=BUCKET)
+        stacks.create_stack(StackName="films", TemplateBody=BUCKET, **IAM)
     with pytest.raises(ClientError, match="TemplateURL must point to this cloud's object store"):
         stacks.create_stack(StackName="other", TemplateURL="http://cloud.example/template")
 
@@ -120,7 +121,7 @@ def test_a_bucket_and_a_user_are_updated_in_place(cloud: RunningCloud) -> None:
     read = {"Effect": "Allow", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::kept/*"}
     policy = {"Version": "2012-10-17", "Statement": [read]}
 
-    def template(path: str, own: str, **bucket: Any) -> dict[str, str]:
+    def template(path: str, own: str, **bucket: Any) -> dict[str, Any]:
         policies = [{"PolicyName": own, "PolicyDocument": policy}]
         user = {"UserName": "kept", "Path": path, "Policies": policies}
         resources = {
@@ -134,7 +135,7 @@ def test_a_bucket_and_a_user_are_updated_in_place(cloud: RunningCloud) -> None:
                 },
             },
         }
-        return {"StackName": "films", "TemplateBody": json.dumps({"Resources": resources})}
+        return {"StackName": "films", "TemplateBody": json.dumps({"Resources": resources}), **IAM}
 
     versioned = {"VersioningConfiguration": {"Status": "Enabled"}}
     stacks.create_stack(**template("/", "first", **versioned), Tags=[{"Key": "a", "Value": "b"}])
