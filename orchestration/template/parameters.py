@@ -80,11 +80,8 @@ class Constraint:
             for entry in value if isinstance(value, list) else [value]:
                 if as_text(entry) not in allowed:
                     return f'"{as_text(entry)}" is not an allowed value [{", ".join(known)}]'
-        if self.pattern and not self.pattern.fullmatch(text := as_text(value)):
-            # AWS applies the pattern of a list to each entry.
-            is_list = isinstance(value, list)
-            if not (is_list and all(self.pattern.fullmatch(as_text(entry)) for entry in value)):
-                return f'"{text}" does not match pattern "{self.pattern.text}"'
+        if self.pattern and not _matches(self.pattern, value):
+            return f'"{as_text(value)}" does not match pattern "{self.pattern.text}"'
         if self.length != (None, None) and not _is_within(len(value), self.length):
             return f"length ({len(value)}) is out of range (min: {_format_limits(self.length)})"
         if self.range != (None, None) and not _is_within(float(value), self.range):
@@ -199,6 +196,16 @@ def values_of(
         else:
             raise UserParameterMissing(f"The Parameter ({name}) was not provided.")
     return values
+
+
+def _matches(pattern: AllowedPattern, value: Any) -> bool:
+    """Match a value or, as AWS does, each entry of a list."""
+    if not isinstance(value, list):
+        return pattern.fullmatch(as_text(value))
+    # Earlier releases, which had only RE2, matched the list's JSON, and their stacks must load.
+    return all(pattern.fullmatch(as_text(entry)) for entry in value) or (
+        not pattern.backtracks and pattern.fullmatch(as_text(value))
+    )
 
 
 def _read(parameter: Parameter, raw: Any, budget: Budget) -> Any:
