@@ -11,6 +11,7 @@ import trio
 from atoll.booleans import WORDS
 from atoll.policy import Caller
 from atoll.web import Call, Limits, QueryStyle
+from atoll.web.call import origin
 from orchestration.api.bodies import StackBody
 from orchestration.engine.client import ServiceClient
 from orchestration.engine.planner import Action
@@ -23,6 +24,7 @@ from orchestration.errors import (
 )
 from orchestration.facade import Orchestration
 from orchestration.model import StackRow
+from orchestration.resources.consoles import with_console_urls
 from orchestration.service import stacks
 from orchestration.service.transaction import Transaction
 from orchestration.service.trusts import (
@@ -244,3 +246,9 @@ def client_of(state: Orchestration, call: Call[Any]) -> ServiceClient:
         rights = rights_of_caller(call.caller)
     token = call.request.headers["x-auth-token"]
     return ServiceClient(clients.identity, clients.operations, rights, token)
+
+
+async def with_consoles(state: Orchestration, call: Call[Any], stack: StackRow, view: Any) -> Any:
+    """Return part of a stack's view with console URLs for the caller."""
+    request = client_of(state, call).request
+    return await with_console_urls(view, request, origin(call.request), stack["project_id"])

@@ -13,10 +13,9 @@ from atoll.json_input import parse_json
 from atoll.json_types import Json
 from atoll.web import Call, Listing, ResponseBody, Route
 from atoll.web.app import read_body
-from atoll.web.call import origin
 from orchestration.api import views
 from orchestration.api.bodies import Mark
-from orchestration.api.calls import ONE, check_changeable, client_of, find_stack, stack_of
+from orchestration.api.calls import ONE, check_changeable, find_stack, stack_of, with_consoles
 from orchestration.api.software import may_read_configs
 from orchestration.engine.planner import Action, StackResource, Status
 from orchestration.engine.resource_action import ResourceWorker
@@ -24,7 +23,6 @@ from orchestration.errors import NotFound, ResourceNotFound
 from orchestration.facade import Orchestration
 from orchestration.model import StackRow, StackSummaryRow
 from orchestration.model import resources as table
-from orchestration.resources.consoles import with_console_urls
 from orchestration.resources.heat import WaitConditionHandle
 from orchestration.resources.nested import MEMBER_FAILED, own_attributes
 from orchestration.resources.restarter import UNHEALTHY
@@ -129,11 +127,7 @@ async def get_resource(state: Orchestration, call: Call[None]) -> ResponseBody:
         return {**_views(transaction, call, stack, rows)(row), **_details(row)}
 
     view = await state.read(run)
-    return {
-        "resource": await with_console_urls(
-            view, client_of(state, call).request, origin(call.request)
-        )
-    }
+    return {"resource": await with_consoles(state, call, stack, view)}
 
 
 async def get_metadata(state: Orchestration, call: Call[None]) -> ResponseBody:

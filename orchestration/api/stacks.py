@@ -14,7 +14,6 @@ from atoll.failures import ConflictError
 from atoll.json_types import Json
 from atoll.quotas import limit_of, remaining
 from atoll.web import Call, ResponseBody, Route
-from atoll.web.call import origin
 from orchestration.api import abandon, previews, stack_list, views
 from orchestration.api.bodies import NewStack, StackBody, StackChanges
 from orchestration.api.calls import (
@@ -23,11 +22,11 @@ from orchestration.api.calls import (
     STACKS,
     check_changeable,
     check_unprotected,
-    client_of,
     compute,
     find_stack,
     inputs_from,
     stack_of,
+    with_consoles,
     with_rights,
 )
 from orchestration.api.validation import validate_stack
@@ -41,7 +40,6 @@ from orchestration.errors import (
 from orchestration.facade import Orchestration
 from orchestration.model import StackRow
 from orchestration.model import stacks as table
-from orchestration.resources.consoles import with_console_urls
 from orchestration.service import aws_options, exports, stacks
 from orchestration.service.aws_options import AwsOptions
 from orchestration.service.stacks import ON_FAILURE_HEADER, REVISION_HEADER
@@ -167,7 +165,7 @@ async def get_stack(state: Orchestration, call: Call[None]) -> ResponseBody:
     stack = await find_stack(state, call)
     definition = await definition_or_none(state, stack)
     outputs = views.outputs_of(definition, *await state.read(stacks.output_views, stack))
-    outputs = await with_console_urls(outputs, client_of(state, call).request, origin(call.request))
+    outputs = await with_consoles(state, call, stack, outputs)
     return {"stack": views.details(call, stack, definition, outputs)}
 
 
@@ -284,11 +282,7 @@ async def get_output(state: Orchestration, call: Call[None]) -> ResponseBody:
     (output,) = views.outputs_of(
         await definition_or_none(state, stack), {name: values[name]}, errors
     )
-    return {
-        "output": await with_console_urls(
-            output, client_of(state, call).request, origin(call.request)
-        )
-    }
+    return {"output": await with_consoles(state, call, stack, output)}
 
 
 _GET, _CHANGE = "orchestration:get_stack", "orchestration:update_stack"

@@ -11,7 +11,7 @@ import re
 from collections.abc import Awaitable, Callable
 from typing import Any, Final
 
-from atoll.failures import Failure
+from atoll.failures import Failure, ForbiddenError
 
 URLS_MAX: Final = 100
 _ACTIONS: Final = {"novnc": "os-getVNCConsole", "serial": "os-getSerialConsole"}
@@ -23,13 +23,18 @@ def placeholders(server_id: str) -> dict[str, str]:
     return {type_: f"atoll-console://{server_id}/{type_}" for type_ in _ACTIONS}
 
 
-async def with_console_urls(value: Any, request: Callable[..., Awaitable[Any]], origin: str) -> Any:
+async def with_console_urls(
+    value: Any, request: Callable[..., Awaitable[Any]], origin: str, project_id: str
+) -> Any:
     """Replace the placeholders in a value by URLs or, as Heat does, by the reasons for failure."""
     text, urls = json.dumps(value), {}
     for server_id, type_ in list(dict.fromkeys(_PLACEHOLDER.findall(text)))[:URLS_MAX]:
-        path, body = f"/v2.1/servers/{server_id}/action", {_ACTIONS[type_]: {"type": type_}}
+        path, body = f"/v2.1/servers/{server_id}", {_ACTIONS[type_]: {"type": type_}}
         try:
-            url = (await request("compute", "POST", path, body))["console"]["url"]
+            # A template can forge a placeholder, and put it in a link for an administrator.
+            if (await request("compute", "GET", path))["server"]["tenant_id"] != project_id:
+                raise ForbiddenError("The server is not in the stack's project.")
+            url = (await request("compute", "POST", f"{path}/action", body))["console"]["url"]
             # The internal request did not come by the address that the reader uses.
             scheme = "ws" if type_ == "serial" else "http"
             url = f"{scheme}{origin.removeprefix('http')}/{url.split('/', 3)[3]}"

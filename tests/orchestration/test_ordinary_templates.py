@@ -61,7 +61,7 @@ async def test_a_replicated_bucket(stacks):
 @pytest.mark.long
 async def test_the_pattern_of_a_list_applies_to_each_entry(stacks):
     def template(default):
-        declared = {"Type": "CommaDelimitedList", "AllowedPattern": "(?!x)[a-z]+"}
+        declared = {"Type": "CommaDelimitedList", "AllowedPattern": "(?!x).+"}
         bucket = cfn.resource("S3::Bucket")
         return cfn.body({"B": bucket}, Parameters={"P": declared | {"Default": default}})
 
@@ -157,6 +157,9 @@ async def test_console_urls_are_fetched_when_they_are_shown(heat):
         heat.tenant, hot({"s": server}) | outputs(url=["s", "console_urls", "novnc"])
     )
     assert "?token=" in (await heat.tenant.outputs(stack.path))["url"]
+    link = f"https://example.test/?atoll-console://{(await stack.ids())['s']}/novnc"
+    other = await Stack.create(await admin_of(heat), hot({}) | {"outputs": {"a": {"value": link}}})
+    assert "not in the stack's project" in (await other.tenant.outputs(other.path))["a"]
     await stack.act("suspend")
     output = (await heat.tenant.do("GET", f"{stack.path}/outputs/url"))["output"]
     assert output["output_value"].startswith("Cannot get console url: ")
