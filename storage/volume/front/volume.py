@@ -374,7 +374,7 @@ class Volume:
         state = self._states[0]
         await state.is_known.wait()
         while not state.map.is_stored:
-            await prepare_store(self._reader, state.map)
+            await prepare_store(self._reader, state.map, self.lease.renew)
             async with self.log.lock:
                 await self.log.store_pages(state.map)
         for page_map in (self.log.map, *(later.map for later in self._states[1:])):

@@ -6,6 +6,7 @@ is stored.
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Any, Final
 
@@ -40,7 +41,9 @@ async def prepare_change(reader: Reader, page_map: PageMap, address: int, count:
             raise DamagedError(f"the map is damaged at byte {gap.address * BLOCK_BYTES}")
 
 
-async def prepare_store(reader: Reader, page_map: PageMap) -> None:
+async def prepare_store(
+    reader: Reader, page_map: PageMap, check_lease: Callable[[], Awaitable[None]]
+) -> None:
     """Complete the leaves that are stored next.
 
     If a leaf is lost, its recent writes are kept, and reads of its other blocks continue to fail.
@@ -52,6 +55,7 @@ async def prepare_store(reader: Reader, page_map: PageMap) -> None:
     if len(gaps := await _load(reader, page_map, gaps, keeps=False)):
         await trio.sleep(SECOND_LOOK_S)
     if len(gaps := await _load(reader, page_map, gaps, keeps=False)):
+        await check_lease()  # a later owner may have replaced them, and then nothing is lost
         offsets = (gaps["address"] * BLOCK_BYTES).tolist()
         log.error("pages of a volume's map are lost; reads there will fail", offsets=offsets)
         page_map.load_all(gaps, np.full(len(gaps) * PAGE_WORDS, LOST, np.uint64).data, keeps=False)
