@@ -26,7 +26,7 @@ from storage.volume.segments.layout import PIECE_BLOCKS, ClosedHead, object_name
 from storage.volume.segments.liveness import Liveness
 from storage.volume.segments.paging import SECOND_LOOK_S
 from storage.volume.segments.reading import Readers
-from storage.volume.segments.walking import Places, walk
+from storage.volume.segments.walking import Places, distinct, walk
 from storage.volume.waiting import gather
 
 AT_ONCE: Final = 2
@@ -93,7 +93,7 @@ class Cleaner:
         pinned = (state.dropped | state.pinned) - roots  # so that closing need not wait for a walk
         with suppress(DamagedError):  # another node has dropped them; the walker will learn it
             await walk(reader, pinned, None, found.append, numbers)
-        return np.unique(np.concatenate(found))
+        return distinct(np.concatenate(found))
 
     async def store(self, family: str, needed: Places, listing: Listing) -> None:
         """Make an object of those among some sorted places that lie in a segment."""

@@ -22,6 +22,12 @@ Places = NDArray[np.uint64]
 Visit = Callable[[Places], object]
 
 
+def distinct(words: Places) -> Places:
+    """Return words in order, without zeroes and repetitions. `np.unique` is far slower."""
+    words = np.sort(words)
+    return words[np.diff(words, prepend=np.uint64(0)) != 0]
+
+
 def page_locations(words: Places) -> Places:
     """Return where some pages are stored. Implied pages above the leaves are stored nowhere."""
     is_implied = words >> np.uint64(SEGMENT_SHIFT) == 0
@@ -60,7 +66,7 @@ async def walk(
     for height in reversed(range(HEIGHT)):
         if not below:
             return
-        pages, below = np.unique(np.concatenate(below)), []
+        pages, below = distinct(np.concatenate(below)), []
         on_pages(page_locations(pages))
         if (visit := below.append if height else on_data) is None:
             return
