@@ -136,6 +136,10 @@ class Front:
         """After `begin`: leave this turn's flushes to the caller, who can combine them."""
         self._front.may_sync = False
 
+    def slice_writes(self, blocks: int) -> None:
+        """Let a turn end after writing so many blocks, even within a request; 0 for no limit."""
+        self._front.slice_bytes = blocks * BLOCK_BYTES
+
     def queue_reads(self, reads: ReadQueue | None) -> None:
         """Have reads that miss the cache go to a queue. The caller answers those left there."""
         self._front.reads = reads.pointer if reads else ffi.NULL
@@ -237,6 +241,7 @@ class Front:
         invariant(len(data) <= SERVE_BYTES, "the buffer is so large")
         memoryview(ffi.buffer(self._buffers[0], len(data)))[:] = data
         self._front.received_length, self._front.received_us = len(data), 0
+        self._front.sliced_bytes = 0
 
     def take_flushes(self) -> tuple[int, ...]:
         """Return the cookies of the requests that wait for a flush, and forget them."""
@@ -253,7 +258,7 @@ class Front:
     def take_received(self) -> bytes:
         """Return what was received and not served, and forget it."""
         received = bytes(ffi.buffer(self._buffers[0], self._front.received_length))
-        self._front.received_length = 0
+        self._front.received_length = self._front.sliced_bytes = 0
         return received
 
     def take_answers(self) -> bytes:

@@ -31,7 +31,7 @@ static _Thread_local int64_t polled_us;
 static uint64_t total_bytes(const struct volume_front *front)
 {
     const struct volume_totals *totals = front->counters->totals;
-    return totals[VOLUME_OP_READ].size_bytes + totals[VOLUME_OP_WRITE].size_bytes;
+    return totals[VOLUME_OP_READ].size_bytes + totals[VOLUME_OP_WRITE].size_bytes + front->sliced_bytes;
 }
 
 int volume_has_time(int64_t stop_us)

@@ -43,7 +43,7 @@ struct batch {
     struct write_group group;
     struct request writes[GROUP_WRITES];
     struct read_group misses;
-    size_t reads, read_bytes;
+    size_t reads, read_bytes, write_bytes;
 };
 
 static void put(struct volume_front *front, const void *data, size_t length)
@@ -118,9 +118,28 @@ void volume_answer_reads(struct volume_front *front)
 static int take_write(int level, const struct volume_front *front, struct batch *batch,
                       const struct request *request, const uint8_t *data)
 {
+    size_t length = be32toh(request->length), done = batch->group.count ? 0 : front->sliced_bytes;
     batch->writes[batch->group.count] = *request;
-    return write_group_add(level, front, &batch->group, be64toh(request->offset) / VOLUME_BLOCK_BYTES,
-                           be32toh(request->length) / VOLUME_BLOCK_BYTES, data);
+    if (!write_group_add(level, front, &batch->group, (be64toh(request->offset) + done) / VOLUME_BLOCK_BYTES,
+                         (length - done) / VOLUME_BLOCK_BYTES, data + done))
+        return 0;
+    batch->write_bytes += length;
+    return 1;
+}
+
+/* Appends the next slice of the write that `received` begins with. take_write does the last one. */
+static int write_slice(int level, struct volume_front *front, struct write_group *group,
+                       const struct request *request)
+{
+    size_t done = front->sliced_bytes;
+    if (front->index + (be32toh(request->length) - done) / VOLUME_BLOCK_BYTES > front->blocks ||
+        !write_group_add(level, front, group, (be64toh(request->offset) + done) / VOLUME_BLOCK_BYTES,
+                         front->slice_bytes / VOLUME_BLOCK_BYTES, front->received + REQUEST_BYTES + done))
+        return VOLUME_OTHER; /* the caller writes all of it again */
+    if (write_group_commit(front, group))
+        return VOLUME_FAILED;
+    front->sliced_bytes += front->slice_bytes;
+    return VOLUME_IDLE;
 }
 
 /* Takes a read or write within the limits. Returns VOLUME_IDLE if it did; only then is it charged. */
@@ -153,8 +172,9 @@ static int finish(struct volume_front *front, const struct batch *batch)
         (batch->writes[i].flags ? add_flush : acknowledge)(front, batch->writes[i].cookie);
     int64_t latency_us = now_us() - front->received_us;
     volume_count(front->counters, VOLUME_OP_READ, batch->reads, batch->read_bytes, latency_us);
-    volume_count(front->counters, VOLUME_OP_WRITE, group->count, group->blocks * VOLUME_BLOCK_BYTES,
-                 latency_us);
+    volume_count(front->counters, VOLUME_OP_WRITE, group->count, batch->write_bytes, latency_us);
+    if (group->count)
+        front->sliced_bytes = 0;
     return 0;
 }
 
@@ -175,7 +195,7 @@ static int burst(int level, struct volume_front *front)
     static _Thread_local struct batch batch;
     size_t at = 0, flush_count = front->flush_count;
     int outcome = VOLUME_IDLE;
-    batch.group.count = batch.group.blocks = batch.reads = batch.read_bytes = 0;
+    batch.group.count = batch.group.blocks = batch.reads = batch.read_bytes = batch.write_bytes = 0;
     batch.misses.count = batch.misses.blocks = 0;
     while (front->received_length - at >= REQUEST_BYTES && batch.group.count < GROUP_WRITES) {
         struct request request;
@@ -197,6 +217,12 @@ static int burst(int level, struct volume_front *front)
             break;
         if (!is_write && front->out_length && front->out_length + length > BURST_BYTES)
             break; /* once the answers before it are sent */
+        if (is_write && front->slice_bytes && !front->limits) {
+            if (at && batch.write_bytes + length > front->slice_bytes)
+                break;
+            if (!at && length - front->sliced_bytes > front->slice_bytes)
+                return write_slice(level, front, &batch.group, &request);
+        }
         outcome = take(level, front, &batch, &request, front->received + at + REQUEST_BYTES);
         if (outcome != VOLUME_IDLE)
             break;
@@ -283,7 +309,7 @@ static int serve(int level, struct volume_front *front, int budget_us)
         if (outcome != VOLUME_IDLE || sent != VOLUME_IDLE)
             return sent == VOLUME_GONE ? sent : outcome != VOLUME_IDLE ? outcome : sent;
         int has_time = volume_has_time(stop_us); /* others want to be served, too */
-        if (front->received_length && front->received_length < before) {
+        if (front->sliced_bytes || (front->received_length && front->received_length < before)) {
             if (!has_time)
                 return VOLUME_BLOCKED;
             continue; /* there may be more that fits now */

@@ -62,6 +62,8 @@ struct volume_front {
     double delay_s;        /* not 0 if the next request was throttled before */
     int64_t received_us, flush_us; /* when the last bytes arrived, and the first of `flushes` */
     size_t share_bytes;    /* if not 0, further reads are queued only while all fit in it */
+    size_t slice_bytes;    /* if not 0, a turn can end after writing so many; whole blocks */
+    size_t sliced_bytes;   /* of the write that `received` begins with: those that are in the log */
     int has_chunks;        /* whether reads get structured replies */
     int log;               /* the segment that takes writes, -1 if none may be taken */
     uint32_t segment, index, block, blocks; /* its number, its next entry and block, its size */

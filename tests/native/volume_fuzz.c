@@ -74,6 +74,7 @@ static int converse(struct session *s)
         ssize_t done = send(s->client, s->stream + sent, piece < left ? piece : left, MSG_DONTWAIT);
         size_t before = s->answers_length + s->front.received_length;
         sent += done > 0 ? (size_t)done : 0;
+        s->front.slice_bytes = draw(2) ? 0 : draw(draw(2) ? 3 : 600) * BLOCK;
         int outcome = volume_serve(0, &s->front, budget_us);
         need(outcome != VOLUME_FAILED && outcome != VOLUME_GONE, "the server gave up");
         need(s->front.flush_count <= VOLUME_FLUSHES, "too many flushes");
@@ -84,7 +85,7 @@ static int converse(struct session *s)
             return 1;
         uint8_t byte;
         int is_drained = !left && recv(connection_socket(s->front.client), &byte, 1, MSG_DONTWAIT | MSG_PEEK) < 0;
-        int is_unchanged = before == s->answers_length + s->front.received_length;
+        int is_unchanged = before == s->answers_length + s->front.received_length && !s->front.sliced_bytes;
         idle = is_drained && is_unchanged && !s->front.reads->reads ? idle + 1 : 0;
         /* Under ASan a call may need more time to get to its socket, but an idle one spins it away. */
         budget_us = is_unchanged && !is_drained ? 2 * budget_us : 50;

@@ -89,7 +89,7 @@ class QuickPath:
         outcome = Outcome.IDLE
         while outcome in (Outcome.IDLE, Outcome.BLOCKED, Outcome.THROTTLED):
             if outcome == Outcome.IDLE:
-                await self._stream.readable()
+                await self._rounds.wait_readable(self._member, self._stream)
             elif outcome == Outcome.THROTTLED:
                 await trio.sleep(self._front.delay_s)
             else:

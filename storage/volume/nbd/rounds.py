@@ -8,10 +8,11 @@ from __future__ import annotations
 
 import math
 import os
+import select
 import sys
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -19,6 +20,7 @@ import trio
 from trio._core._run import GLOBAL_RUN_CONTEXT
 
 from atoll.ticking import note_activity
+from native.connection import NativeStream
 from native.volume_round import run_round
 from native.volume_serve import Front, Outcome
 from storage.volume.export import Export
@@ -31,6 +33,9 @@ SHORT_S: Final = 0.002
 needs several iterations of the event loop."""
 BUSY_BYTES_MIN: Final = 32 * 1024
 """In one turn. For less, a thread costs more than it saves."""
+SLICE_BLOCKS: Final = 16
+SLICED_S: Final = 1.0
+"""For this long after a quiet connection's request, other volumes write in slices."""
 THREADS_MAX: Final = 16
 GROUP_COMMIT_CONNECTIONS: Final = 6
 """When so many take turns at flushing, a shared sync in Python beats a native sync for each."""
@@ -45,6 +50,11 @@ class Member:
     is_busy: bool = False
     outcome: Outcome | None = None
     served: Signal = field(default_factory=Signal)
+
+    @property
+    def volume(self) -> int:
+        """Equal for the connections of one volume."""
+        return id(self.export.counters)
 
 
 class Rounds:
@@ -61,6 +71,8 @@ class Rounds:
         self._queue: dict[Member, None] = {}
         self._queued = Signal()
         self._short_until_s = -math.inf
+        self._quiet_volume, self._sliced_until_s = 0, -math.inf
+        self._interrupt: select.epoll | None = None
         self._flushers = deque[int](maxlen=2 * GROUP_COMMIT_CONNECTIONS)
 
     @contextmanager
@@ -71,6 +83,23 @@ class Rounds:
             yield
         finally:
             self._count -= 1
+
+    async def wait_readable(self, member: Member, stream: NativeStream) -> None:
+        """Wait for a request. That of a quiet connection interrupts rounds until its task runs.
+
+        The event loop's descriptor does not: it is reset before the loop's next batch of tasks.
+        """
+        interrupt = self._interrupt
+        if interrupt is None or member.is_busy or self._count == 1:
+            await stream.readable()
+            return
+        with suppress(OSError, ValueError):  # it is closed, which waiting reports
+            interrupt.register(stream.descriptor(), select.EPOLLIN)
+        try:
+            await stream.readable()
+        finally:
+            with suppress(OSError, ValueError):
+                interrupt.unregister(stream.descriptor())
 
     async def serve(self, member: Member) -> Outcome:
         """Give a connection one turn. On cancel: it may have had it."""
@@ -92,16 +121,22 @@ class Rounds:
 
     async def run(self) -> None:
         """Serve the busy connections in order of arrival, until cancelled."""
-        while True:
-            await self._queued.until(lambda: self._queue)
-            is_short = trio.current_time() < self._short_until_s
-            self._serve(self._next_round(), SHORT_BUDGET_US if is_short else BUDGET_US)
-            await trio.lowlevel.checkpoint()
+        with select.epoll() as interrupt:
+            interrupt.register(_loop_descriptor(), select.EPOLLIN)
+            self._interrupt = interrupt
+            try:
+                while True:
+                    await self._queued.until(lambda: self._queue)
+                    is_short = trio.current_time() < self._short_until_s
+                    self._serve(self._next_round(), SHORT_BUDGET_US if is_short else BUDGET_US)
+                    await trio.lowlevel.checkpoint()
+            finally:
+                self._interrupt = None
 
     def _next_round(self) -> list[Member]:
-        by_volume: dict[object, Member] = {}
+        by_volume: dict[int, Member] = {}
         for member in self._queue:
-            by_volume.setdefault(member.export.counters, member)
+            by_volume.setdefault(member.volume, member)
             if len(by_volume) == self.threads:
                 break
         for member in by_volume.values():
@@ -110,19 +145,26 @@ class Rounds:
 
     def _serve(self, members: Sequence[Member], budget_us: int) -> None:
         begun: dict[Member, Callable[[], Outcome]] = {}
+        now_s = trio.current_time()
         for member in members:
             member.outcome = Outcome.OTHER
             member.served.notify()
             if finish := member.export.begin(member.front):
                 begun[member] = finish
+                is_sliced = now_s < self._sliced_until_s and self._quiet_volume != member.volume
+                member.front.slice_writes(SLICE_BLOCKS if is_sliced else 0)
                 if len(set(self._flushers)) >= GROUP_COMMIT_CONNECTIONS:
                     member.front.defer_flushes()
-        interrupt = _loop_descriptor() if self._count > 1 else -1
+        interrupt = self._interrupt.fileno() if self._interrupt and self._count > 1 else -1
         served = run_round([member.front for member in begun], self.threads, budget_us, interrupt)
         for (member, finish), size_bytes in zip(begun.items(), served, strict=True):
             if member.front.has_flushes or member.front.has_synced:
                 self._flushers.append(id(member))
-            member.outcome, member.is_busy = finish(), size_bytes >= BUSY_BYTES_MIN
+            member.outcome = finish()
+            if size_bytes:  # or it has only received a part of a write
+                if size_bytes < BUSY_BYTES_MIN and not member.is_busy:
+                    self._quiet_volume, self._sliced_until_s = member.volume, now_s + SLICED_S
+                member.is_busy = size_bytes >= BUSY_BYTES_MIN
 
 
 def _loop_descriptor() -> int:

@@ -6,6 +6,7 @@ import pytest
 import trio
 
 from atoll.world import real_world
+from native.volume_counters import Operation
 from storage.volume.nbd import exports, rounds
 from storage.volume.nbd.client import open_export
 from tests.storage.volume.test_quick_path import on_real_files
@@ -41,3 +42,27 @@ async def test_connections_of_several_volumes_share_rounds(tmp_path, monkeypatch
                     nursery.start_soon(work, uri, 0)
                     nursery.start_soon(work, uri, SIZE)
     assert max(widths) == 2
+
+
+@pytest.mark.slow
+async def test_a_write_beside_a_quiet_volume_takes_several_turns(tmp_path, monkeypatch):
+    def run_round(fronts, *more, real=rounds.run_round):
+        served = real(fronts, *more)
+        unfinished.update(front.prepared().sliced_bytes for front in fronts)
+        return served
+
+    unfinished, rng, network = set(), random.Random(0), real_world().network
+    settings = {"run_round": run_round, "SLICE_BLOCKS": 1, "SLICED_S": 600, "BUSY_BYTES_MIN": 4097}
+    for name, value in (settings | {"BUDGET_US": 0, "SHORT_BUDGET_US": 0}).items():
+        monkeypatch.setattr(rounds, name, value)
+    async with on_real_files(tmp_path) as (node, first):
+        await node.volumes.create(B, 3 * SIZE)
+        second = f"nbd+unix:///{await node.attach(B)}?socket={tmp_path}/nbd"
+        async with open_export(network, first) as quiet, open_export(network, second) as busy:
+            for _ in range(20):
+                await quiet.read(0, 4096)
+                await busy.write(0, data := rng.randbytes(3 * SIZE))
+                assert await busy.read(0, len(data)) == data
+            totals = node.process.exports.counters[B].read()[Operation.WRITE]
+    assert (totals.requests, totals.size_bytes) == (20, 20 * len(data))
+    assert max(unfinished) > 0
