@@ -1,7 +1,7 @@
 """Random overwrites of a volume that fills 80% of its disk, with one replica.
 
 The disk is a 2 GiB ext4 on a loop device, which needs root. fio overwrites the volume five times
-with 16 KiB blocks, 8 at once, which can take over ten minutes; with `--quick`, a quarter of it.
+with 16 KiB blocks, 8 at once, which takes several minutes; with `--quick`, a quarter of it.
 Write amplification is what the device wrote, divided by what fio wrote. On a disk this small, the
 reserved space takes more than half of what is free.
 """

@@ -56,6 +56,9 @@ LISTING_CLASSES = ReleaseFeature(
 REPEATED_SIDS = ReleaseFeature(
     "repeated-sids", "0.4.0", Scope.CLUSTER, "bucket policies that repeat a Sid"
 )
+VOLUME_RESERVATIONS = ReleaseFeature(
+    "volume-reservations", "0.4.0", Scope.CLUSTER, "reserved space for volumes"
+)
 
 FEATURES = declared_in(globals())  # declare features above this line
 CLUSTER_FEATURES = tuple(one for one in FEATURES if one.scope is Scope.CLUSTER)

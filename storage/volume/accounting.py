@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from dataclasses import replace
 from typing import Final
 
@@ -32,10 +32,12 @@ class Accounting:
 
     Attributes:
         current: as they were last read; None before the first read.
+        is_active: whether the feature `VOLUME_RESERVATIONS` is active.
     """
 
     def __init__(self, catalog: Catalog, copies: Copies) -> None:
         self.current: Reservations | None = None
+        self.is_active: Callable[[], bool] = lambda: True
         self._catalog = catalog
         self._copies = copies
         self._measure_at = -math.inf
@@ -53,8 +55,15 @@ class Accounting:
         return max(0, await self._copies.free_bytes() - (await self.load()).held_bytes)
 
     async def reserve(self, volume: Register) -> None:
-        """Reserve the size of a new volume, or raise NoRoomError."""
-        await self._update(volume.id, is_new=True)
+        """Reserve a new volume's size, as soon as the other reservations leave that much.
+
+        Raises:
+            NoRoomError: it would not fit even without them.
+        """
+        if volume.size_bytes > (free_bytes := await self._copies.free_bytes()):
+            raise overcommit_error(volume.size_bytes, free_bytes)
+        if self.is_active():
+            await self._update(volume.id, is_new=True)
 
     async def check(self, volume_id: str, trimmed_bytes: int = 0) -> bool | None:
         """Update a volume's reservation; return whether it is in force, or None if it has none.
@@ -118,9 +127,7 @@ class Accounting:
             available_bytes = max(0, free_bytes - document.held_bytes + old.held_bytes)
             new = replace(old, trimmed_bytes=old.trimmed_bytes + min(trimmed_bytes, stored_bytes))
             new = volumes[family] = new.updated(volume, members, stored_bytes, available_bytes)
-            if is_new and not new.held_bytes:
-                raise overcommit_error(volume.size_bytes, available_bytes)
-            if old.held_bytes and not new.held_bytes:
+            if (is_new or old.held_bytes) and not new.held_bytes:
                 log.warning("no space for a volume's reservation; suspending it", volume=volume.key)
             return stored if new == old else replace(document, volumes=volumes)
 

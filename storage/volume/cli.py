@@ -110,6 +110,7 @@ def create(data: Path, name: str, size_bytes: int, overcommit: bool, as_json: bo
     """Create the volume NAME. Its space is reserved, unless --overcommit is given."""
     volume = _do(data, lambda client: client.create(name, size_bytes, reserves=not overcommit))
     _show(volume, as_json)
+    _check_reservation(data, name)
 
 
 def _check_reservation(data: Path, name: str) -> None:
@@ -186,7 +187,8 @@ def resize(data: Path, name: str, size_bytes: int, overcommit: bool, as_json: bo
     async def work(client: VolumeClient) -> VolumeInfo:
         if not overcommit:
             added_bytes = size_bytes - (await client.get(name)).size_bytes
-            if added_bytes > (free_bytes := (await client.room()).free_bytes):
+            room = await client.room()
+            if added_bytes > (free_bytes := room.free_bytes + room.reserved_bytes):
                 raise overcommit_error(added_bytes, free_bytes)
         return await client.resize(name, size_bytes)
 

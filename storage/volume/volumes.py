@@ -510,13 +510,15 @@ class Volumes:
     async def room(self, pool: str) -> Room:
         """Return how much is used and free."""
         registers = await self.catalog.of_pool(pool)
+        free_bytes = await self.copies.free_bytes()
+        reserved_bytes = min(free_bytes, (await self.accounting.load()).held_bytes)
         return Room(
-            await self.accounting.free_bytes(),
+            free_bytes - reserved_bytes,
             await self.cluster.segments.size_bytes(),
             _provisioned_bytes(registers),
             (await self.catalog.pools.get(pool) or Pool()).quota_bytes,
             sum(map(self.open_bytes, registers)),
-            (await self.accounting.load()).held_bytes,
+            reserved_bytes,
         )
 
     def open_bytes(self, register: Register) -> int:

@@ -188,7 +188,8 @@ def test_objects_leave_the_space_of_a_reserved_volume(cloud: RunningCloud) -> No
     run("mount", "-t", "tmpfs", "-o", "size=640m", "tmpfs", str(cloud.folder.root))
     cloud.start("--workers", "1", "--services", "storage")
     volume(cloud, "create", "disk", "--size", "200M")
-    assert "--overcommit" in cloud.atoll("volume", "create", "other", "--size", "200M").stderr
+    other = cloud.atoll("volume", "create", "other", "--size", "200M")
+    assert (other.returncode, "other is overcommitted" in other.stderr) == (0, True)
     wait_for(lambda: cloud.fleet()["devices"][0]["available_bytes"] < 200 * MIB)
     with SwiftClient(cloud) as client:
         client.put("/c")

@@ -19,6 +19,7 @@ from atoll.roles import RoleContext
 from atoll.supervisor.answer import Answer
 from atoll.world.direct import DirectDisk
 from storage.metrics import VOLUME_CLIENTS, VOLUME_SEGMENTS, VOLUMES_OPEN, VOLUMES_SHORT
+from storage.model.features import VOLUME_RESERVATIONS
 from storage.node.node import Node, open_node
 from storage.node.peers import VOLUME_PORT
 from storage.settings import StorageSettings
@@ -63,6 +64,7 @@ async def serve(context: RoleContext, task_status: trio.TaskStatus[Answering]) -
         reserve_bytes = config[DeviceSettings].reserve_size_bytes
         volumes = Volumes(world, cluster, nursery, Layout(), reserve_bytes)
         volumes.copies.budget.size_bytes = settings.volume_memory_bytes
+        volumes.accounting.is_active = partial(node.store.features.is_active, VOLUME_RESERVATIONS)
         exports, is_ready = Exports(volumes), trio.Event()
         upkeep = Upkeep(volumes, repair_delay_s=settings.handoff_delay_s)
         context.status = partial(_status, context.metrics, node, volumes, exports, upkeep)

@@ -33,24 +33,29 @@ async def fill(node, key):
 
 async def test_no_space_is_granted_twice(autojump_clock):
     async def create(node, key):
-        try:
-            created.append(await node.volumes.create(key, 10 * SEGMENT_BYTES, reserves=True))
-        except NoRoomError as error:
-            errors.append(str(error))
+        volume = await node.volumes.create(key, 10 * SEGMENT_BYTES, reserves=True)
+        by_grant[await node.volumes.accounting.check(volume.id)] = volume
 
-    created, errors = [], []
+    by_grant = {}
     async with nodes(3, 22, SMALL) as (first, second, third):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(create, first, B)
             nursery.start_soon(create, second, C)
-        assert (len(created), "--overcommit" in errors[0]) == (1, True)
-        assert len(await third.volumes.catalog.of_pool("default")) == 2
+        await third.volumes.delete(by_grant[True].key)
+        await trio.sleep(10)
         assert first.fleet.registers["reservations/all"] == (
             b'ATOLLVOL\x01{"volumes":{"%s":{"size_bytes":2621440,"position":-1,"shared_bytes":0,'
-            b'"trimmed_bytes":0,"held_bytes":2785280}},"revision":1}' % created[0].id.encode()
+            b'"trimmed_bytes":0,"held_bytes":2785280}},"revision":4}' % by_grant[False].id.encode()
         )
-        await third.volumes.delete(created[0].key)
-        await first.volumes.create(f"{A}2", 10 * SEGMENT_BYTES, reserves=True)
+
+
+async def test_until_the_feature_is_active_the_size_is_only_checked(autojump_clock):
+    async with nodes(1, 22, SMALL) as (node,):
+        node.volumes.accounting.is_active = lambda: False
+        with pytest.raises(NoRoomError, match="--overcommit"):
+            await node.volumes.create(B, 20 * SEGMENT_BYTES, reserves=True)
+        await node.volumes.create(B, SEGMENT_BYTES, reserves=True)
+        assert "reservations/all" not in node.fleet.registers
 
 
 @pytest.mark.slow
