@@ -82,9 +82,9 @@ async def _use_old_registers(
 
 
 def _trust_count(real: Real, garbage: Any, number: int, present: Any) -> Any:
-    empty = garbage.best(0)
+    empty = [candidate.number for candidate in garbage.best(0, len(garbage))]
     dead = real(garbage, number, present)
-    return present if empty and empty.number == number else dead
+    return present if number in empty else dead
 
 
 def _forget_lower_layers(real: Real, index: BackupIndex) -> Any:

@@ -147,7 +147,7 @@ class Reclaimer:
             rounds += 1
 
     async def _free_some(self) -> bool:
-        """Compact one segment; return whether anybody on this node made progress meanwhile."""
+        """Compact one batch; return whether anybody on this node made progress meanwhile."""
         compactor = self._cleaner.compactor
         before = compactor.cleaned_bytes.total()
         with suppress(*ERRORS):

@@ -6,8 +6,8 @@ is replaced by compare-and-swap, so several nodes may do this at once.
 
 from __future__ import annotations
 
+import heapq
 from collections import Counter
-from contextlib import suppress
 from typing import Final
 
 import numpy as np
@@ -16,15 +16,20 @@ import trio
 from native.volume_log import BLOCK_BYTES
 from storage.volume.cluster import Found
 from storage.volume.errors import DamagedError, MissingError
+from storage.volume.segments.garbage import Candidate
 from storage.volume.segments.layout import PIECE_BLOCKS, ClosedHead, object_name
 from storage.volume.segments.liveness import FamilyState, Liveness
 from storage.volume.segments.reading import Readers
+from storage.volume.waiting import gather
 
 READ_BLOCKS: Final = 4 * PIECE_BLOCKS
+BATCH_SEGMENTS_MAX: Final = 6
+"""Segments shrink with each compaction, and a small one spends most of its time in syncs."""
+BATCH_BENEFIT_RATIO_MIN: Final = 0.8
 
 
 class Compactor:
-    """Compacts one segment at a time. On cancel: it is replaced whole, or not at all.
+    """Copies a segment's worth at a time. On cancel: each is replaced whole, or not at all.
 
     Attributes:
         cleaned_bytes: family → the size of the dead blocks that were removed.
@@ -40,7 +45,7 @@ class Compactor:
         self._lock = trio.Lock()
 
     async def step(self, live_share_max: float) -> int | None:
-        """Compact the segment with the highest benefit, among those with at most this share live.
+        """Compact the segments with the highest benefit, of those with at most this share live.
 
         Returns:
             How many bytes that freed; None if there is no such segment.
@@ -49,26 +54,37 @@ class Compactor:
             for counter in (self.cleaned_bytes, self.copied_bytes):
                 for family in counter.keys() - self._families.keys():
                     del counter[family]
-            candidates = [
-                (best, family)
-                for family, state in self._families.items()
-                if state.garbage.blocks and (best := state.garbage.best(live_share_max))
-            ]
-            if not candidates:
-                return None
-            (_, number), family = max(candidates)
-            state = self._families[family]
-            try:
-                with suppress(MissingError):  # another node has replaced it
-                    return await self._compact(family, state, number, live_share_max)
-            except DamagedError:
-                state.garbage.set_sizes({number: 0})  # or it would block all others
-                raise
-            return 0
+            batch = self._choose(live_share_max)
+            return sum(await gather(self._try_compact, batch)) if batch else None
 
-    async def _compact(
-        self, family: str, state: FamilyState, number: int, live_share_max: float
-    ) -> int:
+    def _choose(self, live_share_max: float) -> list[tuple[Candidate, str]]:
+        """Return the best segment, and those that are almost as good and fit beside it."""
+        candidates = (
+            (candidate, family)
+            for family, state in self._families.items()
+            if state.garbage.blocks
+            for candidate in state.garbage.best(live_share_max, BATCH_SEGMENTS_MAX)
+        )
+        batch, blocks = heapq.nlargest(BATCH_SEGMENTS_MAX, candidates), 0
+        for count, (candidate, _) in enumerate(batch):
+            blocks += candidate.live_blocks
+            is_worse = candidate.benefit < BATCH_BENEFIT_RATIO_MIN * batch[0][0].benefit
+            if count and (is_worse or blocks > self._readers.copies.layout.blocks):
+                return batch[:count]
+        return batch
+
+    async def _try_compact(self, choice: tuple[Candidate, str]) -> int:
+        candidate, family = choice
+        state = self._families[family]
+        try:
+            return await self._compact(family, state, candidate.number, candidate.live_blocks)
+        except MissingError:  # another node has replaced it
+            return 0
+        except DamagedError:
+            state.garbage.set_sizes({candidate.number: 0})  # or it would block all others
+            raise
+
+    async def _compact(self, family: str, state: FamilyState, number: int, live_max: int) -> int:
         name, garbage, copies = object_name(family, number), state.garbage, self._readers.copies
         stored = await self._objects.find(name)
         old = ClosedHead.parse(await stored.read(0, BLOCK_BYTES)) if stored else None
@@ -77,8 +93,7 @@ class Compactor:
             return 0
         new = ClosedHead(old.serial, old.has & ~garbage.reconcile(number, old.has))
         live, total = int(new.has.sum()), int(old.has.sum())
-        best = garbage.best(live_share_max)
-        if best is None or best.number != number:  # its count was too high
+        if live > live_max or live == total:  # its count was wrong
             return 0
         if live:
             async with copies.budget.buffer(live * BLOCK_BYTES):

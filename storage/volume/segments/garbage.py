@@ -25,6 +25,7 @@ class Candidate(NamedTuple):
 
     benefit: float
     number: int
+    live_blocks: int
 
 
 class Garbage:
@@ -86,15 +87,18 @@ class Garbage:
         self._recount()
         return np.unpackbits(bitmap, bitorder="little") > 0
 
-    def best(self, live_share_max: float) -> Candidate | None:
-        """Return the segment with the highest benefit, among those with at most this share live."""
+    def best(self, live_share_max: float, count: int) -> list[Candidate]:
+        """Return the segments with the highest benefit, of those with at most this share live."""
         dead = np.minimum(self._dead, self._stored)
         live = self._stored - dead
         benefits = dead / (live + OVERHEAD_BLOCKS) * (live <= live_share_max * self._stored)
-        if not benefits.any():
-            return None
-        row = benefits.argmax()
-        return Candidate(float(benefits[row]), int(self._marks.segments[row]))
+        candidates: list[Candidate] = []
+        while len(candidates) < count and benefits.any():
+            row = benefits.argmax()
+            number = int(self._marks.segments[row])
+            candidates.append(Candidate(float(benefits[row]), number, int(live[row])))
+            benefits[row] = 0
+        return candidates
 
     def trim(self, rows_max: int) -> None:
         """Keep only the rows with the most dead blocks."""
