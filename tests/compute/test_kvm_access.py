@@ -30,6 +30,6 @@ def test_why_guests_are_emulated(tmp_path, monkeypatch, uid, mode, gid, words):
     monkeypatch.setattr(users, "KVM", device)
     monkeypatch.setattr(users, "_RANGES", [tmp_path / "ids"] * 2)
     monkeypatch.setattr(diagnosis, "runs_guests", hangs)
-    monkeypatch.setattr(diagnosis, "which", str)
+    monkeypatch.setattr(diagnosis, "find_program", str)
     monkeypatch.setattr(diagnosis, "check_user_namespaces", str)
     assert words in diagnosis.check_kvm(device)

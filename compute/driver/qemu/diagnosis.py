@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import platform
 from pathlib import Path
-from shutil import which
 
 import trio
 
 from atoll.errors import OperatorError
 from atoll.host.distribution import Distribution
+from atoll.host.programs import find_program
 from atoll.host.requirements import Condition, Requirement
 from compute.driver.qemu.program import runs_guests
 from compute.driver.qemu.users import GuestUsers
@@ -45,7 +45,7 @@ def check_kvm(device: Path = Path("/dev/kvm")) -> str:
             "guests are emulated unless root starts the cloud, or lets your guests have the group "
             f"kvm: sudo usermod --add-subgids {gid}-{gid} $USER"
         )
-    can_probe = which(PROGRAM) and (users.is_root or which("newuidmap"))
+    can_probe = find_program(PROGRAM) and (users.is_root or find_program("newuidmap"))
     if can_probe and not check_user_namespaces() and not trio.run(runs_guests, "kvm", users):
         return "guests are emulated, because a test guest did not run on this machine's KVM"
     return ""
