@@ -89,4 +89,4 @@ def test_a_signal_a_deployment_and_an_instance_profile(cloud, monkeypatch):  # n
     buckets, greeting, console = stack["outputs"][0]["output_value"]
     assert " photos" in buckets
     assert greeting == "Hello, world"
-    assert console.startswith("http://127.0.0.1:5000/")
+    assert console.startswith(f"http://{user._address}/console/vnc?token=")
