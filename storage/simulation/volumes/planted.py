@@ -141,7 +141,7 @@ BUGS = {
     "late-write": Bug(
         "a forwarded write that was given up and repeated still takes effect",
         (Patch(storage.volume.front.service, "_guard", _ignore_ticket), _suffering(loss=0.1)),
-        seed=32,
+        seed=52,
         nodes=3,
     ),
     "idle-steward": Bug(
