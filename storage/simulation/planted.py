@@ -499,7 +499,7 @@ BUGS = {
     "resurrection": Bug(
         "a device that was marked out brings deleted objects back",
         (Patch(ObsoleteRecords, "find", _find_nothing), _WITH_SPARE, _DELETIONS, _RETURNS),
-        seed=1,
+        seed=7,
     ),
     "forgotten-weight": Bug(
         "a device that is taken back does not get its weight again",
