@@ -75,7 +75,8 @@ class Compactor:
 
     async def _try_compact(self, choice: tuple[Candidate, str]) -> int:
         candidate, family = choice
-        state = self._families[family]
+        if (state := self._families.get(family)) is None:  # deleted before this task started
+            return 0
         try:
             return await self._compact(family, state, candidate.number, candidate.live_blocks)
         except MissingError:  # another node has replaced it
