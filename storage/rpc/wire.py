@@ -41,9 +41,9 @@ class Wire:
     def __init__(self, stream: Stream, size_bytes_max: int) -> None:
         self._stream = stream
         self._socket = stream if isinstance(stream, SocketStream) else None
-        self._real = stream if isinstance(stream, (SocketStream, NativeStream)) else None
-        if self._real is not None:
-            self._real.receive_up_to(RECEIVED_BYTES_MAX)
+        self._receiver = stream if isinstance(stream, (SocketStream, NativeStream)) else None
+        if self._receiver is not None:
+            self._receiver.receive_up_to(RECEIVED_BYTES_MAX)
         self._decoder = MessageDecoder(size_bytes_max)
         self._waiting: list[Message] = []
         self._pieces: list[Buffer] = []
@@ -167,8 +167,8 @@ class Wire:
             messages, self._waiting = self._waiting, []
             return messages
         space = self._decoder.space
-        if space is not None and self._real is not None:
-            count = await self._real.receive_into(space)
+        if space is not None and self._receiver is not None:
+            count = await self._receiver.receive_into(space)
             self._count_received(count)
             return self._decoder.advance(count)
         data = await self._stream.receive()
@@ -218,8 +218,8 @@ class Wire:
         A process that is short of CPU time has neither read nor sent in that time, so the silence
         says nothing about the other side. A delay within the interval is ordinary, and ignored.
         """
-        if self._real is not None:
-            self._real.stop_batching()  # a large frame on a slow link must not look like silence
+        if self._receiver is not None:
+            self._receiver.stop_batching()  # a large frame on a slow link is not silence
         due = trio.current_time() + interval_s
         await rest(interval_s)
         late_s = trio.current_time() - due

@@ -25,7 +25,8 @@ Visit = Callable[[Places], object]
 def distinct(words: Places) -> Places:
     """Return words in order, without zeroes and repetitions. `np.unique` is far slower."""
     words = np.sort(words)
-    return words[np.diff(words, prepend=np.uint64(0)) != 0]
+    is_new: NDArray[np.bool_] = np.diff(words, prepend=np.uint64(0)) != 0
+    return words[is_new]
 
 
 def page_locations(words: Places) -> Places:
