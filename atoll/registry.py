@@ -56,7 +56,7 @@ HOST_REQUIREMENTS: Sequence[str] = (
     "net.preflight:requirements",
     "volume.preflight:requirements",
     "compute.preflight:requirements",
-    "compute.driver.qemu.diagnosis:requirements",
+    "compute.driver.diagnosis:requirements",
 )
 """What `atoll setup` provides and `atoll doctor` checks: ``def requirements(distribution)``."""
 

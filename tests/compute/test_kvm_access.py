@@ -5,7 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from compute.driver.qemu import diagnosis, users
+from compute.driver import diagnosis
+from compute.driver.qemu import program, users
 
 
 @pytest.mark.parametrize(
@@ -29,7 +30,7 @@ def test_why_guests_are_emulated(tmp_path, monkeypatch, uid, mode, gid, words):
     monkeypatch.setattr(os, "geteuid", lambda: uid)
     monkeypatch.setattr(users, "KVM", device)
     monkeypatch.setattr(users, "_RANGES", [tmp_path / "ids"] * 2)
-    monkeypatch.setattr(diagnosis, "runs_guests", hangs)
+    monkeypatch.setattr(program, "runs_guests", hangs)
     monkeypatch.setattr(diagnosis, "find_program", str)
     monkeypatch.setattr(diagnosis, "check_user_namespaces", str)
     assert words in diagnosis.check_kvm(device)

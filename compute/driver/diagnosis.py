@@ -11,8 +11,6 @@ from atoll.errors import OperatorError
 from atoll.host.distribution import Distribution
 from atoll.host.programs import find_program
 from atoll.host.requirements import Condition, Requirement
-from compute.driver.qemu.program import runs_guests
-from compute.driver.qemu.users import GuestUsers
 from compute.preflight import PROGRAM, check_user_namespaces
 
 
@@ -24,6 +22,10 @@ def requirements(_distribution: Distribution) -> list[Requirement]:
 
 def check_kvm(device: Path = Path("/dev/kvm")) -> str:
     """Return why guests would be emulated, with the remedy, or an empty string."""
+    # `atoll setup` imports this module before the driver's dependencies are installed.
+    from compute.driver.qemu.program import runs_guests
+    from compute.driver.qemu.users import GuestUsers
+
     if not device.exists():
         return (
             f"there is no {device}, so guests are emulated; enable VT-x or AMD-V in the firmware, "
