@@ -7,6 +7,7 @@ among interleaved objects of 16 KiB to 1 MiB; their tombstones remain.
 
 from __future__ import annotations
 
+import os
 import random
 import time
 from collections.abc import Iterator
@@ -70,9 +71,10 @@ def settled_bytes(cloud: Cloud, unchanged_s: float = COMPACTION_PAUSE_S) -> int:
     size_bytes = 0
     while time.monotonic() < min(changed_s + unchanged_s, began_s + SETTLE_DEADLINE_S):
         before, size_bytes = size_bytes, 0
-        for path in (cloud.data / "devices").rglob("*"):
-            with suppress(FileNotFoundError):
-                size_bytes += 512 * path.stat().st_blocks
+        for parent, folders, files in os.walk(cloud.data / "devices"):
+            for name in (*folders, *files):
+                with suppress(FileNotFoundError):
+                    size_bytes += 512 * Path(parent, name).stat().st_blocks
         if size_bytes != before:
             changed_s = time.monotonic()
         time.sleep(0.25)

@@ -108,7 +108,7 @@ class Client:
     def evict(self) -> None:
         """Remove the stores' files from the page cache, except for pages that are mapped."""
         os.sync()
-        for path in self._folder.rglob("*"):
+        for path in (Path(at, name) for at, _, names in os.walk(self._folder) for name in names):
             with suppress(FileNotFoundError):  # the stores are running
                 if path.is_file():
                     with path.open("rb") as file:
