@@ -20,7 +20,7 @@ from atoll.world import DiskError, World
 from storage.data_folder import StorageFolder
 from storage.device.events import has_events
 from storage.device.folder import DeviceDescription, DeviceFolder, FolderWatch, remedy
-from storage.device.held_space import read_held
+from storage.device.held_space import follow_held
 from storage.device.lmdb_index import AHEAD_SIZE_BYTES, LmdbIndex
 from storage.device.pack_appender import PackAppender, pack_size_bytes
 from storage.device.probe import fail_deadly
@@ -175,7 +175,8 @@ async def _serve(
         context.ready()
         async with trio.open_nursery() as nursery:
             nursery.start_soon(_watch_folder, folder, device_id)
-            nursery.start_soon(_follow_held_space, context, writer)
+            volumes = StorageFolder(context.data).volumes
+            nursery.start_soon(follow_held, context.world.disk, volumes, context.index, writer.hold)
             nursery.start_soon(upkeep.run)
             nursery.start_soon(_keep_house, writer, index, sweep, context)
             if index_space is not None:
@@ -246,13 +247,6 @@ def _record_commits(folder: DeviceFolder, index: Index, device_id: str) -> None:
     # A full disk must still delete, and `_watch_folder` reports one that has failed.
     with suppress(DiskError, RefusedError):
         folder.record_commits(device_id, index.commits())
-
-
-async def _follow_held_space(context: RoleContext, writer: Writer) -> None:
-    folder = StorageFolder(context.data).volumes
-    while True:
-        writer.hold(read_held(context.world.disk, folder, context.index))
-        await rest(WATCH_INTERVAL_S)
 
 
 async def _keep_house(
