@@ -13,10 +13,10 @@ import psycopg
 import pytest
 
 from tests.chassis.postgresql import PROGRAMS, PostgreSQL
-from tests.cloud.running_cloud import RunningCloud, wait_for
+from tests.cloud.running_cloud import wait_for
 from tests.cloud.volume_commands import ask, options, qemu_io, run
 from tests.cluster.faulty_disk import FaultyDisk
-from tests.cluster.running_cluster import RunningNode
+from tests.cluster.small_disks import nodes_on_disks
 
 pytestmark = [pytest.mark.long, pytest.mark.sandbox]
 
@@ -33,21 +33,8 @@ BALANCES = {
 
 @pytest.fixture
 def nodes(tmp_path):
-    cloud = RunningCloud(tmp_path / "data")
-    nodes = [RunningNode(cloud, index) for index in range(3)]
-    with ExitStack() as stack:
-        for node in nodes:
-            disk = FaultyDisk(tmp_path / f"disk-{node.index}", node.storage.device(node.index))
-            assert disk.mount(DISK_MIB * MIB)
-            stack.callback((tmp_path / f"disk-{node.index}").unlink)
-            stack.callback(disk.unmount)
-        stack.callback(cloud.end)
-        cloud.folder.config_file.write_text("[nodes]\ntls = true\n")
-        cloud.start("--nodes", "3", "--devices", "1")
-        for node in nodes:
-            node.refresh()
+    with nodes_on_disks(tmp_path, DISK_MIB * MIB) as nodes:
         yield nodes
-    assert cloud.surprises() == []
 
 
 def fullness(nodes):
