@@ -18,13 +18,21 @@ STORE = "storage"
 """The object store, which always runs; with `--services storage` nothing else does."""
 
 
+def requested_services(config: Config) -> tuple[str, ...] | None:
+    """Return the configured services, with those that the dashboard needs; None for all."""
+    names = config[ControlSettings].services
+    if names and DASHBOARD in names and "identity" not in names:
+        return (*names, "identity", "admin")
+    return names
+
+
 def enabled_services(config: Config, services: Mapping[str, tuple[int, str]]) -> tuple[str, ...]:
     """Return the names of the services that run, in the registry's order.
 
     Raises:
         ConfigError: a configured service does not exist.
     """
-    wanted = config[ControlSettings].services
+    wanted = requested_services(config)
     if wanted is None:
         return tuple(services)
     for name in wanted:
@@ -52,7 +60,7 @@ def listening(
 
 def url_for_clients(config: Config, services: Mapping[str, tuple[int, str]], name: str) -> str:
     """Return the URL of a service, for files that clients read; empty if it does not run here."""
-    wanted = config[ControlSettings].services  # `control` checks whether these services exist
+    wanted = requested_services(config)  # `control` checks whether these services exist
     names = [one for one in services if wanted is None or one in wanted]
     if name not in names:
         return ""
@@ -105,7 +113,7 @@ def address_of_services(config: Config) -> str:
     """Return the URL at which this node's processes reach the services; empty if none runs."""
     if home := config.value("identity.home"):  # the services run on another node
         return str(home).rstrip("/").removesuffix("/identity")
-    enabled = config[ControlSettings].services  # `control` checks whether these services exist
+    enabled = requested_services(config)  # `control` checks whether these services exist
     names = [name for name in SERVICES if enabled is None or name in enabled]
     addresses = listening(config, SERVICES, names)
     return f"{scheme_of(config)}://{reachable(addresses[0])}" if addresses else ""

@@ -23,6 +23,7 @@ from dashboard.responses import UNPROCESSABLE, respond
 from dashboard.routing import page, read_form, route
 from dashboard.session import Session
 from dashboard.urls import redirect
+from identity.defaults import DEMO
 
 DOMAIN: Final = "Default"
 KEY_LENGTH_MAX: Final = 64
@@ -38,7 +39,7 @@ async def show_sign_in(dashboard: Dashboard, call: Call[None]) -> Response:
 
 
 async def sign_in(dashboard: Dashboard, call: Call[None]) -> Response:
-    """Sign in to the user's default project, or else to their first project by name."""
+    """Sign in to the user's default project, or else to `demo` or their first project."""
     request = call.request
     check_origin(request)
     form = await read_form(request)
@@ -145,10 +146,10 @@ async def authenticate(
     request: Request,
     auth: Mapping[str, object],
     receipt: str = "",
-    *,
-    preferred_id: str = "",
 ) -> Session:
-    """Request a token; return a session in the default project, the preferred one, or the first.
+    """Request a token; return a session in the default project, or else in `demo` or the first.
+
+    `demo` is the project of credentials.env.
 
     Raises:
         HttpError: authentication failed, or the user has no project.
@@ -161,7 +162,7 @@ async def authenticate(
     projects = (await send(dashboard.operations, api_request, request, token)).json["projects"]
     if not projects:
         raise HttpError(403, "You have no role in any project. Ask the cloud's operator for one.")
-    first = min(projects, key=lambda one: (one["id"] != preferred_id, str(one["name"])))
+    first = min(projects, key=lambda one: (one["id"] != DEMO, str(one["name"])))
     return await _enter(dashboard, request, token, first["id"])
 
 

@@ -20,7 +20,6 @@ from dashboard.pages.sign_in import KEY_LENGTH_MAX, authenticate
 from dashboard.responses import UNPROCESSABLE, respond
 from dashboard.routing import read_form
 from dashboard.urls import redirect
-from identity.defaults import DEMO
 
 
 async def show_link(dashboard: Dashboard, call: Call[None]) -> Response:
@@ -36,7 +35,7 @@ async def use_link(dashboard: Dashboard, call: Call[None]) -> Response:
     code = form.get("code", "").strip().rpartition("#")[2]
     auth = {"identity": {"methods": ["sign_in_code"], "sign_in_code": {"code": code}}}
     try:
-        session = await authenticate(dashboard, request, auth, preferred_id=DEMO)
+        session = await authenticate(dashboard, request, auth)
     except HttpError as error:
         if error.status != HTTPStatus.UNAUTHORIZED:
             raise

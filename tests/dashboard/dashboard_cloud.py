@@ -74,10 +74,13 @@ class DashboardCloud:
         return Browser(self.app)
 
     async def signed_in(self, user: str = "demo") -> Browser:
-        """Return a browser with which demo or admin has signed in."""
+        """Return a browser with which demo or admin has signed in to their own project."""
         browser, password = self.browser(), getattr(self.identity.passwords, user)
         page = await browser.submit("sign-in", user=user, password=password)
         assert page.status == 200, page.text
+        if user == "admin":
+            (project,) = (await self.identity.admin.get("/v3/projects?name=admin"))["projects"]
+            await browser.submit("project", project=project["id"])
         return browser
 
     async def add_host(self, name: str) -> None:

@@ -70,3 +70,9 @@ def test_a_clusters_code_is_valid_on_its_other_nodes_until_it_expires(tmp_path, 
     assert two.verify(code.replace(f"_{now_s + LIFETIME_S}_", f"_{now_s + 1}_")) is None
     now_s += LIFETIME_S
     assert two.verify(code) is None
+
+
+async def test_a_password_leads_to_the_project_of_credentials_env(small):
+    password = small.identity.passwords.admin
+    page = await small.browser().submit("sign-in", user="admin", password=password)
+    assert "· demo ·" in page.tree.findtext(".//title")

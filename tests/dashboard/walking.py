@@ -102,7 +102,7 @@ def real_store(data: Path, *flags: str) -> Iterator[tuple[RunningCloud, str, Any
     """Have a cloud of real processes without servers; with its URL and its passwords."""
     cloud = RunningCloud(data)
     try:
-        cloud.start("--services", "identity,admin,dashboard", "--workers", "1", *flags)
+        cloud.start("--services", "dashboard", "--workers", "1", *flags)
         yield cloud, *entrance(cloud)
     finally:
         cloud.end()
