@@ -136,6 +136,10 @@ class Front:
         """After `begin`: leave this turn's flushes to the caller, who can combine them."""
         self._front.may_sync = False
 
+    def sync_writes(self) -> None:
+        """From now on, acknowledge each write only after a flush."""
+        self._front.syncs_writes = True
+
     def slice_writes(self, blocks: int) -> None:
         """Let a turn end after writing so many blocks, even within a request; 0 for no limit."""
         self._front.slice_bytes = blocks * BLOCK_BYTES

@@ -127,6 +127,16 @@ class StorageSettings:
     volume_port: int = setting(
         0, "TCP port for NBD clients; 0 selects a free port and remembers it.", low=0, high=65535
     )
+    volume_failover_port: int = setting(
+        0,
+        "TCP port for the NBD clients of failover attachments; 0 selects a free port on first "
+        "use and remembers it.",
+        low=0,
+        high=65535,
+    )
+    volume_failover_names: tuple[str, ...] = setting(
+        (), "Further names or addresses for that port's certificate, such as a load balancer's."
+    )
     volume_peer_port: int = setting(
         0,
         "TCP port for volume traffic between nodes; 0 selects a free port and remembers it.",

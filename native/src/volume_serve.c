@@ -169,7 +169,7 @@ static int finish(struct volume_front *front, const struct batch *batch)
     if (write_group_commit(front, group))
         return -1;
     for (size_t i = 0; i < group->count; i++)
-        (batch->writes[i].flags ? add_flush : acknowledge)(front, batch->writes[i].cookie);
+        (batch->writes[i].flags || front->syncs_writes ? add_flush : acknowledge)(front, batch->writes[i].cookie);
     int64_t latency_us = now_us() - front->received_us;
     volume_count(front->counters, VOLUME_OP_READ, batch->reads, batch->read_bytes, latency_us);
     volume_count(front->counters, VOLUME_OP_WRITE, group->count, batch->write_bytes, latency_us);

@@ -65,6 +65,7 @@ struct volume_front {
     size_t slice_bytes;    /* if not 0, a turn can end after writing so many; whole blocks */
     size_t sliced_bytes;   /* of the write that `received` begins with: those that are in the log */
     int has_chunks;        /* whether reads get structured replies */
+    int syncs_writes;      /* whether every write is treated as if it had the flag FUA */
     int log;               /* the segment that takes writes, -1 if none may be taken */
     uint32_t segment, index, block, blocks; /* its number, its next entry and block, its size */
     uint64_t key;

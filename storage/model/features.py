@@ -59,6 +59,9 @@ REPEATED_SIDS = ReleaseFeature(
 VOLUME_RESERVATIONS = ReleaseFeature(
     "volume-reservations", "0.4.0", Scope.CLUSTER, "reserved space for volumes"
 )
+VOLUME_FAILOVER = ReleaseFeature(
+    "volume-failover", "0.4.0", Scope.CLUSTER, "failover attachments of volumes"
+)
 
 FEATURES = declared_in(globals())  # declare features above this line
 CLUSTER_FEATURES = tuple(one for one in FEATURES if one.scope is Scope.CLUSTER)

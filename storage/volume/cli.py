@@ -248,6 +248,7 @@ def revert(data: Path, source: str, as_json: bool) -> None:
     "--take-over", is_flag=True, help="Detach other writers, even on an unreachable node."
 )
 @click.option("--tcp", "is_remote", is_flag=True, help="Serve other machines, over TLS.")
+@click.option("--failover", "has_failover", is_flag=True, help="Like --tcp, but on every node.")
 @_json_option
 def attach(
     data: Path,
@@ -266,6 +267,8 @@ def attach(
         raise click.UsageError("--beside and --take-over are mutually exclusive")
     mode = Mode.BESIDE if beside else Mode.TAKE_OVER if take_over else Mode.ALONE
     named = attachment or ("read-only" if kind["is_read_only"] else DEFAULT_ATTACHMENT)
+    if take_over and kind["has_failover"]:  # repeating the name would keep the old client's export
+        _do(data, lambda client: client.detach(name, named))
     made = _do(data, lambda client: client.attach(name, named, mode, **kind))
     shown = facts(_do(data, lambda client: client.get(name)))
     _print({**shown, "uri": made.uri}, attach_lines(name, made), as_json)

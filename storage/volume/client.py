@@ -170,6 +170,7 @@ class VolumeClient:
         *,
         is_read_only: bool = False,
         is_remote: bool = False,
+        has_failover: bool = False,
     ) -> AttachmentInfo:
         """Serve a volume on this node. While the attachment lasts, repeating gives the same.
 
@@ -178,6 +179,7 @@ class VolumeClient:
             mode: what to do about other attachments that write.
             is_read_only: any number of these can be beside any others.
             is_remote: serve it over TCP with TLS.
+            has_failover: do so on every node, and sync each write on a majority.
         """
         told = await self._ask(
             "attach",
@@ -186,6 +188,7 @@ class VolumeClient:
             mode=mode,
             is_read_only=is_read_only,
             is_remote=is_remote,
+            has_failover=has_failover,
         )
         return AttachmentInfo(**told)
 

@@ -34,6 +34,8 @@ class Export(Protocol):
     """
 
     counters: Counters
+    is_single_connection: bool
+    """Whether a write on one connection ends the others that write."""
 
     @property
     def size_bytes(self) -> int:
@@ -125,6 +127,7 @@ class FrozenExport:
     """A snapshot, which nobody can write to."""
 
     is_read_only = True
+    is_single_connection = False
 
     def __init__(
         self, reader: Reader, page_map: PageMap, size_bytes: int, budget: MemoryBudget | None = None

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final, NamedTuple
@@ -16,6 +17,8 @@ CINDER_POOL: Final = "cinder"
 SCRATCH_POOL: Final = "scratch"
 """Of volumes that a command needs while it runs. They are deleted when nobody is connected."""
 DEFAULT_ATTACHMENT: Final = "default"
+FAILOVER_TLS_NAME: Final = "volumes.atoll.internal"
+"""Every node's certificate for failover attachments has it, so clients can use any address."""
 
 
 class Mode(StrEnum):
@@ -74,6 +77,9 @@ class AttachmentInfo:
         socket: the path of the Unix socket; None if another node serves it.
         uri: for clients of NBD; None if another node serves it.
         clients: how many are connected to the node that was asked.
+        has_failover: whether every node serves it. Then `node` is that of its last writer.
+        addresses: "HOST:PORT" of each node that responds; with failover, but not in listings.
+        authority: the certificate that its clients must trust, as PEM; likewise.
     """
 
     name: str
@@ -83,6 +89,9 @@ class AttachmentInfo:
     socket: str | None
     uri: str | None
     clients: int = 0
+    has_failover: bool = False
+    addresses: Sequence[str] = ()
+    authority: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,7 +13,7 @@ from zlib import crc32
 
 from atoll.errors import OperatorError
 from storage.volume.errors import ERRORS, NoRoomError
-from storage.volume.model import AttachmentInfo, VolumeInfo
+from storage.volume.model import FAILOVER_TLS_NAME, AttachmentInfo, VolumeInfo
 
 UNITS: Final = {"": 0, "K": 10, "M": 20, "G": 30, "T": 40}
 T = TypeVar("T")
@@ -48,7 +48,7 @@ def volume_lines(volume: VolumeInfo) -> list[str]:
 
 
 def _state(one: AttachmentInfo) -> str:
-    where = "" if one.uri else f" on {one.node}"
+    where = " with failover" if one.has_failover else "" if one.uri else f" on {one.node}"
     return f"attached as {one.name}{where}" + (f", in use by {one.clients}" if one.clients else "")
 
 
@@ -83,6 +83,13 @@ def attach_lines(name: str, attachment: AttachmentInfo) -> list[str]:
         notes = ["", f"Other machines need a copy of {trusted} (libvirt: as /etc/pki/libvirt-nbd)."]
         if parts.hostname == "127.0.0.1":
             notes.append("Set storage.volume_host to an address that they can reach.")
+        if attachment.has_failover:
+            server += f",tls-hostname={FAILOVER_TLS_NAME},server.keep-alive=on"
+            tls += f" tlsHostname='{FAILOVER_TLS_NAME}'"
+            notes += [
+                f"Every node serves it: {', '.join(attachment.addresses)}.",
+                "To fail over, replace the address below with that of a load balancer for these.",
+            ]
     else:
         qemu, server = [], f"unix,server.path={_option(socket)}"
         tls, host = "", f"transport='unix' socket='{escape(socket)}'"

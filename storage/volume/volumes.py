@@ -12,8 +12,10 @@ from weakref import WeakValueDictionary
 import trio
 from blake3 import blake3
 
+from atoll.features import FeatureGate, FixedFeatures, ReleaseFeature, unfinished
 from atoll.world import World, wall_s
 from native.volume import BLOCK_BYTES, BLOCKS_MAX, PAGE_WORDS
+from storage.model.features import VOLUME_FAILOVER
 from storage.volume.catalog.catalog import Catalog
 from storage.volume.catalog.register import (
     PASSING,
@@ -52,7 +54,6 @@ from storage.volume.waiting import gather
 
 SIZE_BYTES_MAX: Final = BLOCKS_MAX * BLOCK_BYTES
 LEAF_BYTES: Final = PAGE_WORDS * BLOCK_BYTES
-ATTACHMENTS_MAX: Final = 1024
 MAKING_S: Final = 3.0
 """How long another who makes a volume of the same name is waited for."""
 NOTICE_S: Final = 5.0
@@ -97,12 +98,18 @@ class Volumes:
         self.owner = Owner(self.readers, self.cleaner, nursery)
         self.accounting = self.owner.gauge.accounting
         self.deleted: set[Ref] = set()
+        self.features: FeatureGate = FixedFeatures()
         self._routes: WeakValueDictionary[Ref, Route] = WeakValueDictionary()
         OwnerService(cluster, self.owner, world.random)
 
     def route(self, ref: Ref) -> Route:
         """Return the way to the owner of a volume."""
         return self._routes.setdefault(ref, Route(ref, self.cluster, self.catalog, self.owner))
+
+    def require(self, feature: ReleaseFeature) -> None:
+        """Raise VolumeError unless a feature is active."""
+        if not self.features.is_active(feature):
+            raise VolumeError(str(unfinished(feature)))
 
     def _draw_id(self) -> str:
         return self.world.random.randbytes(16).hex()
@@ -422,29 +429,22 @@ class Volumes:
         *,
         is_read_only: bool = False,
         is_remote: bool = False,
+        has_failover: bool = False,
     ) -> Attachment:
-        """Let clients of this node use a volume, unless they may under this name already."""
+        """Let clients of this node, or with failover of any, use a volume; idempotent by name."""
         check_name(name)
         register = await self.catalog.named(key)
         new = Attachment(name, self._draw_id(), self.cluster.node, is_read_only, is_remote)
-
-        def is_same(one: Attachment) -> bool:
-            return replace(one, token=new.token) == new
-
-        def add(now: Register) -> Register:
-            if any(map(is_same, now.attachments)):
-                return now
-            is_alone = mode != Mode.BESIDE and not is_read_only
-            for one in now.attachments:
-                if one.name == name or (is_alone and not one.is_read_only):
-                    raise InUseError(f"{now.name} is attached as {one.name!r} on node {one.node}")
-            if len(now.attachments) >= ATTACHMENTS_MAX:
-                raise VolumeError(f"{now.name} has {ATTACHMENTS_MAX} attachments already")
-            return replace(now, attachments=(*now.attachments, new))
-
+        if has_failover:
+            self.require(VOLUME_FAILOVER)
+            new = replace(new, node="", is_remote=True, has_failover=True)
+        is_same, is_alone = new.repeats, mode != Mode.BESIDE and not is_read_only
+        add = partial(Register.with_attachment, new=new, is_alone=is_alone)
         if mode == Mode.TAKE_OVER:
             rivals = [one for one in register.attachments if one.name == name] + register.writing
-            register = await self._end(register, {one.token for one in rivals if not is_same(one)})
+            tokens = {one.token for one in rivals if not is_same(one)}
+            add(register.without_attachments(tokens))  # a refusal must not end them
+            register = await self._end(register, tokens)
         add(register)  # refuses before anybody is waited for
         if register.writer or register.unsealed:  # a recovery may end attachments, or find damage
             await self.route(register.ref).call("open")
@@ -467,9 +467,9 @@ class Volumes:
     async def disconnect(self, attachments: Collection[Attachment]) -> None:
         """Close the connections of attachments, on the nodes that answer."""
         for one in attachments:
-            if one.node in self.cluster.nodes():
+            for node in filter(one.is_served_by, self.cluster.nodes()):
                 with suppress(*ERRORS), trio.move_on_after(NOTICE_S):
-                    await self.cluster.call(one.node, "export.disconnect", (one.token,))
+                    await self.cluster.call(node, "export.disconnect", (one.token,))
 
     # room
 

@@ -8,6 +8,7 @@ from typing import Any
 import trio
 
 import storage.simulation.volumes.run
+import storage.volume.front.owner
 import storage.volume.front.recovery
 import storage.volume.front.service
 import storage.volume.increments.chunks
@@ -15,6 +16,7 @@ from atoll.world.simulated import MemoryDisk
 from storage.simulation.planted import Bug, Patch, Real
 from storage.simulation.volumes.faults import Troubles
 from storage.volume.catalog.register import Register
+from storage.volume.front.failover import FailoverConnection
 from storage.volume.front.owner import Owner
 from storage.volume.increments.index import BackupIndex
 from storage.volume.maintenance import Upkeep
@@ -96,6 +98,19 @@ def _ignore_patches(real: Real, layers: Any, changed: set[int], *more: int) -> A
     return real(layers, changed.difference(*layers[1:]), *more)
 
 
+async def _acknowledge_early(real: Real, volume: Any, syncs: bool) -> Any:
+    return await real(volume, False)
+
+
+def _replace_any_session(real: Real, connection: Any, now: Register) -> Any:
+    (connection._previous,) = now.attachments
+    return real(connection, now)
+
+
+def _end_all_attachments(real: Real, now: Register) -> Any:
+    return replace(real(now), attachments=()) if now.is_exposed else real(now)
+
+
 def _suffering(**troubles: float) -> Patch:
     """Return a patch that limits a run to the troubles that reveal a bug."""
     only = Troubles(**troubles)
@@ -142,6 +157,32 @@ BUGS = {
         "a forwarded write that was given up and repeated still takes effect",
         (Patch(storage.volume.front.service, "_guard", _ignore_ticket), _suffering(loss=0.1)),
         seed=52,
+        nodes=3,
+    ),
+    "early-acknowledgement": Bug(
+        "a failover attachment acknowledges a write that no majority has",
+        (
+            Patch(storage.volume.front.service, "_acknowledge", _acknowledge_early),
+            _suffering(power=0.01),
+        ),
+        nodes=3,
+    ),
+    "no-session": Bug(
+        "a connection that its client has abandoned can still write",
+        (Patch(FailoverConnection, "_start_session", _skip), _suffering()),
+        nodes=3,
+    ),
+    "stolen-session": Bug(
+        "the first write of an abandoned connection takes the session from its successor",
+        (Patch(FailoverConnection, "_with_session", _replace_any_session), _suffering()),
+        nodes=3,
+    ),
+    "revoked-failover": Bug(
+        "a new owner ends failover attachments like the others",
+        (
+            Patch(storage.volume.front.owner, "_without_writer", _end_all_attachments),
+            _suffering(pause=0.002),
+        ),
         nodes=3,
     ),
     "idle-steward": Bug(

@@ -15,6 +15,7 @@ from storage.simulation.checker import ViolationError
 from storage.simulation.run import explain
 from storage.simulation.seeded import run_seeded
 from storage.simulation.volumes.backups import BackupOperator
+from storage.simulation.volumes.failover import OutsideGuest
 from storage.simulation.volumes.faults import OPEN, Faults, draw_troubles
 from storage.simulation.volumes.guests import SECTORS_OF_A_BLOCK, Guest, LostError, Server, Stage
 from storage.simulation.volumes.history import SECTOR_BYTES, filled
@@ -112,11 +113,14 @@ async def _run(report: VolumesReport, steps: int, nodes: int, nursery: trio.Nurs
     for server in servers:
         await _create(stage, server)
     copier, archivist = Copier(stage, servers), BackupOperator(stage, stage.pick(servers))
+    outsider = OutsideGuest(stage)
+    await outsider.attach()
     stage.faults.troubles = draw_troubles(world.random)
     stage.may_end = stage.faults.troubles.may_end_attachments
     async with trio.open_nursery() as work:
         for guest in guests:
             work.start_soon(guest.run, steps // len(guests))
+        work.start_soon(outsider.run, steps // 5)
         work.start_soon(copier.run, steps // 12)
         work.start_soon(archivist.run, steps // 40)
         work.start_soon(Mover(stage, servers).run, steps // 50)
@@ -127,6 +131,7 @@ async def _run(report: VolumesReport, steps: int, nodes: int, nursery: trio.Nurs
     await _compact_all(fleet)
     for guest in guests:
         await guest.look()
+    await outsider.look()
     await copier.look()
     await archivist.verify()
     if not stage.faults.may_lose_data:

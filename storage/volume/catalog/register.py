@@ -17,6 +17,7 @@ from storage.volume.errors import ExistsError, InUseError, MissingError, VolumeE
 from storage.volume.model import Limits, Origin
 
 SNAPSHOTS_MAX: Final = 4096
+ATTACHMENTS_MAX: Final = 1024
 PASSING: Final = "~"
 """Begins the names of snapshots that hold a root only while another volume takes it."""
 
@@ -95,13 +96,15 @@ class Snapshot:
 
 @dataclass(frozen=True, slots=True)
 class Attachment:
-    """The right to use a volume through one node.
+    """The right to use a volume through one node, or with failover through any.
 
     Attributes:
         name: as its maker chose it.
         token: the secret in the name of its export.
         is_read_only: whether writes are refused.
         is_remote: whether its clients may be on other machines.
+        has_failover: see `storage.volume.front.failover`.
+        session: with failover, names the one connection that may write, which is on `node`.
     """
 
     name: str
@@ -109,6 +112,21 @@ class Attachment:
     node: str
     is_read_only: bool = False
     is_remote: bool = False
+    has_failover: bool = False
+    session: str = ""
+
+    def repeats(self, old: Attachment) -> bool:
+        """Return whether this new attachment asks for what an existing one provides."""
+        node = self.node if old.has_failover else old.node
+        return replace(old, token=self.token, node=node, session="") == self
+
+    def excludes(self, other: Attachment) -> bool:
+        """Return whether it would outlive acknowledged writes of another one, after seeing them."""
+        return self.has_failover and not (other.has_failover or other.is_read_only)
+
+    def is_served_by(self, node: str) -> bool:
+        """Return whether a node accepts its clients."""
+        return self.has_failover or self.node == node
 
 
 @dataclass(frozen=True, slots=True)
@@ -177,6 +195,11 @@ class Register:
         return [one for one in self.attachments if not one.is_read_only]
 
     @property
+    def fragile(self) -> list[Attachment]:
+        """The attachments that must end if writes are lost that no majority had."""
+        return [one for one in self.attachments if not one.has_failover]
+
+    @property
     def roots(self) -> set[int]:
         """All stored roots."""
         return {self.root, *(one.root or 0 for one in self.snapshots)} - {0}
@@ -232,6 +255,25 @@ class Register:
     def without_snapshot(self, id_: str) -> Register:
         """Remove a snapshot, if it is there."""
         return replace(self, snapshots=tuple(one for one in self.snapshots if one.id != id_))
+
+    def with_attachment(self, new: Attachment, *, is_alone: bool) -> Register:
+        """Add an attachment, unless it repeats one.
+
+        Raises:
+            VolumeError: another one is in its way, or there are too many.
+        """
+        if any(map(new.repeats, self.attachments)):
+            return self
+        for old in self.attachments:
+            where = "with failover" if old.has_failover else f"on node {old.node}"
+            obstacle = f"{self.name} is attached as {old.name!r} {where}"
+            if old.name == new.name or (is_alone and not old.is_read_only):
+                raise InUseError(obstacle)
+            if old.excludes(new) or new.excludes(old):
+                raise InUseError(f"{obstacle}; beside failover, every writer needs failover")
+        if len(self.attachments) >= ATTACHMENTS_MAX:
+            raise VolumeError(f"{self.name} has {ATTACHMENTS_MAX} attachments already")
+        return replace(self, attachments=(*self.attachments, new))
 
     def without_attachments(self, tokens: Collection[str]) -> Register:
         """End attachments."""

@@ -30,6 +30,8 @@ _Writes = Sequence[tuple[int, memoryview]]
 class Attached:
     """Implements `storage.volume.export.Export`."""
 
+    is_single_connection = False
+
     def __init__(
         self,
         register: Register,

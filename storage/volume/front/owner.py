@@ -82,7 +82,8 @@ class Owner:
             before = lease.register.attachments
             found = await self._recover(lease, salvages=salvages)
             watermark = await self._take_over(lease, found)
-            if ended := [one.name for one in before if one not in lease.register.attachments]:
+            kept = {one.token for one in lease.register.attachments}
+            if ended := [one.name for one in before if one.token not in kept]:
                 log.warning("volume attachments revoked", volume=ref.key, attachments=ended)
             started: Volume = await self._nursery.start(self._live, lease, found, watermark)
             return started
@@ -167,8 +168,8 @@ class Owner:
         if not now.is_exposed:
             return []
         if now.boot != self._cluster.boot:  # the clients on this machine ended with it
-            return [one.token for one in now.attachments if one.is_remote or one.node != now.writer]
-        return [] if found.is_complete else [one.token for one in now.attachments]
+            return [one.token for one in now.fragile if one.is_remote or one.node != now.writer]
+        return [] if found.is_complete else [one.token for one in now.fragile]
 
     async def seize(self, ref: Ref, silent: str, doomed: Collection[str]) -> None:
         """Take a volume from a node that does not answer.
@@ -185,7 +186,8 @@ class Owner:
         def seize(now: Register) -> Register:
             if now.owner not in ("", silent):
                 return now
-            if now.is_exposed and any(one.token not in doomed for one in now.writing):
+            writers = (one for one in now.fragile if not one.is_read_only)
+            if now.is_exposed and any(one.token not in doomed for one in writers):
                 raise UnreachableError(f"{now.name} is in use on node {silent}, which is silent")
             return replace(now, owner=self._cluster.node, generation=now.generation + 1)
 
@@ -299,4 +301,5 @@ class Owner:
 
 def _without_writer(now: Register) -> Register:
     """Forget a writer on another node. What it answered and did not flush may be lost."""
-    return replace(now.without_writer(), attachments=() if now.is_exposed else now.attachments)
+    tokens = [one.token for one in now.fragile] if now.is_exposed else []
+    return now.without_writer().without_attachments(tokens)

@@ -25,7 +25,7 @@ SILENCE_S: Final = 3.0
 LONG_SILENCE_S: Final = 20.0
 """After this, attachments on other nodes do not protect it."""
 RETRY_S_MAX: Final = 0.5
-_WRITES: Final = ("write", "clear")
+WRITES: Final = ("write", "clear")
 
 
 class Route:
@@ -93,7 +93,7 @@ class Route:
 
     async def _call(self, node: str, method: str, more: tuple[Any, ...], data: Buffer) -> Reply:
         call, own, ref = self._cluster.call, self._cluster.node, tuple(self.ref)
-        if method not in _WRITES:
+        if method not in WRITES:
             return await call(node, f"volume.{method}", (ref, *more), data)
         if node == own:
             return await call(node, f"volume.{method}", (ref, None, *more), data)

@@ -128,6 +128,7 @@ class OwnerService:
         ticket: Ticket,
         token: str,
         ranges: Sequence[tuple[int, int]],
+        syncs: bool = False,
     ) -> Reply:
         await volume.admit(token)
         view, writes = memoryview(data), []
@@ -135,14 +136,21 @@ class OwnerService:
             writes.append((offset, view[:size_bytes]))
             view = view[size_bytes:]
         await volume.write(writes, _guard(volume, ticket, token))
-        return Reply(not volume.throttle.is_idle)
+        return await _acknowledge(volume, syncs)
 
     async def _clear(
-        self, _: Buffer, volume: Volume, ticket: Ticket, token: str, offset: int, size: int
+        self,
+        _: Buffer,
+        volume: Volume,
+        ticket: Ticket,
+        token: str,
+        offset: int,
+        size: int,
+        syncs: bool = False,
     ) -> Reply:
         await volume.admit(token)
         await volume.clear(offset, size, _guard(volume, ticket, token))
-        return Reply(not volume.throttle.is_idle)
+        return await _acknowledge(volume, syncs)
 
     async def _flush(self, _: Buffer, volume: Volume, token: str) -> Reply:
         await volume.admit(token)
@@ -179,6 +187,12 @@ class OwnerService:
                 return _DONE
             offset = await volume.rewrite(offset)
         return Reply(offset)
+
+
+async def _acknowledge(volume: Volume, syncs: bool) -> Reply:
+    if syncs:
+        await volume.log.flush()
+    return Reply(not volume.throttle.is_idle)
 
 
 def _guard(volume: Volume, ticket: Ticket, token: str) -> Guard:

@@ -136,12 +136,12 @@ class Volume:
     # clients
 
     def admits(self, token: str) -> bool:
-        """Tell whether an attachment can be served right now."""
+        """Tell whether an attachment, or the session of one, can be served right now."""
         self.used_at = trio.current_time()
         return not self.log.failure and self.lease.is_valid and self._has(token)
 
     def _has(self, token: str) -> bool:
-        return any(one.token == token for one in self.register.attachments)
+        return any(token in (one.token, one.session) for one in self.register.attachments)
 
     async def admit(self, token: str) -> None:
         """Return when an attachment can be served.

@@ -10,6 +10,7 @@ import trio
 from atoll.world import DiskError, World
 from storage.data_folder import StorageFolder
 from storage.volume.errors import VolumeError
+from storage.volume.hosting.failover_port import FailoverPort
 from storage.volume.hosting.tcp import listen, server_tls
 from storage.volume.nbd.exports import Exports
 from storage.volume.nbd.grants import Grants
@@ -31,8 +32,10 @@ class Doors:
         address: tuple[str, int],
         exports: Exports,
         nursery: trio.Nursery,
+        failover: FailoverPort,
     ) -> None:
         self.socket = socket
+        self.failover = failover
         self._world = world
         self._folder = folder
         self._host, self._port = address

@@ -63,7 +63,11 @@ class Operations:
         return [self._shown(one) for one in found if one.phase == Phase.READY]
 
     async def _do_get(self, name: str) -> Json:
-        return self._shown(await self._volumes.catalog.named(self._key(name)))
+        register = await self._volumes.catalog.named(self._key(name))
+        view = self._shown(register)
+        for attachment, info in zip(register.attachments, view["attachments"], strict=True):
+            info.update(await self._failover_fields(attachment))
+        return view
 
     async def _do_create(
         self, name: str, size_bytes: int, origin: list[str] | None, reserves: bool = False
@@ -129,15 +133,39 @@ class Operations:
         await self._volumes.delete(key, with_snapshots=True)
 
     async def _do_attach(
-        self, name: str, attachment: str, mode: str, is_read_only: bool, is_remote: bool
+        self,
+        name: str,
+        attachment: str,
+        mode: str,
+        is_read_only: bool,
+        is_remote: bool,
+        has_failover: bool = False,
     ) -> Json:
         key = self._key(name)
-        if is_remote:
+        if has_failover:
+            await self._volumes.catalog.named(key)  # a wrong name opens no port
+            await self._doors.failover.open_all()
+        elif is_remote:
             await self._doors.open_remote()
         made = await self._volumes.attach(
-            key, attachment, Mode(mode), is_read_only=is_read_only, is_remote=is_remote
+            key,
+            attachment,
+            Mode(mode),
+            is_read_only=is_read_only,
+            is_remote=is_remote,
+            has_failover=has_failover,
         )
-        return asdict(self._attachment(key, made))
+        return asdict(self._attachment(key, made)) | await self._failover_fields(made)
+
+    async def _failover_fields(self, attachment: Attachment) -> Json:
+        """Return the fields of `AttachmentInfo` that need a call to each node."""
+        if not attachment.has_failover:
+            return {}
+        return {
+            "addresses": await self._doors.failover.addresses(),
+            "authority": self._doors.failover.authority,
+            "clients": await self._exports.clients_anywhere(attachment.token),
+        }
 
     async def _do_detach(self, name: str, attachment: str) -> Json:
         return self._shown(await self._volumes.detach(self._key(name), attachment))
@@ -163,10 +191,14 @@ class Operations:
 
     def _attachment(self, key: str, one: Attachment) -> AttachmentInfo:
         export, socket, uri = export_name(key, ":", one.token), None, None
-        if one.node == self._volumes.cluster.node:
+        if one.has_failover:
+            socket, uri = str(self._doors.socket), self._doors.failover.uri(export)
+        elif one.node == self._volumes.cluster.node:
             socket, uri = str(self._doors.socket), self._doors.uri(export, is_remote=one.is_remote)
         clients = self._exports.clients(one.token)
-        return AttachmentInfo(one.name, one.node, one.is_read_only, export, socket, uri, clients)
+        return AttachmentInfo(
+            one.name, one.node, one.is_read_only, export, socket, uri, clients, one.has_failover
+        )
 
     def _shown(self, register: Register) -> Json:
         key, uri = register.key, self._doors.uri

@@ -29,6 +29,7 @@ from storage.volume.hosting.activity import publish_activity
 from storage.volume.hosting.address import reachable
 from storage.volume.hosting.backup_metrics import count_backups
 from storage.volume.hosting.doors import Doors
+from storage.volume.hosting.failover_port import FailoverPort
 from storage.volume.hosting.held_space import publish_held_space
 from storage.volume.hosting.links import Links
 from storage.volume.hosting.node_cluster import NodeCluster
@@ -65,16 +66,18 @@ async def serve(context: RoleContext, task_status: trio.TaskStatus[Answering]) -
         volumes = Volumes(world, cluster, nursery, Layout(), reserve_bytes)
         volumes.copies.budget.size_bytes = settings.volume_memory_bytes
         volumes.accounting.is_active = partial(node.store.features.is_active, VOLUME_RESERVATIONS)
+        volumes.features = node.store.features
         exports, is_ready = Exports(volumes), trio.Event()
         upkeep = Upkeep(volumes, repair_delay_s=settings.handoff_delay_s)
         context.status = partial(_status, context.metrics, node, volumes, exports, upkeep)
         context.status_pause = node.follower.shorten
         host, port = node.identity.address.rpartition(":")[0], 0
+        address = settings.volume_host or host or "127.0.0.1", settings.volume_port
+        failover = FailoverPort(node, address[0], settings, volumes, exports, nursery)
         if host:
             memory = node.folder.volumes / "port"
             listener, port = await listen(world, host, settings.volume_peer_port, memory)
             nursery.start_soon(links.run, listener, cluster.methods, volumes.copies.channels)
-        address = settings.volume_host or host or "127.0.0.1", settings.volume_port
 
         async def answer(question: str) -> Answer:
             if question == VOLUME_PORT:
@@ -83,7 +86,7 @@ async def serve(context: RoleContext, task_status: trio.TaskStatus[Answering]) -
             return await operations.answer(volumes, exports, doors, question)
 
         with reachable(node.folder.volume_socket) as socket:
-            doors = Doors(world, node.folder, socket, address, exports, nursery)
+            doors = Doors(world, node.folder, socket, address, exports, nursery, failover)
             try:
                 await doors.open()
             except VolumeError as error:
@@ -91,6 +94,7 @@ async def serve(context: RoleContext, task_status: trio.TaskStatus[Answering]) -
             task_status.started(answer)
             await links.meet_all()
             is_ready.set()
+            nursery.start_soon(failover.run)
             nursery.start_soon(upkeep.run)
             nursery.start_soon(publish_held_space, node, volumes)
             nursery.start_soon(drop_scratch, volumes, exports)

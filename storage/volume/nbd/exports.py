@@ -1,6 +1,6 @@
 """The names under which clients find volumes, and who may use which.
 
-    [POOL/]VOLUME:TOKEN       an attachment of this node; the token is its secret
+    [POOL/]VOLUME:TOKEN       an attachment that this node serves; the token is its secret
     [POOL/]VOLUME:id-HASH     its public name, on the Unix socket only
     [POOL/]VOLUME@SNAPSHOT    a snapshot, for the owner of the data folder
 
@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import hmac
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from enum import Enum
 from weakref import WeakValueDictionary
@@ -22,20 +22,23 @@ from weakref import WeakValueDictionary
 import trio
 from typing_extensions import Buffer
 
+from atoll import ticking
 from native.volume import PageMap
 from native.volume_counters import Counters
 from storage.rpc.connection import Reply
 from storage.volume.budget import BUFFERS_SHARE
 from storage.volume.catalog.register import PASSING, Attachment, Phase, Register
-from storage.volume.errors import EndedError, InUseError
+from storage.volume.errors import EndedError, InUseError, UnreachableError
 from storage.volume.export import Export, FrozenExport
 from storage.volume.front.attached import Attached
+from storage.volume.front.failover import FailoverConnection
 from storage.volume.model import DEFAULT_POOL, NAME
 from storage.volume.nbd.grants import fingerprint
 from storage.volume.volumes import Volumes
 from storage.volume.waiting import Signal
 
 LEAVING_S = 2.0
+WATCH_S = 1.0
 
 
 class Trust(Enum):
@@ -55,6 +58,7 @@ class _Client:
     has_left: Callable[[], bool]
     key: str
     family: str
+    export: Export
 
 
 def export_name(key: str, mark: str, rest: str) -> str:
@@ -76,10 +80,28 @@ class Exports:
         self._clients: list[_Client] = []
         self._left = Signal()
         volumes.cluster.methods["export.disconnect"] = self._disconnect
+        volumes.cluster.methods["export.clients"] = self._count
 
     def clients(self, uses: str | None = None) -> int:
         """Return how many connections there are: all, or those of one token or snapshot."""
         return sum(uses in (None, one.uses) for one in self._clients)
+
+    async def clients_anywhere(self, token: str) -> int:
+        """Return the connections of a failover attachment, on the nodes that respond."""
+        cluster, count = self._volumes.cluster, 0
+        for node in cluster.nodes():
+            with suppress(UnreachableError):
+                count += (await cluster.call(node, "export.clients", (token,))).value
+        return count
+
+    async def watch_failovers(self) -> None:
+        """Disconnect clients that wait here in vain and can use another node, until cancelled."""
+        while True:
+            await ticking.rest(WATCH_S)
+            async with trio.open_nursery() as nursery:
+                for client in self._clients:
+                    if isinstance(client.export, FailoverConnection) and client.export.is_stalled:
+                        nursery.start_soon(client.export.disconnect_if_isolated)
 
     def share_bytes(self) -> int:
         """Return each connection's share of the memory budget."""
@@ -101,7 +123,9 @@ class Exports:
         names = []
         for one in await self._volumes.catalog.of_pool(DEFAULT_POOL):
             names += [
-                f"{one.name}:{each.token}" for each in one.attachments if each.node == self._node
+                f"{one.name}:{each.token}"
+                for each in one.attachments
+                if each.is_served_by(self._node)
             ]
             names += [
                 f"{one.name}@{each.name}" for each in one.snapshots if each.name[0] != PASSING
@@ -146,13 +170,17 @@ class Exports:
         ):
             uses = attachment.token
             route, counters = volumes.route(register.ref), self.counters.setdefault(key, Counters())
-            export = Attached(register, attachment, route, volumes.owner, counters)
+            if attachment.has_failover:
+                export = FailoverConnection(register, attachment, volumes, counters, disconnect)
+            else:
+                export = Attached(register, attachment, route, volumes.owner, counters)
         else:
             raise EndedError("there is no such volume, or it is not attached so on this node")
         for old in self._clients:
             if old.uses == uses and old.has_left():
                 old.disconnect()
-        self._clients.append(client := _Client(uses, disconnect, has_left, key, register.family))
+        client = _Client(uses, disconnect, has_left, key, register.family, export)
+        self._clients.append(client)
         try:
             yield export
         finally:
@@ -163,9 +191,13 @@ class Exports:
         for one in register.attachments:
             is_named = trust != Trust.REMOTE and token == fingerprint(one.token)
             is_named |= hmac.compare_digest(one.token.encode(), token.encode())
-            if is_named and one.node == self._node:
+            if is_named and one.is_served_by(self._node):
                 return one if one.is_remote or trust != Trust.REMOTE else None
         return None
+
+    async def _count(self, _: Buffer, token: str) -> Reply:
+        await trio.lowlevel.checkpoint()
+        return Reply(self.clients(token))
 
     async def _disconnect(self, _: Buffer, token: str) -> Reply:
         for one in self._clients:

@@ -243,8 +243,10 @@ class Negotiation:
             raise _RefusedOptionError(Answer.ERR_UNKNOWN, str(error)) from error
 
     def _flags(self, export: Export) -> Transmission:
-        flags = Transmission.HAS_FLAGS | Transmission.CAN_MULTI_CONN | Transmission.SEND_CACHE
+        flags = Transmission.HAS_FLAGS | Transmission.SEND_CACHE
         flags |= Transmission.SEND_FLUSH | Transmission.SEND_FUA
+        if export.is_read_only or not export.is_single_connection:
+            flags |= Transmission.CAN_MULTI_CONN
         if self._has_chunks:
             flags |= Transmission.SEND_DF
         if export.is_read_only:
