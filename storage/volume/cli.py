@@ -4,26 +4,26 @@ from __future__ import annotations
 
 import json
 import os
-import re
 import signal
 import sys
-from collections.abc import Awaitable, Callable, Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import suppress
 from dataclasses import asdict, astuple
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, BinaryIO, TypeVar
+from typing import TYPE_CHECKING
 
 import click
 
-from atoll.commands import data_option
+from atoll.commands import data_option, json_option
 from atoll.console import print_table, progress
 from atoll.errors import OperatorError
+from storage.volume import copying_cli
+from storage.volume.cli_context import SIZE, run, show, show_volume, source_argument, split_source
 from storage.volume.errors import InUseError, MissingError
 from storage.volume.model import (
     CINDER_POOL,
     DEFAULT_ATTACHMENT,
-    DEFAULT_POOL,
+    ChangedRange,
     Limits,
     Mode,
     Rate,
@@ -31,10 +31,7 @@ from storage.volume.model import (
 )
 from storage.volume.offsite.cli import offsite_group
 from storage.volume.printing import (
-    UNITS,
     attach_lines,
-    backup_line,
-    explained,
     facts,
     overcommit_error,
     size_text,
@@ -42,42 +39,11 @@ from storage.volume.printing import (
 )
 
 if TYPE_CHECKING:
-    from storage.node.running import Running
     from storage.volume.client import VolumeClient
-    from storage.volume.copying import Archive
-    from storage.volume.images import Images
 
-EXIT_INCOMPLETE = 1
-T = TypeVar("T")
-_format_option = click.option(
-    "--format",
-    "format_",
-    type=click.Choice(["raw", "qcow2"]),
-    help="Image format; by default inferred from the file.",
-)
-_source_argument = click.argument("source", metavar="NAME[@SNAPSHOT]")
-_json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 _overcommit_option = click.option(
     "--overcommit", is_flag=True, help="Allow exceeding the free space."
 )
-
-
-class SizeType(click.ParamType[int]):
-    """A size in bytes, or in K, M, G or T, which are powers of 1,024."""
-
-    name = "size"
-
-    def convert(
-        self, value: str | int, param: click.Parameter | None, ctx: click.Context | None
-    ) -> int:
-        """Return the bytes."""
-        found = re.fullmatch(r"(\d{1,18})([KMGT]?)(I?B)?", str(value).upper())
-        if not found:
-            self.fail(f"{value!r} is not a size; use a value such as 512M, 10G or 1T", param, ctx)
-        return int(found[1]) << UNITS[found[2]]
-
-
-_SIZE = SizeType()
 
 
 @click.group("volume")
@@ -95,40 +61,39 @@ def volume_group(context: click.Context) -> None:
         context.call_on_close(partial(signal.signal, number, signal.signal(number, handler)))
 
 
-volume_group.add_command(offsite_group)
+for command in (offsite_group, *copying_cli.COMMANDS):
+    volume_group.add_command(command)
 
 
 @volume_group.command()
 @data_option
 @click.argument("name")
 @click.option(
-    "--size", "size_bytes", type=_SIZE, required=True, metavar="SIZE", help="Size, such as 10G."
+    "--size", "size_bytes", type=SIZE, required=True, metavar="SIZE", help="Size, such as 10G."
 )
 @_overcommit_option
-@_json_option
+@json_option
 def create(data: Path, name: str, size_bytes: int, overcommit: bool, as_json: bool) -> None:
     """Create the volume NAME. Its space is reserved, unless --overcommit is given."""
-    volume = _do(data, lambda client: client.create(name, size_bytes, reserves=not overcommit))
-    _show(volume, as_json)
+    volume = run(data, lambda client: client.create(name, size_bytes, reserves=not overcommit))
+    show_volume(volume, as_json)
     _check_reservation(data, name)
 
 
 def _check_reservation(data: Path, name: str) -> None:
     """Extend a reservation at once, or warn. If this fails, the cloud does it within seconds."""
     with suppress(OperatorError):
-        if _do(data, lambda client: client.is_reserved(name)) is False:
+        if run(data, lambda client: client.is_reserved(name)) is False:
             click.echo(f"warning: {name} is overcommitted; writes may find no space", err=True)
 
 
 @volume_group.command("list")
 @data_option
-@_json_option
+@json_option
 def list_volumes(data: Path, as_json: bool) -> None:
     """List volumes and their snapshots, except those of Cinder and EC2."""
-    found = _do(data, lambda client: client.volumes())
-    lines = [line for one in found for line in volume_lines(one)]
-    _print([facts(one) for one in found], lines, as_json)
-    if not as_json and _do(data, lambda client: client.volumes(), CINDER_POOL):
+    _show_volumes(run(data, lambda client: client.volumes()), as_json)
+    if not as_json and run(data, lambda client: client.volumes(), CINDER_POOL):
         hint = "Cinder's volumes and servers' disks are not shown; see: openstack volume list"
         click.echo(f"# {hint}", err=True)
 
@@ -150,7 +115,7 @@ def list_volumes(data: Path, as_json: bool) -> None:
     metavar="N",
     help="Number of reports; by default one, but a table on a terminal refreshes until Ctrl-C.",
 )
-@_json_option
+@json_option
 def top(data: Path, interval_s: int, count: int | None, as_json: bool) -> None:
     """Show the I/O rates, latency and cleaning debt of this node's volumes, the busiest first."""
     import trio
@@ -165,7 +130,7 @@ def top(data: Path, interval_s: int, count: int | None, as_json: bool) -> None:
         return rates(before, await client.activity(), trio.current_time() - start_s)
 
     for _ in range(sys.maxsize if is_live else count or 1):
-        views = _do(data, report)
+        views = run(data, report)
         if is_live:
             click.clear()
             views = views[: max(1, (os.get_terminal_size().lines or 24) - 2)]
@@ -178,9 +143,9 @@ def top(data: Path, interval_s: int, count: int | None, as_json: bool) -> None:
 @volume_group.command()
 @data_option
 @click.argument("name")
-@click.argument("size_bytes", type=_SIZE, metavar="SIZE")
+@click.argument("size_bytes", type=SIZE, metavar="SIZE")
 @_overcommit_option
-@_json_option
+@json_option
 def resize(data: Path, name: str, size_bytes: int, overcommit: bool, as_json: bool) -> None:
     """Extend a volume. Guests see the new size when they reconnect."""
 
@@ -192,43 +157,74 @@ def resize(data: Path, name: str, size_bytes: int, overcommit: bool, as_json: bo
                 raise overcommit_error(added_bytes, free_bytes)
         return await client.resize(name, size_bytes)
 
-    _show(_do(data, work), as_json)
+    show_volume(run(data, work), as_json)
     _check_reservation(data, name)
 
 
 @volume_group.command()
 @data_option
-@click.argument("name")
+@click.argument("names", nargs=-1, required=True, metavar="NAME...")
 @click.argument("snapshot")
-@_json_option
-def snapshot(data: Path, name: str, snapshot: str, as_json: bool) -> None:
-    """Create a snapshot of a volume, which may be in use."""
-    _show(_do(data, lambda client: client.snapshot(name, snapshot)), as_json)
-    _check_reservation(data, name)
+@json_option
+def snapshot(data: Path, names: tuple[str, ...], snapshot: str, as_json: bool) -> None:
+    """Create a snapshot of a volume, or of several at the same moment. They may be in use."""
+    if len(names) == 1:
+        show_volume(run(data, lambda client: client.snapshot(names[0], snapshot)), as_json)
+    else:
+        _show_volumes(run(data, lambda client: client.snapshot_together(names, snapshot)), as_json)
+    for name in names:
+        _check_reservation(data, name)
 
 
 @volume_group.command()
 @data_option
-@_source_argument
+@click.argument("old", metavar="NAME@OLD")
+@click.argument("new", metavar="NAME@NEW")
+@json_option
+def diff(data: Path, old: str, new: str, as_json: bool) -> None:
+    """List the byte ranges that changed between two snapshots of a volume."""
+    (name, base), (other, target) = split_source(old), split_source(new)
+    if not base or not target or name != other:
+        raise click.UsageError("name two snapshots of one volume, as in: disk@monday disk@tuesday")
+
+    async def read(client: VolumeClient) -> list[ChangedRange]:
+        ranges: list[ChangedRange] = []
+        offset: int | None = 0
+        while offset is not None:
+            page = await client.diff(name, base, target, offset)
+            for changed in page.ranges:
+                changed.append_to(ranges)
+            offset = page.next_offset
+        return ranges
+
+    ranges = run(data, read)
+    rows = [(r.offset, r.size_bytes, "hole" if r.is_hole else "data") for r in ranges]
+    lines = ["{:>16} {:>16}  {}".format(*row) for row in [("offset", "bytes", "type"), *rows]]
+    show([asdict(changed) for changed in ranges], lines, as_json)
+
+
+@volume_group.command()
+@data_option
+@source_argument
 @click.argument("new")
-@_json_option
+@json_option
 def clone(data: Path, source: str, new: str, as_json: bool) -> None:
     """Clone a volume or snapshot as NEW."""
-    name, kept = _split(source)
-    _show(_do(data, lambda client: client.clone(name, new, snapshot=kept)), as_json)
+    name, kept = split_source(source)
+    show_volume(run(data, lambda client: client.clone(name, new, snapshot=kept)), as_json)
     _check_reservation(data, name)
 
 
 @volume_group.command()
 @data_option
 @click.argument("source", metavar="NAME@SNAPSHOT")
-@_json_option
+@json_option
 def revert(data: Path, source: str, as_json: bool) -> None:
     """Revert a volume to a snapshot. Later writes are lost."""
-    name, kept = _split(source)
+    name, kept = split_source(source)
     if kept is None:
         raise click.BadParameter("name a snapshot, as VOLUME@SNAPSHOT")
-    _show(_do(data, lambda client: client.revert(name, kept)), as_json)
+    show_volume(run(data, lambda client: client.revert(name, kept)), as_json)
 
 
 @volume_group.command()
@@ -249,7 +245,7 @@ def revert(data: Path, source: str, as_json: bool) -> None:
 )
 @click.option("--tcp", "is_remote", is_flag=True, help="Serve other machines, over TLS.")
 @click.option("--failover", "has_failover", is_flag=True, help="Like --tcp, but on every node.")
-@_json_option
+@json_option
 def attach(
     data: Path,
     name: str,
@@ -268,10 +264,10 @@ def attach(
     mode = Mode.BESIDE if beside else Mode.TAKE_OVER if take_over else Mode.ALONE
     named = attachment or ("read-only" if kind["is_read_only"] else DEFAULT_ATTACHMENT)
     if take_over and kind["has_failover"]:  # repeating the name would keep the old client's export
-        _do(data, lambda client: client.detach(name, named))
-    made = _do(data, lambda client: client.attach(name, named, mode, **kind))
-    shown = facts(_do(data, lambda client: client.get(name)))
-    _print({**shown, "uri": made.uri}, attach_lines(name, made), as_json)
+        run(data, lambda client: client.detach(name, named))
+    made = run(data, lambda client: client.attach(name, named, mode, **kind))
+    shown = facts(run(data, lambda client: client.get(name)))
+    show({**shown, "uri": made.uri}, attach_lines(name, made), as_json)
 
 
 @volume_group.command()
@@ -281,7 +277,7 @@ def attach(
 @click.option(
     "--force", "is_forced", is_flag=True, help="Detach even if in use, or on another node."
 )
-@_json_option
+@json_option
 def detach(data: Path, name: str, attachment: str | None, is_forced: bool, as_json: bool) -> None:
     """Detach a volume."""
 
@@ -299,279 +295,101 @@ def detach(data: Path, name: str, attachment: str | None, is_forced: bool, as_js
             volume = await client.detach(name, one.name)
         return volume
 
-    _show(_do(data, work), as_json)
+    show_volume(run(data, work), as_json)
 
 
 @volume_group.command()
 @data_option
-@_source_argument
+@source_argument
 @click.option("--with-snapshots", is_flag=True, help="Delete the volume's snapshots too.")
-@_json_option
+@json_option
 def delete(data: Path, source: str, with_snapshots: bool, as_json: bool) -> None:
     """Delete a volume or snapshot. Clones are not affected."""
-    name, kept = _split(source)
+    name, kept = split_source(source)
     if not with_snapshots:
-        _do(data, lambda client: client.delete(name, kept))
+        run(data, lambda client: client.delete(name, kept))
     elif kept is None:
-        _do(data, lambda client: client.delete_with_snapshots(name))
+        run(data, lambda client: client.delete_with_snapshots(name))
     else:
         raise click.UsageError("--with-snapshots needs a volume, not a snapshot")
-    _print({"deleted": source}, [f"{source} is deleted"], as_json)
+    show({"deleted": source}, [f"{source} is deleted"], as_json)
 
 
 @volume_group.command()
 @data_option
 @click.argument("name")
-@_json_option
+@json_option
 @progress("Flattening the volume")
 def flatten(data: Path, name: str, as_json: bool) -> None:
     """Rewrite a volume sequentially, to defragment it and stop sharing blocks."""
-    _show(_do(data, lambda client: client.flatten(name)), as_json)
+    show_volume(run(data, lambda client: client.flatten(name)), as_json)
 
 
 @volume_group.command()
 @data_option
 @click.argument("name")
 @click.option("--iops", type=click.IntRange(0), default=0, help="Requests per second.")
-@click.option(
-    "--bytes", "bytes_per_s", type=_SIZE, default=0, help="Bytes per second, such as 50M."
-)
+@click.option("--bytes", "bytes_per_s", type=SIZE, default=0, help="Bytes per second, such as 50M.")
 @click.option(
     "--burst",
     type=click.IntRange(1),
     default=1,
     help="Seconds of unused allowance to keep for bursts.",
 )
-@_json_option
+@json_option
 def limit(data: Path, name: str, iops: int, bytes_per_s: int, burst: int, as_json: bool) -> None:
     """Set a volume's I/O limits; without options, remove them."""
     requests, sizes = (Rate(one, one * burst) for one in (iops, bytes_per_s))
     limits = Limits(total_iops=requests, total_bytes=sizes)
-    _show(_do(data, lambda client: client.limit(name, limits)), as_json)
+    show_volume(run(data, lambda client: client.limit(name, limits)), as_json)
 
 
 @volume_group.command()
 @data_option
 @click.argument("name")
-@_json_option
+@json_option
 def usage(data: Path, name: str, as_json: bool) -> None:
     """Show the space that a volume and its snapshots use, and what deleting each would free."""
-    found = _do(data, lambda client: client.usage(name))
+    found = run(data, lambda client: client.usage(name))
     named = {f"{name}@{kept}".removesuffix("@"): one for kept, one in found.items()}
     rows = [
         ("", "used", "unique", "open segments"),
         *((key, *astuple(one)) for key, one in named.items()),
     ]
     lines = ["{:32} {:>16} {:>16} {:>16}".format(*row) for row in rows]
-    _print({key: asdict(one) for key, one in named.items()}, lines, as_json)
+    show({key: asdict(one) for key, one in named.items()}, lines, as_json)
 
 
 @volume_group.command()
 @data_option
-@click.argument("size_bytes", type=_SIZE, metavar="[SIZE]", required=False)
-@_json_option
+@click.argument("size_bytes", type=SIZE, metavar="[SIZE]", required=False)
+@json_option
 def quota(data: Path, size_bytes: int | None, as_json: bool) -> None:
     """Show the capacity for volumes, or limit their total size; 0 removes the limit."""
     if size_bytes is not None:
-        _do(data, lambda client: client.set_quota(size_bytes))
-    room = asdict(_do(data, lambda client: client.room()))
+        run(data, lambda client: client.set_quota(size_bytes))
+    room = asdict(run(data, lambda client: client.room()))
     lines = [f"{key.removesuffix('_bytes'):12} {size_text(one):>10}" for key, one in room.items()]
-    _print(room, lines, as_json)
+    show(room, lines, as_json)
 
 
 @volume_group.command()
 @data_option
 @click.argument("name", metavar="POLICY")
-@_json_option
+@json_option
 def policy(data: Path, name: str, as_json: bool) -> None:
     """Move the closed segments of all volumes to a storage policy, online."""
     from storage.fleet.container_cli import carry_out
     from storage.model.reserved import SYSTEM_ACCOUNT, VOLUME_SEGMENTS
     from storage.node.running import run_on_cloud
 
-    _do(data, lambda client: client.room())  # which makes the container
+    run(data, lambda client: client.room())  # which makes the container
     run_on_cloud(
         data, lambda running: carry_out(running, SYSTEM_ACCOUNT, VOLUME_SEGMENTS, name, as_json)
     )
-    _print({"policy": name}, [f"volumes have storage policy {name}"], as_json)
+    show({"policy": name}, [f"volumes have storage policy {name}"], as_json)
 
 
-@volume_group.command()
-@data_option
-@_source_argument
-@click.argument("backup")
-@click.option(
-    "--full", "is_full", is_flag=True, help="Store all chunks, even those that other backups have."
-)
-@_json_option
-@progress("Backing up the volume")
-def backup(data: Path, source: str, backup: str, is_full: bool, as_json: bool) -> None:
-    """Back up a volume to the object store. Backups share identical chunks."""
-    new_bytes = _archive(data, lambda it: it.make(*_split(source), backup, is_full=is_full))
-    told = {"name": backup, "new_bytes": new_bytes}
-    _print(told, [f"{backup} is stored; {new_bytes} bytes were new"], as_json)
-
-
-@volume_group.command()
-@data_option
-@_json_option
-def backups(data: Path, as_json: bool) -> None:
-    """List backups, with the time of their last trial restore."""
-    found = _archive(data, lambda it: it.backups.proofs()).items()
-    told = [{"name": name, "rehearsed_s": at_s} for name, at_s in found]
-    _print(told, [backup_line(*one) for one in found], as_json)
-
-
-@volume_group.command()
-@data_option
-@click.argument("backup")
-@click.argument("new")
-@click.option("--partial", "is_partial", is_flag=True, help="Leave zeroes for bad chunks.")
-@_json_option
-@progress("Restoring the volume")
-def restore(data: Path, backup: str, new: str, is_partial: bool, as_json: bool) -> None:
-    """Restore a backup from any node as the volume NEW.
-
-    With --partial, missing or damaged chunks are listed, and the exit code is 1 if there are any.
-    """
-    gaps = _archive(data, lambda it: it.restore(backup, new, is_partial=is_partial))
-    volume = _do(data, lambda client: client.get(new))
-    missing = {"missing": [one._asdict() for one in gaps]} if is_partial else {}
-    lines = [
-        f"missing: {one.size_bytes} bytes at offset {one.offset}; {one.reason}" for one in gaps
-    ]
-    _print(facts(volume) | missing, volume_lines(volume) + lines, as_json)
-    if gaps:
-        sys.exit(EXIT_INCOMPLETE)
-
-
-@volume_group.command()
-@data_option
-@click.argument("backup")
-@_json_option
-@progress("Rehearsing the backup")
-def rehearse(data: Path, backup: str, as_json: bool) -> None:
-    """Verify a backup by restoring it to a temporary volume."""
-    _archive(data, lambda it: it.rehearse(backup))
-    _print({"rehearsed": backup}, [f"{backup} can be restored"], as_json)
-
-
-@volume_group.command()
-@data_option
-@click.argument("backup")
-@_json_option
-def forget(data: Path, backup: str, as_json: bool) -> None:
-    """Delete a backup. Other backups are not affected."""
-
-    async def work(archive: Archive) -> None:
-        if not await archive.backups.exists(backup):
-            raise MissingError(f"there is no backup {backup!r}")
-        await archive.backups.remove(backup)
-
-    _archive(data, work)
-    _print({"forgotten": backup}, [], as_json)
-
-
-@volume_group.command("import")
-@data_option
-@click.argument("name")
-@click.argument("file", type=click.File("rb"))
-@_format_option
-@_json_option
-@progress("Importing the image")
-def import_(data: Path, name: str, file: BinaryIO, format_: str | None, as_json: bool) -> None:
-    """Create the volume NAME from a raw or qcow2 image. Use - as FILE for standard input."""
-    _do(data, lambda _: _images(data).load(name, file, format_))
-    _show(_do(data, lambda client: client.get(name)), as_json)
-
-
-@volume_group.command()
-@data_option
-@_source_argument
-@click.argument("file", type=click.Path(allow_dash=True, path_type=Path))
-@_format_option
-@_json_option
-@progress("Exporting the volume")
-def export(data: Path, source: str, file: Path, format_: str | None, as_json: bool) -> None:
-    """Export a volume, which may be in use, to a new FILE. Use - for standard output."""
-    chosen = format_ or ("qcow2" if file.suffix.lower() == ".qcow2" else "raw")
-
-    def save(target: BinaryIO) -> None:
-        _do(data, lambda _: _images(data).save(*_split(source), target, chosen))
-
-    if str(file) == "-":
-        save(sys.stdout.buffer)
-        return
-    with _creating(file) as target:
-        save(target)
-    _print({"file": str(file), "format": chosen}, [f"{source} is in {file}"], as_json)
-
-
-@contextmanager
-def _creating(file: Path) -> Iterator[BinaryIO]:
-    """Yield FILE.part, which becomes a new file once it is whole."""
-
-    def check_new() -> None:
-        if os.path.lexists(file):
-            raise OperatorError(f"{file}: File exists")
-
-    check_new()
-    part = Path(f"{file}.part")
-    try:
-        with part.open("xb") as target, ExitStack() as undo:
-            undo.callback(part.unlink)
-            yield target
-            check_new()
-            part.rename(file)
-            undo.pop_all()
-    except OSError as error:
-        raise OperatorError(f"{part}: {error.strerror}") from error
-
-
-def _images(data: Path) -> Images:
-    from atoll.world import real_world
-    from storage.node.running import find_node
-    from storage.volume.images import Images
-
-    return Images(real_world(), find_node(data).root)
-
-
-def _split(source: str) -> tuple[str, str | None]:
-    name, mark, kept = source.partition("@")
-    return name, kept if mark else None
-
-
-def _do(data: Path, work: Callable[[VolumeClient], Awaitable[T]], pool: str = DEFAULT_POOL) -> T:
-    """Do something with the volumes of a cloud.
-
-    Raises:
-        OperatorError: no cloud runs, or it cannot be done.
-    """
-    import trio
-
-    from atoll.world import real_world
-    from storage.node.running import find_node
-    from storage.volume.client import VolumeClient
-
-    client = VolumeClient(real_world().network, find_node(data).root, pool)
-    return trio.run(explained, work(client))
-
-
-def _archive(data: Path, work: Callable[[Archive], Awaitable[T]]) -> T:
-    """Do something with their backups; raises as `_do`."""
-    from storage.node.running import run_on_cloud
-    from storage.volume.copying import Archive
-
-    async def on_node(running: Running) -> T:
-        return await explained(work(Archive(running.world, running.data, running.node.store)))
-
-    return run_on_cloud(data, on_node)
-
-
-def _show(volume: VolumeInfo, as_json: bool) -> None:
-    _print(facts(volume), volume_lines(volume), as_json)
-
-
-def _print(told: object, lines: list[str], as_json: bool) -> None:
-    for line in [json.dumps(told, indent=2)] if as_json else lines:
-        click.echo(line)
+def _show_volumes(volumes: list[VolumeInfo], as_json: bool) -> None:
+    lines = [line for volume in volumes for line in volume_lines(volume)]
+    show([facts(volume) for volume in volumes], lines, as_json)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict
 from pathlib import Path
 from typing import Any, Final
@@ -18,6 +18,8 @@ from storage.volume.errors import UnreachableError, error_named
 from storage.volume.model import (
     DEFAULT_POOL,
     AttachmentInfo,
+    ChangedRange,
+    Changes,
     Finding,
     Limits,
     Mode,
@@ -90,6 +92,16 @@ class VolumeClient:
     async def snapshot(self, name: str, snapshot: str) -> VolumeInfo:
         """Keep the present state of a volume, which may be in use."""
         return _volume(await self._ask("snapshot", name=name, snapshot=snapshot))
+
+    async def snapshot_together(self, names: Sequence[str], snapshot: str) -> list[VolumeInfo]:
+        """Give several volumes a snapshot of the same moment, or none of them."""
+        views = await self._ask("snapshot_together", names=list(names), snapshot=snapshot)
+        return [_volume(view) for view in views]
+
+    async def diff(self, name: str, base: str, snapshot: str, offset: int = 0) -> Changes:
+        """Return a page of the ranges in which a snapshot differs from another."""
+        page = await self._ask("diff", name=name, base=base, snapshot=snapshot, offset=offset)
+        return Changes([ChangedRange(**fields) for fields in page["ranges"]], page["next_offset"])
 
     async def clone(
         self,

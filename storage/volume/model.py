@@ -117,6 +117,31 @@ class VolumeInfo:
 
 
 @dataclass(frozen=True, slots=True)
+class ChangedRange:
+    """Bytes that were written between two snapshots, or that became a hole and read as zeroes."""
+
+    offset: int
+    size_bytes: int
+    is_hole: bool
+
+    def append_to(self, ranges: list[ChangedRange]) -> None:
+        """Append it to a list, merging it with the last range if it continues that."""
+        last = ranges[-1] if ranges else None
+        if last and last.offset + last.size_bytes == self.offset and last.is_hole == self.is_hole:
+            ranges[-1] = ChangedRange(last.offset, last.size_bytes + self.size_bytes, self.is_hole)
+        else:
+            ranges.append(self)
+
+
+@dataclass(frozen=True, slots=True)
+class Changes:
+    """A page of changed ranges, in order. The last page has no `next_offset`."""
+
+    ranges: list[ChangedRange]
+    next_offset: int | None
+
+
+@dataclass(frozen=True, slots=True)
 class Usage:
     """The exact bytes of data in a volume or snapshot, in one copy.
 

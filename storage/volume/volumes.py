@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection
+from contextlib import asynccontextmanager, suppress
 from dataclasses import astuple, replace
 from functools import partial
-from typing import Any, Final
+from typing import Final
 from weakref import WeakValueDictionary
 
 import trio
@@ -111,8 +111,9 @@ class Volumes:
         if not self.features.is_active(feature):
             raise VolumeError(str(unfinished(feature)))
 
-    def _draw_id(self) -> str:
-        return self.world.random.randbytes(16).hex()
+    def draw_id(self, fingerprint: str = "") -> str:
+        """Return a new id. It ends with a request's fingerprint, so a repetition can find it."""
+        return self.world.random.randbytes(16).hex()[len(fingerprint) :] + fingerprint
 
     def _now_s(self) -> int:
         return int(wall_s(self.world.clock))
@@ -120,10 +121,16 @@ class Volumes:
     # volumes
 
     async def create(
-        self, key: str, size_bytes: int, origin: Origin | None = None, *, reserves: bool = False
+        self,
+        key: str,
+        size_bytes: int,
+        origin: Origin | None = None,
+        *,
+        reserves: bool = False,
+        id_: str = "",
     ) -> Register:
         """Make a volume of zeroes, optionally reserved, or one that begins with a raw image."""
-        id_ = self._draw_id()
+        id_ = id_ or self.draw_id()
         with suppress(UnreachableError):  # their processes may be waking up
             if not await self.copies.free_bytes():
                 raise NoRoomError("the devices have no room for a volume")
@@ -150,7 +157,7 @@ class Volumes:
         return await self._add(replace(new, root=ROOT), borrow, first)
 
     async def clone(
-        self, key: str, snapshot: str | None, new: str, size_bytes: int = 0
+        self, key: str, snapshot: str | None, new: str, size_bytes: int = 0, id_: str = ""
     ) -> Register:
         """Make a volume that begins as a snapshot is, or as another volume is now."""
         check_name(name_of(new))
@@ -163,7 +170,7 @@ class Volumes:
                 )
             root, made_bytes = state.root or 0, size_bytes or state.size_bytes
             made = Register(
-                new, self._draw_id(), source.family, made_bytes, self._now_s(), root=root
+                new, id_ or self.draw_id(), source.family, made_bytes, self._now_s(), root=root
             )
             return await self._add(made, partial(self._check_kept, source.ref, root))
 
@@ -172,28 +179,6 @@ class Volumes:
                 return await add(source)
         async with self._state(source, snapshot) as state:
             return await add(state)
-
-    async def clone_together(self, sources: Mapping[str, str]) -> None:
-        """Clone several volumes as they are at one moment: key of a clone → that of its source."""
-        registers = await gather(self.catalog.named, sorted(set(sources.values())))
-        routes = {one.key: self.route(one.ref) for one in registers}
-
-        async def call_all(method: str, *arguments: Mapping[str, str]) -> dict[str, Any]:
-            replies = await gather(
-                lambda key: routes[key].call(method, *(one[key] for one in arguments)), routes
-            )
-            return {key: reply.value for key, reply in zip(routes, replies, strict=True)}
-
-        async with AsyncExitStack() as stack:
-            enter = stack.enter_async_context
-            ids = {one.key: await enter(self._passing(one.ref)) for one in registers}
-            await call_all("open")  # it may take long, and no guest should wait for that
-            holds = await call_all("hold")
-            await call_all("snapshot", ids, ids)
-            if not all((await call_all("release", holds)).values()):
-                raise UnreachableError("a volume did not hold still; try again")
-            for new, key in sources.items():
-                await self.clone(key, ids[key], new)
 
     async def _add(
         self,
@@ -331,9 +316,11 @@ class Volumes:
     async def snapshot(self, key: str, name: str) -> Register:
         """Keep the present state of a volume, which may be in use."""
         check_name(name)
-        return await self._snapshot(await self.catalog.named(key), name, self._draw_id())
+        return await self.add_snapshot(await self.catalog.named(key), name, self.draw_id())
 
-    async def _snapshot(self, register: Register, name: str, id_: str) -> Register:
+    async def add_snapshot(self, register: Register, name: str, id_: str) -> Register:
+        """Create a snapshot, which may be temporary; idempotent by its id."""
+
         def add(now: Register) -> Register:
             if now.unsealed:
                 return now
@@ -361,12 +348,12 @@ class Volumes:
             yield await self.stored(register, name)
             return
         async with self._passing(register.ref) as id_:
-            yield await self.stored(await self._snapshot(register, id_, id_), id_)
+            yield await self.stored(await self.add_snapshot(register, id_, id_), id_)
 
     @asynccontextmanager
     async def _passing(self, ref: Ref) -> AsyncIterator[str]:
         """Yield the name and id for a snapshot that is deleted afterwards."""
-        id_ = PASSING + self._draw_id()
+        id_ = PASSING + self.draw_id()
         try:
             yield id_
         finally:
@@ -434,7 +421,7 @@ class Volumes:
         """Let clients of this node, or with failover of any, use a volume; idempotent by name."""
         check_name(name)
         register = await self.catalog.named(key)
-        new = Attachment(name, self._draw_id(), self.cluster.node, is_read_only, is_remote)
+        new = Attachment(name, self.draw_id(), self.cluster.node, is_read_only, is_remote)
         if has_failover:
             self.require(VOLUME_FAILOVER)
             new = replace(new, node="", is_remote=True, has_failover=True)

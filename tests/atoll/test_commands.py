@@ -133,6 +133,6 @@ def test_volume_list_mentions_cinders_volumes(monkeypatch):
     def volumes(_data, _request, pool="default"):
         return [] if pool == "default" else ["disk"]
 
-    monkeypatch.setattr("storage.volume.cli._do", volumes)
+    monkeypatch.setattr("storage.volume.cli.run", volumes)
     result = CliRunner().invoke(cli, ["volume", "list"])
     assert (result.stdout, "openstack volume list" in result.stderr) == ("", True)

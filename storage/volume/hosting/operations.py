@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import asdict, replace
+from functools import partial
 from typing import Any
 
 from atoll.log import get_logger
+from storage.volume import groups
 from storage.volume.catalog.register import PASSING, Attachment, Phase, Register
-from storage.volume.errors import ERRORS
+from storage.volume.changes import SnapshotDiff
+from storage.volume.errors import ERRORS, VolumeError
 from storage.volume.hosting.activity import read_activity
 from storage.volume.hosting.doors import Doors
 from storage.volume.model import (
@@ -35,6 +38,7 @@ async def answer(volumes: Volumes, exports: Exports, doors: Doors, question: str
     try:
         asked = json.loads(question)
         operations = Operations(volumes, exports, doors, asked.pop("pool"))
+        operations.fingerprint = asked.pop("fingerprint", "")
         return {"result": await getattr(operations, f"_do_{asked.pop('do')}")(**asked)}
     except ERRORS as error:
         return {"error": str(error), "kind": type(error).__name__}
@@ -44,10 +48,15 @@ async def answer(volumes: Volumes, exports: Exports, doors: Doors, question: str
 
 
 class Operations:
-    """Has a method `_do_NAME` for each of `VolumeClient`."""
+    """Has a method `_do_NAME` for each of `VolumeClient`.
+
+    Attributes:
+        fingerprint: 16 hex digits that identify a request which may be repeated, or empty.
+    """
 
     def __init__(self, volumes: Volumes, exports: Exports, doors: Doors, pool: str) -> None:
         check_name(pool)
+        self.fingerprint = ""
         self._volumes = volumes
         self._exports = exports
         self._doors = doors
@@ -74,7 +83,19 @@ class Operations:
     ) -> Json:
         image = Origin(*origin) if origin else None
         key = self._key(name)
-        return self._shown(await self._volumes.create(key, size_bytes, image, reserves=reserves))
+        return await self._create_once(
+            key, partial(self._volumes.create, key, size_bytes, image, reserves=reserves)
+        )
+
+    async def _create_once(self, key: str, create: Callable[..., Awaitable[Register]]) -> Json:
+        """Create a volume, or return the one that an earlier attempt of this request created."""
+        try:
+            return self._shown(await create(id_=self._volumes.draw_id(self.fingerprint)))
+        except VolumeError:
+            stored = await self._volumes.catalog.registers.get(key) if self.fingerprint else None
+            if stored and stored.phase == Phase.READY and stored.id.endswith(self.fingerprint):
+                return self._shown(stored)
+            raise
 
     async def _do_is_reserved(self, name: str) -> bool | None:
         register = await self._volumes.catalog.named(self._key(name))
@@ -89,15 +110,26 @@ class Operations:
     async def _do_snapshot(self, name: str, snapshot: str) -> Json:
         return self._shown(await self._volumes.snapshot(self._key(name), snapshot))
 
+    async def _do_snapshot_together(self, names: list[str], snapshot: str) -> list[Json]:
+        keys = [self._key(name) for name in names]
+        registers = await groups.snapshot_together(self._volumes, keys, snapshot, self.fingerprint)
+        return [self._shown(register) for register in registers]
+
+    async def _do_diff(self, name: str, base: str, snapshot: str, offset: int) -> Json:
+        register = await self._volumes.catalog.named(self._key(name))
+        return asdict(await SnapshotDiff(self._volumes, register, base, snapshot).read(offset))
+
     async def _do_clone(
         self, name: str, new: str, snapshot: str | None, size_bytes: int, into: str = ""
     ) -> Json:
         key, new_key = self._key(name), self._key(new, into)
-        return self._shown(await self._volumes.clone(key, snapshot, new_key, size_bytes))
+        return await self._create_once(
+            new_key, partial(self._volumes.clone, key, snapshot, new_key, size_bytes)
+        )
 
     async def _do_clone_together(self, sources: Mapping[str, str]) -> None:
         keys = {self._key(new): self._key(name) for new, name in sources.items()}
-        await self._volumes.clone_together(keys)
+        await groups.clone_together(self._volumes, keys)
 
     async def _do_stamps(
         self, name: str, chunk_bytes: int, first: int, stop: int

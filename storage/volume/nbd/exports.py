@@ -28,6 +28,7 @@ from native.volume_counters import Counters
 from storage.rpc.connection import Reply
 from storage.volume.budget import BUFFERS_SHARE
 from storage.volume.catalog.register import PASSING, Attachment, Phase, Register
+from storage.volume.changes import SnapshotDiff
 from storage.volume.errors import EndedError, InUseError, UnreachableError
 from storage.volume.export import Export, FrozenExport
 from storage.volume.front.attached import Attached
@@ -132,6 +133,21 @@ class Exports:
             ]
         return names
 
+    async def bitmaps(self, name: str) -> dict[str, SnapshotDiff]:
+        """Return the dirty bitmaps of a snapshot's export: one for each of the other snapshots."""
+        path, _, target = name.partition("@")
+        register = await self._register(path) if target else None
+        names = [s.name for s in register.snapshots if s.name[0] != PASSING] if register else []
+        if register is None or target not in names:
+            return {}
+        names.remove(target)
+        return {base: SnapshotDiff(self._volumes, register, base, target) for base in names}
+
+    async def _register(self, path: str) -> Register | None:
+        key = path if "/" in path else f"{DEFAULT_POOL}/{path}"
+        is_key = all(map(NAME.fullmatch, key.split("/", 1)))
+        return await self._volumes.catalog.registers.get(key) if is_key else None
+
     @asynccontextmanager
     async def open(
         self,
@@ -153,9 +169,8 @@ class Exports:
         """
         volumes = self._volumes
         path, mark, rest = name.partition("@" if trust == Trust.OWNER and "@" in name else ":")
-        key = path if "/" in path else f"{DEFAULT_POOL}/{path}"
-        is_key = all(map(NAME.fullmatch, key.split("/", 1)))
-        register = await volumes.catalog.registers.get(key) if is_key else None
+        register = await self._register(path)
+        key = register.key if register else path
         export: Export
         if register and register.phase == Phase.READY and mark == "@":
             snapshot = await volumes.stored(register, rest)

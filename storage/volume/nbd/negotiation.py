@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 import struct
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from dataclasses import dataclass
 from typing import Final, NoReturn
 
 from atoll.world import Stream
 from native.connection import NativeStream, NativeTls
+from storage.volume.changes import SnapshotDiff
 from storage.volume.errors import ERRORS
 from storage.volume.export import Export
 from storage.volume.nbd.wire import (
     ALLOCATION,
     ALLOCATION_ID,
+    DIRTY_BITMAP,
     GREETING,
     OPTION,
     OPTION_MAGIC,
@@ -28,6 +30,7 @@ from storage.volume.nbd.wire import (
 
 OPTION_BYTES_MAX: Final = 64 * 1024
 NAME_BYTES_MAX: Final = 4096
+BITMAPS_MAX: Final = 16
 BLOCK_SIZES: Final = (1, 4096, 32 * 2**20)
 """In bytes: the least, the best, and the most of a request that carries data."""
 
@@ -71,11 +74,13 @@ class Offer:
         open: serves an export.
         names: lists all exports; None if that is not for this client.
         tls: if given, it gets nothing without.
+        bitmaps: returns an export's dirty bitmaps by name; None if this client gets none.
     """
 
     open: Callable[[str], AbstractAsyncContextManager[Export]]
     names: Callable[[], Awaitable[list[str]]] | None
     tls: NativeTls | None
+    bitmaps: Callable[[str], Awaitable[Mapping[str, SnapshotDiff]]] | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,11 +90,13 @@ class Agreement:
     Attributes:
         has_chunks: whether the client understands structured replies.
         has_status: whether it may ask which bytes are holes.
+        bitmaps: the dirty bitmaps that it selected; their ids follow `ALLOCATION_ID`.
     """
 
     export: Export
     has_chunks: bool
     has_status: bool
+    bitmaps: Sequence[SnapshotDiff] = ()
 
 
 class _RefusedOptionError(Exception):
@@ -117,7 +124,7 @@ class Negotiation:
         self._owed_tls = offer.tls
         self._held = held
         self._has_chunks = self._has_zeroes = False
-        self._status_of: bytes | None = None
+        self._selected: dict[bytes, tuple[bool, list[SnapshotDiff]]] = {}  # for one export
 
     async def run(self) -> Agreement | None:
         """Return what was agreed on; None if the client wants nothing.
@@ -234,7 +241,8 @@ class Negotiation:
         return self._agree(name, export)
 
     def _agree(self, name: bytes, export: Export) -> Agreement:
-        return Agreement(export, self._has_chunks, self._status_of == name)
+        has_status, bitmaps = self._selected.get(name, (False, []))
+        return Agreement(export, self._has_chunks, has_status, bitmaps)
 
     async def _open(self, name: bytes, held: AsyncExitStack) -> Export:
         try:
@@ -255,7 +263,7 @@ class Negotiation:
         return flags | Transmission.SEND_TRIM | zeroes
 
     async def _choose_status(self, option: int, data: bytes) -> None:
-        """Offer the one kind of status that there is, if the client asks for it."""
+        """List or select the metadata contexts that match the client's queries."""
         _need(self._has_chunks, "that needs structured replies")
         name, rest = _take_text(data)
         _need(len(rest) >= 4, "cut off")
@@ -266,18 +274,33 @@ class Negotiation:
             queries.append(query)
         _need(not rest, "there is more than was announced")
         is_list = option == Option.LIST_META_CONTEXT
-        is_wanted = _asks_for_allocation(queries, is_list=is_list)
+        has_status = _matches(ALLOCATION, queries, is_list=is_list)
+        bitmaps = {
+            context: bitmap
+            for context, bitmap in (await self._bitmaps(name)).items()
+            if _matches(context, queries, is_list=is_list)
+        }
         if not is_list:
-            self._status_of = name if is_wanted else None
-        if is_wanted:
-            told = struct.pack(">I", 0 if is_list else ALLOCATION_ID) + ALLOCATION
-            await self._stream.send(option_reply(option, Answer.META_CONTEXT, told))
+            _need(len(bitmaps) <= BITMAPS_MAX, f"select at most {BITMAPS_MAX} dirty bitmaps")
+            self._selected = {name: (has_status, list(bitmaps.values()))}
+        for id_, context in enumerate([ALLOCATION, *bitmaps], ALLOCATION_ID):
+            if has_status or context != ALLOCATION:
+                reply = struct.pack(">I", 0 if is_list else id_) + context
+                await self._stream.send(option_reply(option, Answer.META_CONTEXT, reply))
+
+    async def _bitmaps(self, export: bytes) -> dict[bytes, SnapshotDiff]:
+        if self._offer.bitmaps is None:
+            return {}
+        try:
+            bitmaps = await self._offer.bitmaps(export.decode(errors="replace"))
+        except ERRORS as error:
+            raise _RefusedOptionError(Answer.ERR_UNKNOWN, str(error)) from error
+        return {DIRTY_BITMAP + name.encode(): bitmap for name, bitmap in bitmaps.items()}
 
 
-def _asks_for_allocation(queries: Sequence[bytes], *, is_list: bool) -> bool:
-    if ALLOCATION in queries:
-        return True
-    return is_list and (not queries or b"base:" in queries)
+def _matches(context: bytes, queries: Sequence[bytes], *, is_list: bool) -> bool:
+    prefixes = tuple(query for query in queries if query.endswith(b":"))
+    return context in queries or (is_list and (not queries or context.startswith(prefixes)))
 
 
 def _take_text(data: bytes) -> tuple[bytes, bytes]:

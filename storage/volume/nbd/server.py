@@ -89,6 +89,7 @@ async def _serve_client(
                 ),
                 exports.names if trust == Trust.OWNER else None,
                 tls,
+                exports.bitmaps if trust == Trust.OWNER else None,
             )
             with trio.fail_after(NEGOTIATION_S_MAX):
                 agreement = await Negotiation(incoming, offer, held).run()

@@ -315,7 +315,8 @@ class Connection:
         if request.command == Command.READ and request.length > DATA_BYTES_MAX:
             reason = f"a request reads at most {DATA_BYTES_MAX} bytes"
             raise _RefusedError(Errno.EINVAL, reason)
-        if request.command == Command.BLOCK_STATUS and not self._agreement.has_status:
+        has_contexts = self._agreement.has_status or self._agreement.bitmaps
+        if request.command == Command.BLOCK_STATUS and not has_contexts:
             raise _RefusedError(Errno.EINVAL, "no status was agreed on")
 
     def _data_reply(self, request: Request, data: memoryview) -> list[Buffer]:
@@ -326,11 +327,19 @@ class Connection:
 
     async def _status_reply(self, request: Request) -> list[Buffer]:
         count_max = 1 if request.flags & Flag.REQ_ONE else EXTENTS_MAX
-        extents = await self._export.extents(request.offset, request.length, count_max)
-        told = struct.pack(">I", ALLOCATION_ID) + b"".join(
-            struct.pack(">II", one.size_bytes, HOLE if one.is_hole else 0) for one in extents
-        )
-        return [chunk_head(request.cookie, Chunk.BLOCK_STATUS, len(told)), told]
+        query, contexts = (request.offset, request.length, count_max), {}
+        if self._agreement.has_status:
+            holes = await self._export.extents(*query)
+            contexts[ALLOCATION_ID] = [(size, HOLE if is_hole else 0) for size, is_hole in holes]
+        for id_, bitmap in enumerate(self._agreement.bitmaps, ALLOCATION_ID + 1):
+            contexts[id_] = await bitmap.extents(*query)
+        reply: list[Buffer] = []
+        for id_, extents in contexts.items():
+            data = struct.pack(">I", id_) + b"".join(struct.pack(">II", *e) for e in extents)
+            is_last = id_ == max(contexts)
+            head = chunk_head(request.cookie, Chunk.BLOCK_STATUS, len(data), is_last=is_last)
+            reply += [head, data]
+        return reply
 
     def _error_reply(self, request: Request, error: Exception) -> bytes:
         """Return the answer to a request that failed; only the disk's errors are news."""

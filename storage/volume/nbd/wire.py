@@ -23,6 +23,8 @@ _ERROR_BIT: Final = 1 << 31
 
 ALLOCATION: Final = b"base:allocation"
 ALLOCATION_ID: Final = 1
+DIRTY_BITMAP: Final = b"qemu:dirty-bitmap:"
+"""Followed by the name of the snapshot to compare with (QEMU's docs/interop/nbd.rst)."""
 HOLE: Final = 3
 """The state of what is not allocated, and reads as zeroes."""
 
@@ -157,9 +159,9 @@ def simple_reply(cookie: int, error: int = 0) -> bytes:
     return _SIMPLE_REPLY.pack(_SIMPLE_REPLY_MAGIC, error, cookie)
 
 
-def chunk_head(cookie: int, kind: Chunk, length: int) -> bytes:
-    """Return the head of a structured reply in one piece."""
-    return _CHUNK.pack(CHUNK_MAGIC, _DONE, kind, cookie, length)
+def chunk_head(cookie: int, kind: Chunk, length: int, *, is_last: bool = True) -> bytes:
+    """Return the head of a chunk of a structured reply."""
+    return _CHUNK.pack(CHUNK_MAGIC, _DONE if is_last else 0, kind, cookie, length)
 
 
 def error_chunk(cookie: int, error: Errno, reason: str) -> bytes:

@@ -23,6 +23,7 @@ from storage.volume.errors import (
     UnreachableError,
 )
 from storage.volume.front.recovery import Recovery
+from storage.volume.groups import clone_together
 from storage.volume.maintenance import ABANDONED_S, AUDIT_S, Upkeep
 from storage.volume.model import Mode, Usage
 from storage.volume.segments.audit import Audit
@@ -194,7 +195,7 @@ async def test_a_group_is_cloned_at_one_moment(autojump_clock: MockClock) -> Non
         one.fleet.nursery.start_soon(write_in_turns)
         await trio.sleep(0.1)
         one.fleet.delay_s = lambda: 0.03
-        await one.volumes.clone_together({A + "2": A, B + "2": B})
+        await clone_together(one.volumes, {A + "2": A, B + "2": B})
         one.fleet.delay_s = lambda: 0
         (first,), (second,) = await one.read(A + "2"), await one.read(B + "2")
         assert first - second in (0, 1)
