@@ -9,6 +9,7 @@ from typing import Final
 
 import trio
 
+from atoll.world import wall_ms
 from storage.importer.catalog import Failure, Tally
 from storage.importer.copier import Copier
 from storage.importer.deletions import DeletionLog
@@ -23,6 +24,7 @@ from storage.importer.history import History, SourceBucket
 from storage.importer.source import NULL, Scan, SourceChangedError, SourceDownError, SourceError
 from storage.importer.unlisted import UnlistedKeys
 from storage.model.container import ContainerRecord
+from storage.model.due import ROW_PATIENCE_S
 from storage.model.errors import (
     ContainerMissingError,
     LockedError,
@@ -33,7 +35,7 @@ from storage.model.errors import (
 )
 from storage.model.imports import is_imported, source_version
 from storage.model.object import ObjectRecord
-from storage.model.timestamp import ZERO
+from storage.model.timestamp import ZERO, milliseconds
 from storage.proxy.engine import Attributes
 from storage.s3.attributes.tags import TAGS
 
@@ -43,6 +45,7 @@ REFUSALS_MAX: Final = 3
 """How often the source may refuse a version, or send wrong content for it."""
 LISTINGS_MAX: Final = 3
 """How often a name is listed while it keeps changing at the source."""
+RECENT_MS: Final = 5 * 1000 * ROW_PATIENCE_S
 
 Step = Callable[[], Awaitable[str]]
 """Handles one version, and returns the name of its counter in a `Tally`."""
@@ -195,6 +198,7 @@ class NameImporter:
         if (stored or self._had_deletions) and await self._deletions.has(container, name, version):
             return "kept"
         if stored is not None and stored.is_visible and stored.container_id == container.id:
+            await self._ensure_listed(stored)
             if not is_untouched(stored):
                 return "kept"
             if is_same_write(stored, remote):
@@ -213,8 +217,20 @@ class NameImporter:
                 return "kept"
             if stored is None or not stored.is_visible:
                 raise
+            await self._ensure_listed(stored)
             return "copied" if is_untouched(stored) else "kept"
         return "copied"
+
+    async def _ensure_listed(self, stored: ObjectRecord) -> None:
+        """Write the listing rows of a recent copy, which may have failed after storing its record.
+
+        The keeper repairs such rows too, but the import could be reported complete before that.
+        """
+        age_ms = wall_ms(self._store.world.clock) - milliseconds(stored.changed)
+        if is_imported(stored) and age_ms < RECENT_MS:
+            with self._copier.request():
+                container = await self._container()
+                await self._store.relist(container, stored.name, [stored.created], stored.changed)
 
     async def _update(self, stored: ObjectRecord, remote: ObjectRecord) -> str:
         """Take over attributes that were changed at the source, such as tags or a retention."""

@@ -1,8 +1,12 @@
 """An internal error in one object or bucket does not stop an import."""
 
+import pytest
+
 from storage.importer.catalog import ImportState
 from storage.importer.copier import Copier
 from storage.importer.s3_source import S3Source
+from storage.model.errors import OutcomeUnknownError, PreconditionFailedError
+from storage.proxy.objects import grafts
 from tests.storage.keeper.test_failing_items import broken, failed_items
 
 
@@ -40,3 +44,24 @@ async def test_a_failing_bucket_is_skipped_and_named(both, autojump_clock, monke
     await both.start()
     monkeypatch.setattr(S3Source, "page", list_unless_bad)
     await check_import(both, "bucket bad", ("bad", ""))
+
+
+@pytest.mark.parametrize("error", [OutcomeUnknownError, PreconditionFailedError])
+async def test_a_version_that_was_stored_without_its_rows_is_listed(
+    both, autojump_clock, monkeypatch, error
+):
+    copy = Copier.copy
+
+    async def copy_and_fail(*arguments):
+        await copy(*arguments)
+        raise error("the record is stored, but its rows are not")
+
+    await both.create(versioned=True)
+    await both.old.put("a")
+    await both.old.call("DeleteObject", "a")
+    await both.old.put("a")
+    await both.start()
+    monkeypatch.setattr(Copier, "copy", copy_and_fail)
+    monkeypatch.setattr(grafts, "_rows", lambda *_: [])
+    assert (await both.copy()).state is ImportState.COMPLETE
+    assert await both.new.versions() == await both.source_versions()
