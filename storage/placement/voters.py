@@ -64,6 +64,7 @@ class Placement:
 
     Attributes:
         known: all storage policies.
+        is_changing: whether another placement is coming.
     """
 
     def __init__(
@@ -76,6 +77,7 @@ class Placement:
         way: Way = NO_WAY,
     ) -> None:
         self.known = policies or first_policies(())
+        self.is_changing = coming is not None
         self._accounts = _Voters(accounts)
         self._containers = _Voters(containers)
         self._coded = (
@@ -97,6 +99,7 @@ class Placement:
     def adopt(self, other: Placement) -> None:
         """Take over the contents of another placement, made from newer versions of the rings."""
         self.known = other.known
+        self.is_changing = other.is_changing
         self._accounts = other._accounts
         self._containers = other._containers
         self._coded = other._coded

@@ -168,7 +168,7 @@ class Repairs:
         fragments = map_of(record)
         if fragments is None:
             return Finding.WHOLE
-        name = self._name(prefix)
+        name, epoch = self._name(prefix), self._epochs.current
         own = self._placement.fragments(name.policy, name.hash)
         taken = {number for number in fragments.devices if number is not None}
         known = await self._known(prefix, record.payload_id, taken.union(own, also))
@@ -182,11 +182,20 @@ class Repairs:
             holders = _holders(known, number)
             if device in holders or (number in made and targets[number] == device):
                 for other in holders - {device}:
-                    _RETURNED.reached()
                     ask = DropFragments(name.policy, name.hash, record.payload_id, number)
-                    await self._ask(other, ask)
+                    await self._remove_duplicate(other, ask, epoch)
         is_whole = all(number in made or _holders(known, number) for number in numbers)
         return Finding.WHOLE if is_whole else Finding.SHORT
+
+    async def _remove_duplicate(self, device: int, ask: DropFragments, epoch: int) -> None:
+        """Remove a second copy, unless a node with other rings may be removing the first.
+
+        The sweep at the end of the ring change removes what stays.
+        """
+        if epoch == self._epochs.current and not self._placement.is_changing:
+            _RETURNED.reached()
+            with self._epochs.request():
+                await self._ask(device, ask)
 
     async def _make(
         self,
@@ -205,7 +214,7 @@ class Repairs:
         uploads: dict[int, Upload] = {}
         try:
             for number, device in targets.items():
-                upload = await self._begin(name, record.payload_id, number, device)
+                upload = await self._begin(record.payload_id, number, device)
                 if upload is not None:
                     uploads[number] = upload
             await self._fill(reader, layout, uploads)
@@ -220,9 +229,11 @@ class Repairs:
         self.made += len(made)
         return made
 
-    async def _begin(self, name: Name, write_id: bytes, number: int, device: int) -> Upload | None:
-        """Begin a fragment's file, after removing the remains of an earlier attempt."""
-        await self._ask(device, DropFragments(name.policy, name.hash, write_id, number))
+    async def _begin(self, write_id: bytes, number: int, device: int) -> Upload | None:
+        """Begin a fragment's file. Publishing it replaces the remains of an earlier attempt.
+
+        Nothing may be removed here: another keeper may just have moved the only copy to the device.
+        """
         try:
             replica = self._voters.replicas[device]
             return await replica.create_payload(file_name(write_id, number), UploadMode.UNCACHED)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from storage.placement.epochs import Epochs
 from storage.proxy.erasure.repair import RESENDS_MAX, Repairs
 from storage.reconstructor.reconstructor import ReconstructionReport, Reconstructor
 from tests.storage.erasure.erasure_env import Coded
@@ -25,12 +26,13 @@ class Purse:
 class Keeper:
     """The reconstructors of all devices, as one node."""
 
-    def __init__(self, store: Coded, away_s: float = AWAY_S) -> None:
+    def __init__(self, store: Coded, away_s: float = AWAY_S, placement=None) -> None:
         memory = store.memory
         self.purse = Purse()
+        self.epochs = Epochs()
         self.repairs = Repairs(
-            memory.world, memory.placement, memory.voters,
-            age_s_min=AGE_S, deadline_s=DEADLINE_S, pace=self.purse,
+            memory.world, placement or memory.placement, memory.voters,
+            age_s_min=AGE_S, deadline_s=DEADLINE_S, pace=self.purse, epochs=self.epochs,
         )  # fmt: skip
         replicas = {number: device.replica for number, device in memory.devices.items()}
         self._reconstructor = Reconstructor(
