@@ -219,6 +219,7 @@ MODULES = (
     "storage.swift.target",
     "storage.swift.versions.location",
     "storage.swift.writes",
+    "storage.traffic",
     "storage.writer.client",
     "storage.writer.frame",
     "storage.writer.outgoing",

@@ -165,7 +165,7 @@ USERS: Sequence[str] = ("identity.roster.offline:RosterUsers",)
 """Sources of users whom the store accepts besides its own.
 
 ``def open(data, secret, config, world)`` returns a `storage.auth.authenticator.Authenticator` that
-is also a `storage.auth.keys.Keys`.
+is also a `storage.auth.keys.Keys` and a `storage.access_review.actions.ProjectKeys`.
 """
 
 CONFIG_SECTIONS: Mapping[str, str] = MappingProxyType(
@@ -268,7 +268,10 @@ COMMANDS: Mapping[str, tuple[str, str]] = MappingProxyType(
             "List, add and change the storage policies of a running cluster.",
         ),
         "ring": ("ring.cli:ring_group", "Build and inspect rings."),
-        "key": ("storage.auth.cli:key_group", "Create, list and delete access keys for S3."),
+        "key": (
+            "storage.access_review.cli:key_group",
+            "Create, list, check and delete access keys for S3.",
+        ),
         "durability": (
             "storage.durability_cli:durability",
             "Show how many failures the data survives.",

@@ -6,6 +6,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 WIDTH = 100
+MEASURES = "measures"
+"""Key in a status for the figures that only the dashboard shows."""
 DUTIES = "duties"
 """Key in a role's status: the duties under way or told to pause, by name."""
 NOTES = "notes"
@@ -48,7 +50,11 @@ def process_lines(answer: Mapping[str, Any]) -> list[str]:
     )
     lines.append("")
     for role in roles:
-        status = {key: value for key, value in role["status"].items() if key not in (DUTIES, NOTES)}
+        status = {
+            key: value
+            for key, value in role["status"].items()
+            if key not in (DUTIES, MEASURES, NOTES)
+        }
         if facts := printable(" ".join(_flatten(status))):
             lines += wrap(f"{role['name']}: {facts}", WIDTH, subsequent_indent="    ")
     return lines

@@ -47,6 +47,7 @@ from identity.service.first_start import prepare
 from identity.service.ldap_refresh import INTERVAL_S, refresh
 from identity.service.restoration import after_restore
 from identity.settings import IdentitySettings
+from storage.auth import key_usage
 from storage.s3.settings import S3Settings
 from storage.services.opening import Accounts
 
@@ -83,6 +84,12 @@ async def _open(context: ServiceContext) -> AsyncIterator[Identity]:
             keys = RosterUsers(context.data, secret, config, world, identity.tokens)
             users, aws_region = identity.fixed_users, config[S3Settings].aws_region
             identity.iam = LazyIam(context.store.engine, users, keys, secret, aws_region, world)
+            identity.key_usage = usage = key_usage.KeyUsage(
+                context.store.service(key_usage.SERVICE), world.clock
+            )
+            context.duties.add(
+                "identity.key_usage", usage.flush, interval_s=key_usage.FLUSH_INTERVAL_S
+            )
         context.sagas.know(DELETE_PROJECT, DeletionContext(identity, context.purge))
         identity.guest_catalog = guest_catalog(context.catalog, context.urls.get(STORE, ""))
         identity.node_catalog = partial(_node_catalog, context)

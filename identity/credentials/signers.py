@@ -34,6 +34,7 @@ from identity.service.authenticator import Authenticator
 from identity.service.transaction import Transaction
 from identity.tokens.claim import Claim
 from storage.auth.authenticator import ACCOUNT_PREFIX
+from storage.auth.key_usage import KeyUsage
 from storage.auth.users_file import User
 from storage.s3.errors import S3Error
 from storage.s3.signing.request import SignedRequest
@@ -59,6 +60,7 @@ class KeySources(Authenticator):
 
     fixed_users: FixedUsers
     iam: Callable[[], Awaitable[Iam]]
+    key_usage: KeyUsage | None = None
 
 
 class _Key(NamedTuple):
@@ -108,6 +110,8 @@ async def find_signer(identity: KeySources, request: Request, service: str) -> C
         claim.check_signature(signed, key.secret, sha256(body).hexdigest().encode("ascii"))
     except S3Error as error:
         raise UnauthenticatedError(error.message) from error
+    if identity.key_usage is not None and not claim.token:
+        identity.key_usage.record(ACCOUNT_PREFIX + key.entry.project_id, claim.access_key, service)
     return _caller_of(identity, key, claim.access_key, scope, service)
 
 

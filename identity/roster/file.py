@@ -7,7 +7,7 @@ the lost changes, and the roster is then updated from them.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from types import TracebackType
 from typing import Any, TypeVar
@@ -59,6 +59,14 @@ class RosterView:
     def get(self, key: bytes) -> bytes | None:
         """Return an entry's bytes."""
         return self._transaction.get(key)  # type: ignore[return-value]  # not opened for buffers
+
+    def ids(self, kind: str) -> Iterator[str]:
+        """Yield the ids of all entries of a kind."""
+        cursor, prefix = self._transaction.cursor(), kind.encode()
+        is_valid = cursor.set_range(prefix)
+        while is_valid and (key := bytes(cursor.key())).startswith(prefix):
+            yield key.removeprefix(prefix).decode()
+            is_valid = cursor.next()
 
     def find(self, key: str, make: Callable[[bytes], T]) -> T | None:
         """Return an entry. It is cached until the roster changes.

@@ -27,7 +27,7 @@ from identity.roster.bearer import (
     find_project,
     find_user,
 )
-from identity.roster.entries import SECRETS_CONTEXT
+from identity.roster.entries import SECRETS_CONTEXT, EntryKind
 from identity.roster.file import RosterError, RosterFile, RosterView
 from identity.roster.folder import IdentityFolder
 from identity.roster.tokens import Tokens
@@ -152,6 +152,14 @@ class RosterUsers:
             return None
         return known.key
 
+    def keys_of(self, account: str) -> list[tuple[str, str, str]]:
+        """Return the id of each of an account's keys, with its user's name and id."""
+        tokens = self._tokens or self._open()
+        if tokens is None:
+            return []
+        with tokens.roster.view() as view:
+            return view.once(("keys",), lambda: _keys_by_account(view)).get(account, [])
+
     def project_state(self, account: str) -> ProjectState | None:
         """Return the state of an account's project; None for an account of the store alone."""
         if self._tokens is None and self._clock.monotonic_s() >= self._next_open_s:
@@ -263,6 +271,16 @@ class RosterUsers:
             own_groups=roles,
             domain="" if bearer.project is None else bearer.project.domain_id,
         )
+
+
+def _keys_by_account(view: RosterView) -> dict[str, list[tuple[str, str, str]]]:
+    keys: dict[str, list[tuple[str, str, str]]] = {}
+    for key_id in view.ids(EntryKind.KEY):
+        if (key := find_key(view, key_id)) and (user := find_user(view, key.user_id)):
+            keys.setdefault(ACCOUNT_PREFIX + key.project_id, []).append(
+                (key_id, user.name, key.user_id)
+            )
+    return keys
 
 
 def _project_state(view: RosterView, account: str) -> ProjectState | None:

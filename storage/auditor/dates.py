@@ -74,6 +74,7 @@ class AuditAges:
 
     Attributes:
         ages_s: for each working device, the longest time that any part has gone unverified.
+        verified_s: the time since which all of a device was verified; 0 until its first audit ends.
     """
 
     def __init__(self, clock: Clock, devices: Mapping[int, LocalDevice], interval_s: float) -> None:
@@ -82,6 +83,7 @@ class AuditAges:
         self._interval_s = interval_s
         self._unverified_since_s: dict[int, float] = {}
         self.ages_s: dict[int, float] = {}
+        self.verified_s: dict[int, float] = {}
 
     @property
     def overdue(self) -> list[int]:
@@ -103,6 +105,7 @@ class AuditAges:
     def _age_s(self, number: int, index: Index) -> float:
         now_s = wall_s(self._clock)
         dates = set[float]().union(*read_dates(index, now_s).values())
+        self.verified_s[number] = min(dates - {UNSOUND}, default=0)
         if 0 in dates:
             dates.add(self._unverified_since_s.setdefault(number, now_s))
         else:

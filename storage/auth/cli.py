@@ -25,7 +25,7 @@ T = TypeVar("T")
 
 @click.group("key")
 def key_group() -> None:
-    """Create, list and delete access keys for S3.
+    """Create, list, check and delete access keys for S3.
 
     The first user's key is in credentials.env. Users are defined in users.toml.
     """

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -23,11 +23,14 @@ from atoll.registry import USERS, load
 from atoll.roles import RoleContext
 from atoll.world import World
 from atoll.world.shared_region import SharedRegion
+from storage.access_review.actions import AccessReview
+from storage.access_review.simulator import Simulator
 from storage.auth.access_keys import AccessKeys
 from storage.auth.chain import Authenticators, SeveralKeys
+from storage.auth.key_usage import KeyUsage
 from storage.auth.static_users import StaticUsers
 from storage.auth.suspensions import Suspensions
-from storage.auth.users_file import read_users_file
+from storage.auth.users_file import User, read_users_file
 from storage.data_folder import StorageFolder
 from storage.importer.fall_through import FallThrough
 from storage.model.path import PathHasher
@@ -63,17 +66,19 @@ class Doors:
         app: the application that answers new requests.
     """
 
-    def __init__(self, context: RoleContext, node: Node) -> None:
+    def __init__(self, context: RoleContext, node: Node, usage: KeyUsage | None = None) -> None:
         """Open the doors; the files are read again whenever the operator asks for a reload.
 
         Args:
             node: open.
+            usage: None if the keys' last use is not recorded.
 
         Raises:
             OperatorError: a file of users or keys cannot be used.
         """
         self._context = context
         self._node = node
+        self._usage = usage
         secret = bytes.fromhex(node.cluster.token_secret)
         self._others = [
             load(path)(context.data, secret, context.config, context.world) for path in USERS
@@ -88,11 +93,15 @@ class Doors:
         await trio.lowlevel.checkpoint()
 
     def _open(self) -> App:
-        return _open(self._context, self._node, self._others, self._rate_limits)
+        return _open(self._context, self._node, self._others, self._rate_limits, self._usage)
 
 
 def _open(
-    context: RoleContext, node: Node, others: Sequence[Any], rate_limits: RateLimits | None
+    context: RoleContext,
+    node: Node,
+    others: Sequence[Any],
+    rate_limits: RateLimits | None,
+    usage: KeyUsage | None,
 ) -> App:
     """Read the files, and return the application that uses them."""
     world, config = context.world, context.config
@@ -124,11 +133,7 @@ def _open(
         realms,
         suspended,
     )
-    keys = SeveralKeys([AccessKeys(node.store, users, secret, world), *others])
-    directories = DirectoryStore(node.store)
-    principals = Principals(keys, users, directories, secret, world, suspended)
-    providers = load_providers(config[OidcSettings], world)
-    iam = IamApp(principals, directories, users, s3_settings, world, providers)
+    principals, iam = _open_iam(context, node, users, others, suspended, usage)
     multipart = Multipart(world, node.clock, node.store, config[MultipartSettings])
     s3 = S3App(
         node.store,
@@ -157,6 +162,39 @@ def _open(
         s3.control,
     )
     return _with_aliases(front, swift_settings, world)
+
+
+def _open_iam(
+    context: RoleContext,
+    node: Node,
+    users: Mapping[str, User],
+    others: Sequence[Any],
+    suspended: Suspensions,
+    usage: KeyUsage | None,
+) -> tuple[Principals, IamApp]:
+    """Return what finds all keys, and IAM with the actions that review access."""
+    world, (swift, s3) = context.world, _api_settings(context.config)
+    secret = bytes.fromhex(node.cluster.token_secret)
+    fixed_keys, directories = (
+        AccessKeys(node.store, users, secret, world),
+        DirectoryStore(node.store),
+    )
+    keys = SeveralKeys([fixed_keys, *others])
+    principals = Principals(keys, users, directories, secret, world, suspended)
+    providers = load_providers(context.config[OidcSettings], world)
+    simulator = Simulator(node.store, s3, swift, world)
+    review = AccessReview(simulator, principals, directories, users, fixed_keys, others, usage)
+    return principals, IamApp(
+        principals,
+        directories,
+        users,
+        s3,
+        world,
+        providers,
+        tokens=others,
+        extensions=review.handlers(),
+        usage=usage,
+    )
 
 
 def _api_settings(config: Config) -> tuple[SwiftSettings, S3Settings]:

@@ -13,6 +13,7 @@ from atoll.data_folder import DataFolder
 from atoll.log import get_logger
 from atoll.node_tls import keep_renewed
 from atoll.roles import RoleContext
+from atoll.status import MEASURES
 from atoll.ticking import rest
 from storage.auditor.dates import AuditAges
 from storage.auditor.duty import AuditDuty
@@ -238,6 +239,7 @@ class Keeper:
         return {
             **actions,
             **rings,
+            MEASURES: {"verified_s": list(self.audit_ages.verified_s.items())},
             "has_shards": self._node.local.has_shards(),
             "durability": self._durability,
             "duties": self.duties.facts(),

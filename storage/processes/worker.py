@@ -30,10 +30,14 @@ from atoll.log import get_logger
 from atoll.node_tls import NodesSettings
 from atoll.registry import SERVICES
 from atoll.roles import RoleContext
-from atoll.world import Listener
+from atoll.status import MEASURES
+from atoll.world import Listener, wall_s
 from atoll.world.direct import DirectDisk
 from atoll.world.real import SocketListener
 from storage.auth.audit import TRAIL, AuditTrail
+from storage.auth.key_usage import SERVICE as KEY_USAGE
+from storage.auth.key_usage import KeyUsage
+from storage.auth.keys import AccessKey
 from storage.data_folder import StorageFolder
 from storage.device.probe import fail_deadly
 from storage.fleet.remote_replacement import replacement_handlers
@@ -65,6 +69,7 @@ from storage.s3.access_logs.spool import Spool
 from storage.s3.settings import S3Settings
 from storage.services.opening import Accounts
 from storage.services.served import ServedRequests, account_of
+from storage.traffic import Traffic
 
 log = get_logger()
 
@@ -84,11 +89,14 @@ async def main(context: RoleContext) -> None:
     disk = DirectDisk() if config[DeviceSettings].direct_writes else world.disk
     async with open_node(replace(world, disk=disk), context.data, config, context.index) as node:
         trail = AuditTrail(node.store, node.epochs, world)
-        front = _Counted(Doors(context, node), node.epochs, trail)
+        site, usage = _site(context, node), None
+        if ADMIN in enabled_services(config, SERVICES) or has_home(config):
+            usage = KeyUsage(site.store.service(KEY_USAGE), world.clock)
+        front = _Counted(Doors(context, node, usage), node.epochs, trail)
         spool = Spool(world, StorageFolder(context.data).access_logs, context.index, server.workers)
         access_logs = Gatherer(world, node.store, config[S3Settings].region, spool)
         served = ServedRequests(node.store, f"{node.identity.node_id}-{context.index}")
-        observer = _Observer(context, access_logs, served, node)
+        observer = _Observer(context, access_logs, served, node, usage)
         context.status = observer.status
         context.status_pause = node.follower.shorten
         async with trio.open_nursery() as nursery:
@@ -97,12 +105,13 @@ async def main(context: RoleContext) -> None:
             nursery.start_soon(node.store.quotas.run)
             if METERING in enabled_services(config, SERVICES) or has_home(config):
                 nursery.start_soon(served.run)
-            if ADMIN in enabled_services(config, SERVICES) or has_home(config):
+            if usage is not None:
                 nursery.start_soon(trail.run)
+                nursery.start_soon(usage.run)
             for listener in node_listeners:
                 nursery.start_soon(_serve_nodes, context, node, listener)
             await node.peers.meet_all()
-            await nursery.start(serve_jobs, _site(context, node), context.name)
+            await nursery.start(serve_jobs, site, context.name)
             context.ready()
             await host(
                 context,
@@ -113,13 +122,16 @@ async def main(context: RoleContext) -> None:
                 admission=observer.admission,
             )
             await trail.flush(LAST_AUDIT_S)
+            if usage is not None:
+                with trio.move_on_after(LAST_AUDIT_S):
+                    await usage.flush()
             nursery.cancel_scope.cancel()
 
 
 METERING: Final = "metering"
 """The service that wants to know how many requests each account was served."""
 ADMIN: Final = "admin"
-"""The service that collects audit records."""
+"""The service that collects audit records. The keys' last use is also recorded only with it."""
 LAST_AUDIT_S: Final = 1.0
 _READING: Final = frozenset(("GET", "HEAD"))
 
@@ -187,8 +199,17 @@ class _Observer:
     """Counts and logs responses; uses plain integers, because every request pays the cost."""
 
     def __init__(
-        self, context: RoleContext, access_logs: Gatherer, served: ServedRequests, node: Node
+        self,
+        context: RoleContext,
+        access_logs: Gatherer,
+        served: ServedRequests,
+        node: Node,
+        usage: KeyUsage | None,
     ) -> None:
+        self._usage = usage
+        self._traffic = Traffic(
+            f"{node.identity.node_id}-{context.index}", wall_s(context.world.clock)
+        )
         self._epochs = node.epochs
         self._access_logs = access_logs
         self._served = served
@@ -218,6 +239,7 @@ class _Observer:
             "requests": sum(self._answered.values()),
             "received_bytes": self._received_bytes,
             "sent_bytes": self._sent_bytes,
+            MEASURES: {"traffic": self._traffic.report()},
             "rings": self._epochs.oldest,
             "clock_ahead_s": self._clock.drift_ms / 1000,
             "timestamps_ahead_s": self._clock.ahead_ms / 1000,
@@ -239,6 +261,11 @@ class _Observer:
             operation = getattr(request, "operation", None)  # unset if no route matched
             if operation is not None and operation.name in OPERATIONS:
                 name = operation.name
+            key: AccessKey | None = request.access_key
+            if self._usage is not None and key is not None and key.issued_s is None:
+                self._usage.record(key.identity.account, key.access_key, "s3")
+        if request is not None or not is_monitoring(scope):
+            self._traffic.count(status, sent, received, duration_s)
         if self._is_counting:
             self._seconds.observe(duration_s, kind[0], name)
         if status < 400:

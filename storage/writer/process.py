@@ -15,8 +15,10 @@ from atoll.errors import RefusedError
 from atoll.feature_record import FeatureRecord, LocalRecord, extend_record
 from atoll.log import get_logger
 from atoll.roles import RoleContext
+from atoll.status import MEASURES
 from atoll.ticking import rest
 from atoll.world import DiskError, World
+from atoll.world.media import describe_disk
 from storage.data_folder import StorageFolder
 from storage.device.events import has_events
 from storage.device.folder import DeviceDescription, DeviceFolder, FolderWatch, remedy
@@ -144,12 +146,14 @@ async def _serve(
     index_space = _manage_space(context, folder, index)
     number = (str(context.index),)
     owed, quarantined = map(context.metrics.gauge, (OUTBOX_ENTRIES, QUARANTINED))
+    disk = {"path": str(folder.root.absolute()), **describe_disk(folder.root)}
 
     def status() -> Mapping[str, object]:
         quarantined[number] = len(world.disk.entries(folder.payloads.quarantine))
         facts: dict[str, object] = {
             "device": context.index,
             "batches": service.batches,
+            MEASURES: {**disk, "commit_latency_s": service.latency_s or None},
             "groups": service.groups,
             "leftovers_removed": leftovers.removed,
             "is_filled": folder.is_filled(),

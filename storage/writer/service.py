@@ -21,6 +21,7 @@ from storage.writer.frame import FrameDecoder, FrameError, frame, split_frame
 from storage.writer.outgoing import Outgoing
 from storage.writer.writer import Writer
 
+AVERAGED_BATCHES = 100
 QUICK_GROUPS = 4
 QUICK_BATCH_S_MAX = 0.5
 """Well below `supervisor.hang_s_max`, because a commit in the event loop delays the heartbeat."""
@@ -50,6 +51,7 @@ class DiskService:
     Attributes:
         batches: committed so far.
         groups: answered so far.
+        latency_s: the moving average of the time that a commit takes.
     """
 
     def __init__(self, writer: Writer, world: World, quick_s: float = 0.0) -> None:
@@ -67,6 +69,7 @@ class DiskService:
         self._client_left = trio.Event()
         self.batches = 0
         self.groups = 0
+        self.latency_s = 0.0
 
     async def serve(self, listener: Listener, stopping: trio.Event) -> None:
         """Serve clients until stopped, and then until the last client has left.
@@ -180,6 +183,7 @@ class DiskService:
             self._lone = batch[0].answers
         note_activity()
         self.batches += 1
+        self.latency_s += (spent_s - self.latency_s) / min(self.batches, AVERAGED_BATCHES)
         self.groups += len(batch)
         frames: dict[Outgoing, list[bytes]] = {one.answers: [] for one in batch}
         for one, outcomes in zip(batch, answers, strict=True):

@@ -17,7 +17,7 @@ from storage.s3.signing.scheme import Claim, read_claim
 from storage.s3.signing.v4 import ClaimV4
 
 _CONTENT_SHA256: Final = b"x-amz-content-sha256"
-_TOKEN_SCHEME: Final = b"Keystone "
+TOKEN_SCHEME: Final = b"Keystone "
 _READS: Final = frozenset(("GET", "HEAD"))
 
 
@@ -56,8 +56,8 @@ class Authentication:
         """
         signed = request.signed
         authorization = request.headers.get(b"authorization", b"")
-        if authorization.startswith(_TOKEN_SCHEME):
-            await self._by_token(request, authorization[len(_TOKEN_SCHEME) :].decode("latin-1"))
+        if authorization.startswith(TOKEN_SCHEME):
+            await self._by_token(request, authorization[len(TOKEN_SCHEME) :].decode("latin-1"))
             return
         claim = read_claim(signed, allow_v2=self._allow_v2)
         if claim is None:
@@ -75,14 +75,19 @@ class Authentication:
         request.body_terms = body_terms(signed, claim, found.secret)
 
     async def _by_token(self, request: Request, token: str) -> None:
-        for source in self._tokens:
-            found = await source.key_of(token)
-            if found is not None:
-                request.access_key, request.identity = found, found.identity
-                request.scope["atoll"]["user"] = found.identity.user
-                request.body_terms = body_terms(request.signed, None)
-                return
-        raise S3Error("InvalidToken")
+        key = await find_token_key(self._tokens, token)
+        request.access_key, request.identity = key, key.identity
+        request.scope["atoll"]["user"] = key.identity.user
+        request.body_terms = body_terms(request.signed, None)
+
+
+async def find_token_key(sources: Sequence[TokenKeys], token: str) -> AccessKey:
+    """Return a key with a token's rights; raises S3Error if the token is not valid."""
+    for source in sources:
+        key = await source.key_of(token)
+        if key is not None:
+            return key
+    raise S3Error("InvalidToken")
 
 
 async def find_key(keys: Keys, sessions: Sessions, access_key: str, token: str) -> AccessKey:

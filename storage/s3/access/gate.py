@@ -40,6 +40,7 @@ from storage.s3.access.decision import (
     is_denied,
     parse_public_block,
 )
+from storage.s3.access.explanation import Cause, Explanation, explain
 from storage.s3.access.global_keys import Situation
 from storage.s3.access.owner import canonical_id, id_of
 from storage.s3.configuration import Configurations
@@ -100,11 +101,8 @@ class Gate:
             S3Error: AccessDenied; MethodNotAllowed, the account is read-only.
         """
         identity, container = request.identity, resource.container
-        if self._read_only is not None and not action.startswith(_READS):
-            owner = identity if container is None else container
-            is_delete = action.startswith(_DELETES)
-            if owner and self._read_only.forbids(owner.account, is_delete=is_delete):
-                raise S3Error("MethodNotAllowed", "Writes are disabled for this account.")
+        if self._read_only is not None and self._is_read_only(request, action, resource):
+            raise S3Error("MethodNotAllowed", "Writes are disabled for this account.")
         if (
             identity is not None
             and container is not None
@@ -118,6 +116,25 @@ class Gate:
             return
         if not await self._is_allowed(request, action, resource):
             raise S3Error("AccessDenied")
+
+    async def explain(self, request: Request, action: str, resource: Resource) -> Explanation:
+        """Return the decision of `authorize` and its cause, assuming that the object exists."""
+        if self._is_read_only(request, action, resource):
+            return Explanation(False, Cause.READ_ONLY)
+        if request.identity is not None and request.identity.is_reseller_admin:
+            return Explanation(True, Cause.RESELLER)
+        alias = resource.alias
+        if alias is not None:
+            of_alias = explain((await self._facts(request, action, alias))[0])
+            if not of_alias.is_allowed:
+                return of_alias
+        return explain((await self._facts(request, action, resource))[0])
+
+    def _is_read_only(self, request: Request, action: str, resource: Resource) -> bool:
+        owner = request.identity if resource.container is None else resource.container
+        if self._read_only is None or owner is None or action.startswith(_READS):
+            return False
+        return self._read_only.forbids(owner.account, is_delete=action.startswith(_DELETES))
 
     async def policy(self, container: ContainerRecord) -> Policy | None:
         """Return a bucket's policy, if it has one."""

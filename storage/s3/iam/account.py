@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from storage.s3.iam import limits
-from storage.s3.iam.call import Call, Fields
+from storage.s3.iam.call import Call, Fields, date
 from storage.s3.iam.errors import no_such
 
 
@@ -35,11 +35,19 @@ def get_account_summary(call: Call) -> Fields:
 
 
 def get_access_key_last_used(call: Call) -> Fields:
-    """GetAccessKeyLastUsed: whose it is. When it was used is not kept."""
+    """GetAccessKeyLastUsed."""
     key_id = call.parameters.name("AccessKeyId", 128)
-    for name, key in call.directory.held_keys():
-        if key.id == key_id:
-            user = call.directory.users.get(name) or call.fixed[name]
-            used: Fields = [("ServiceName", "N/A"), ("Region", "N/A")]
-            return [("UserName", user.name), ("AccessKeyLastUsed", used)]
-    raise no_such("access key", key_id)
+    owners = {key.id: name for name, key in call.directory.held_keys()}
+    owners |= {id_: name for name, ids in call.fixed_keys.items() for id_ in ids}
+    name = owners.get(key_id, "")
+    user = call.directory.users.get(name) or call.fixed.get(name)
+    if user is None:
+        raise no_such("access key", key_id)
+    used: Fields = [("ServiceName", "N/A"), ("Region", "N/A")]
+    if use := call.key_uses.get(key_id):
+        used = [
+            ("LastUsedDate", date(use.at_s)),
+            ("ServiceName", use.service),
+            ("Region", call.region),
+        ]
+    return [("UserName", user.name), ("AccessKeyLastUsed", used)]

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from functools import partial
 from hashlib import sha256
 from typing import Final
 
+from atoll.failures import UnavailableError
 from atoll.features import FeatureUnavailableError
 from atoll.http.admission import RETRY_AFTER, SHED
 from atoll.http.asgi import Receive, Scope, Send
@@ -13,17 +15,18 @@ from atoll.log import get_logger, request_id
 from atoll.oidc import Providers
 from atoll.oidc.errors import ExpiredIdTokenError, InvalidIdTokenError, ProviderUnavailableError
 from atoll.world import World, wall_s
-from storage.auth.keys import AccessKey
+from storage.auth.key_usage import KeyUsage
+from storage.auth.keys import AccessKey, TokenKeys
 from storage.auth.users_file import User as FixedUser
 from storage.model.errors import BodyIncompleteError, StoreError
-from storage.s3.access.authentication import find_key
+from storage.s3.access.authentication import TOKEN_SCHEME, find_key, find_token_key
 from storage.s3.access.global_keys import Situation
 from storage.s3.access.owner import display_name
 from storage.s3.body import UNSIGNED, read_body
 from storage.s3.errors import S3Error
 from storage.s3.iam.audit import AuditedCall
 from storage.s3.iam.authorization import caller_of_key, check_session, may_call
-from storage.s3.iam.call import Call, Fields
+from storage.s3.iam.call import Call, Extension, ExtensionCall, Fields
 from storage.s3.iam.condition_keys import ConditionKeys
 from storage.s3.iam.errors import IamError
 from storage.s3.iam.fixed_users import FixedUsers
@@ -82,6 +85,9 @@ class IamApp:
         settings: the region.
         world: provides clock and random numbers.
         providers: the OpenID Connect providers that the administrator has configured.
+        tokens: know the tokens that IAM, but not STS, accepts in the place of a signature.
+        extensions: handlers of further IAM actions.
+        usage: None if the keys' last use is not recorded.
     """
 
     def __init__(
@@ -92,7 +98,14 @@ class IamApp:
         settings: S3Settings,
         world: World,
         providers: Providers | None = None,
+        *,
+        tokens: Sequence[TokenKeys] = (),
+        extensions: Mapping[str, Extension] | None = None,
+        usage: KeyUsage | None = None,
     ) -> None:
+        self._tokens = tokens
+        self._extensions = extensions or {}
+        self._usage = usage
         self._principals = principals
         self._directories = directories
         self._fixed = FixedUsers(users.values())
@@ -157,6 +170,9 @@ class IamApp:
         keys = ConditionKeys(situation, parameters)
         if service == "sts" and action in self._sts.handlers:
             return await self._sts.handlers[action](Ask(parameters, key, is_session, keys, now_s))
+        if service == "iam" and action in self._extensions:
+            authorize = partial(_authorize, key, action, "*", keys)
+            return await self._extensions[action](ExtensionCall(parameters, key, scope, authorize))
         operation = OPERATIONS.get(action) if service == "iam" else None
         if operation is None:
             shown = f"{action[:64]} for version {parameters.get('Version')[:32]}"
@@ -172,6 +188,8 @@ class IamApp:
             _authorize(key, implied, arn, keys.about(caller.account, tags))
         if operation.is_write:
             return await self._change(operation, parameters, key, now_s)
+        if action == "GetAccessKeyLastUsed" and self._usage is not None:
+            call.key_uses, call.region = await self._usage.read(account), self._region.name
         return operation.handler(call)
 
     async def _change(
@@ -230,6 +248,10 @@ class IamApp:
         """
         method, path, query = scope["method"], scope["raw_path"], scope["query_string"]
         signed = SignedRequest(method, path, query, scope["headers"])
+        authorization = signed.values.get(b"authorization", b"")
+        if service == "iam" and authorization.startswith(TOKEN_SCHEME):
+            token = authorization.removeprefix(TOKEN_SCHEME).decode("latin-1")
+            return await find_token_key(self._tokens, token), False
         claim = read_claim(signed, allow_v2=False)
         if not isinstance(claim, ClaimV4):
             message = "Request is missing Authentication Token"
@@ -239,6 +261,8 @@ class IamApp:
         claim.check_terms(signed, self._now_s(), region, service)
         digest = sha256(body).hexdigest().encode("ascii")
         claim.check_signature(signed, key.secret, digest)
+        if self._usage is not None and not claim.token:
+            self._usage.record(key.identity.account, key.access_key, service)
         return key, bool(claim.token)
 
     async def _respond(
@@ -296,6 +320,6 @@ def _explain(error: Exception) -> IamError:
         return IamError("IncompleteSignature", "The body broke off.")
     if isinstance(error, FeatureUnavailableError):
         return IamError("ServiceUnavailable", str(error))
-    if isinstance(error, StoreError):
+    if isinstance(error, StoreError | UnavailableError):
         return IamError("ServiceUnavailable", "The request has failed; try again.")
     return IamError("InternalFailure", "The request has failed because of an unknown error.")

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Final, Protocol, TypeVar
+from typing import Final, NamedTuple, Protocol, TypeVar
 
 from atoll.aws.xml import Content
+from atoll.http.asgi import Scope
 from atoll.sealer import Sealer
 from atoll.world import Random
+from storage.auth.key_usage import KeyUse
+from storage.auth.keys import AccessKey
 from storage.s3.iam.errors import IamError, no_such
 from storage.s3.iam.limits import PAGE_SIZE, PAGE_SIZE_MAX
 from storage.s3.iam.model import Directory, Group, Role, User
@@ -52,6 +55,8 @@ class Call:
         issuers: the OpenID Connect issuers that the administrator has configured.
         made_keys: ids of access keys that the operation created.
         gone_keys: ids of access keys that it deleted.
+        key_uses: the keys' last uses, for the operation that shows them.
+        region: the cloud's, for the same operation.
     """
 
     parameters: Parameters
@@ -66,6 +71,8 @@ class Call:
     issuers: Collection[str] = ()
     made_keys: list[str] = field(default_factory=list)
     gone_keys: list[str] = field(default_factory=list)
+    key_uses: Mapping[str, KeyUse] = field(default_factory=dict)
+    region: str = ""
 
     def arn(self, kind: str, path: str, name: str) -> str:
         """Return the ARN of an entity of the account."""
@@ -146,23 +153,50 @@ class Call:
         key: Callable[[T], str],
         show: Callable[[T], Content],
     ) -> Fields:
-        """Return a page of a list, sorted by key.
+        """Return the requested page of a list; see `page_of`."""
+        return page_of(self.parameters, name, items, key, show)
 
-        Args:
-            name: the name of the list's element.
-            items: all items.
-            key: returns an item's unique key.
-            show: returns the content of an item's element.
-        """
-        marker = self.parameters.get("Marker")
-        size = self.parameters.number("MaxItems", PAGE_SIZE, 1, PAGE_SIZE_MAX)
-        rest = sorted((item for item in items if key(item) > marker), key=key)
-        shown = rest[:size]
-        fields: Fields = [(name, members(show(item) for item in shown))]
-        fields.append(("IsTruncated", len(rest) > size))
-        if len(rest) > size:
-            fields.append(("Marker", key(shown[-1])))
-        return fields
+
+class ExtensionCall(NamedTuple):
+    """A call of an action that AWS does not have, and that needs more than the directory.
+
+    Attributes:
+        key: the caller's.
+        authorize: raises IamError unless the caller's policies allow the action.
+    """
+
+    parameters: Parameters
+    key: AccessKey
+    scope: Scope
+    authorize: Callable[[], None]
+
+
+Extension = Callable[[ExtensionCall], Awaitable[Fields]]
+
+
+def page_of(
+    parameters: Parameters,
+    name: str,
+    items: Iterable[T],
+    key: Callable[[T], str],
+    show: Callable[[T], Content],
+) -> Fields:
+    """Return a page of a list, sorted by key.
+
+    Args:
+        name: the name of the list's element.
+        key: returns an item's unique key.
+        show: returns the content of an item's element.
+    """
+    marker = parameters.get("Marker")
+    size = parameters.number("MaxItems", PAGE_SIZE, 1, PAGE_SIZE_MAX)
+    rest = sorted((item for item in items if key(item) > marker), key=key)
+    page = rest[:size]
+    fields: Fields = [(name, members(show(item) for item in page))]
+    fields.append(("IsTruncated", len(rest) > size))
+    if len(rest) > size:
+        fields.append(("Marker", key(page[-1])))
+    return fields
 
 
 def members(contents: Iterable[Content]) -> Fields:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from storage.s3.iam import builtin
-from storage.s3.iam.model import Bearer, Directory, ManagedPolicy, Role, User
+from storage.s3.iam.model import Bearer, Directory, Group, ManagedPolicy, Role, User
 from storage.s3.iam.names import Arn, own_arn, read_arn
 
 
@@ -30,6 +30,19 @@ def find_policy(directory: Directory, account: str, arn: str) -> ManagedPolicy |
 def policies_of_user(directory: Directory, account: str, user: User) -> tuple[str, ...]:
     """Return the policy documents that apply to a user: the user's own and those of groups."""
     return _documents(directory, account, [user, *directory.groups_of(user)])
+
+
+def policy_titles(directory: Directory, account: str, user_id: str) -> dict[str, str]:
+    """Return a phrase that names each policy of a user, by its document."""
+    user = next((one for one in directory.users.values() if one.id == user_id), None)
+    bearers: list[User | Group] = [] if user is None else [*directory.groups_of(user), user]
+    titles = {}
+    for bearer in bearers:
+        owner = f"{'user' if bearer is user else 'group'} {bearer.name}"
+        managed = filter(None, (find_policy(directory, account, arn) for arn in bearer.attached))
+        for name, text in (*bearer.inline.items(), *((one.name, one.text) for one in managed)):
+            titles[text] = f"the policy {name} of {owner}"
+    return titles
 
 
 def policies_of_role(directory: Directory, account: str, role: Role) -> tuple[str, ...]:

@@ -16,10 +16,11 @@ from native.volume_counters import LATENCY_BOUNDS_S, Counters, Totals
 from storage.volume.metrics import VOLUME_BYTES, VOLUME_DEBT, VOLUME_LATENCY, VOLUME_REQUESTS
 from storage.volume.model import SCRATCH_POOL
 from storage.volume.nbd.exports import Exports
-from storage.volume.top import Activity
+from storage.volume.top import Activity, Json, rates
 from storage.volume.volumes import Volumes
 
 INTERVAL_S: Final = 5.0
+BUSIEST_MAX: Final = 20
 _BUCKETS: Final = [bisect_left(VOLUME_LATENCY.bounds, bound) for bound in LATENCY_BOUNDS_S]
 
 log = get_logger()
@@ -39,12 +40,26 @@ async def read_activity(volumes: Volumes, exports: Exports) -> list[Activity]:
     return activities
 
 
-async def publish_activity(volumes: Volumes, exports: Exports, folder: Path, process: str) -> None:
-    """Keep the metrics of each volume current, until cancelled."""
-    published = None
+async def publish_activity(
+    volumes: Volumes,
+    exports: Exports,
+    folder: Path,
+    process: str,
+    busiest: list[Json] | None = None,
+) -> None:
+    """Keep the metrics of each volume current, and the rates in `busiest`, until cancelled."""
+    published, sampled_s = None, trio.current_time() - INTERVAL_S
+    before: list[Activity] = []
     while True:
         # Scratch volumes have random names, so each backup would leave new series.
         current = [one for one in await read_activity(volumes, exports) if one.pool != SCRATCH_POOL]
+        if busiest is not None:
+            busiest[:] = (
+                []
+                if current == before
+                else _busiest(before, current, trio.current_time() - sampled_s)
+            )
+        before, sampled_s = current, trio.current_time()
         if current != published:
             try:
                 await volumes.world.threads.run(write_snapshot, folder, process, _snapshot(current))
@@ -52,6 +67,11 @@ async def publish_activity(volumes: Volumes, exports: Exports, folder: Path, pro
             except OSError as error:
                 log.warning("cannot publish metrics; will retry", reason=str(error))
         await rest(INTERVAL_S)
+
+
+def _busiest(before: Sequence[Activity], after: Sequence[Activity], elapsed_s: float) -> list[Json]:
+    views = rates(before, after, elapsed_s)[:BUSIEST_MAX]
+    return [one for one in views if one["read"]["requests_per_s"] or one["write"]["requests_per_s"]]
 
 
 def _snapshot(activities: Sequence[Activity]) -> Snapshot:

@@ -11,11 +11,17 @@ from tests.storage.volume.volume_rig import nodes
 
 async def test_series_come_and_go_with_their_volume(autojump_clock, tmp_path):
     async with nodes() as (node,):
-        exports = node.process.exports
-        node.process.nursery.start_soon(publish_activity, node.volumes, exports, tmp_path, "nbd")
+        exports, busiest = node.process.exports, []
+        node.process.nursery.start_soon(
+            publish_activity, node.volumes, exports, tmp_path, "nbd", busiest
+        )
         async with exports.open(await node.attach()) as export:
+            await trio.sleep(INTERVAL_S / 2)
             export.counters.add(Operation.READ, 3, 12288, 0.0001)
-            await trio.sleep(2 * INTERVAL_S)
+            await trio.sleep(INTERVAL_S)
+            assert [round(one["read"]["bytes_per_s"] * INTERVAL_S) for one in busiest] == [12288]
+            await trio.sleep(INTERVAL_S)
+            assert not busiest
         labels = 'operation="read",pool="default",volume="a"}'
         assert set(exposition(tmp_path).decode().splitlines()) >= {
             f"atoll_volume_requests_total{{{labels} 3.0",

@@ -1,0 +1,1 @@
+"""Reports who can do what, by asking the authorizers of S3 and Swift about imagined requests."""
