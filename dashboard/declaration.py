@@ -28,9 +28,20 @@ from dashboard.pages import (
     usage,
     volumes,
 )
+from dashboard.pages.iam import keys, policies
+from dashboard.pages.iam import users as iam_users
 from dashboard.pages.networks import addresses, balancers, networks, reach, rules
-from dashboard.pages.objects import archives, buckets, details, folders, transfers
-from dashboard.pages.operator import audit, backups, hosts, imports, nodes, resources, users
+from dashboard.pages.objects import archives, buckets, details, folders, settings, transfers
+from dashboard.pages.operator import (
+    audit,
+    backups,
+    hosts,
+    imports,
+    nodes,
+    resources,
+    storage,
+    users,
+)
 from dashboard.pages.servers import consoles, listing, new, tabs
 from dashboard.rendering import Templates
 from dashboard.routing import show_error
@@ -47,9 +58,9 @@ _SUBJECTS = (
     *(sign_in, sign_in_link, single_sign_on, overview, search, files, extensions),
     *(listing, new, tabs, consoles, volumes, images),
     *(reach, networks, addresses, rules, balancers),
-    *(buckets, folders, details, transfers, archives),
-    *(stacks, usage, access),
-    *(resources, nodes, hosts, imports, backups, users, audit),
+    *(buckets, settings, folders, details, transfers, archives),
+    *(stacks, usage, keys, iam_users, policies, access),
+    *(resources, storage, nodes, hosts, imports, backups, users, audit),
 )
 ROUTES = tuple(chain.from_iterable(subject.ROUTES for subject in _SUBJECTS))
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Collection, Iterable, Mapping
 from datetime import UTC, datetime, timedelta
@@ -183,6 +184,30 @@ def size(size_bytes: float) -> str:
         size_bytes, unit = size_bytes / 1000, unit + 1
     number = f"{size_bytes:.1f}" if unit > 1 and size_bytes < 10 else f"{size_bytes:.0f}"
     return f"{number.removesuffix('.0')}{SPACE}{_UNITS[unit]}"
+
+
+def speed(bytes_per_s: float) -> str:
+    """Format a throughput: "48 kB/s"."""
+    return f"{size(round(bytes_per_s))}/s"
+
+
+def rate(per_s: float) -> str:
+    """Format a rate of requests: "0.25/s", "1,200/s"."""
+    return f"{per_s:,.0f}/s" if per_s >= 10 else f"{round(per_s, 3):.2g}/s"
+
+
+def latency(seconds: float | None) -> str:
+    """Format a latency: "0.42 ms", "1,200 ms"; a dash if nothing was measured."""
+    if not seconds:
+        return "\N{EN DASH}"
+    return f"{seconds * 1000:{',.0f' if seconds >= 0.01 else '.2g'}}{SPACE}ms"
+
+
+def pretty_json(text: str) -> str:
+    """Indent a valid JSON document, unless it is empty or its author has laid it out."""
+    if not text or "\n" in text.strip():
+        return text
+    return json.dumps(json.loads(text), indent=2, ensure_ascii=False)
 
 
 def parse_time(text: str) -> datetime:

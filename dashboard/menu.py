@@ -36,6 +36,8 @@ MENU: Final = (
     MenuEntry("usage", "usage", "Usage", "metering"),
     MenuEntry("key", "access", "Access"),
     MenuEntry("globe", "operator/resources", "All projects", "compute", is_operators=True),
+    MenuEntry("bucket", "operator/buckets", "All buckets", "admin", is_operators=True),
+    MenuEntry("usage", "operator/performance", "Performance", "admin", is_operators=True),
     MenuEntry("node", "operator/nodes", "Nodes and devices", "admin", is_operators=True),
     MenuEntry("server", "operator/hosts", "Hosts and services", is_operators=True),
     MenuEntry("people", "operator/users", "Users and quotas", is_operators=True),

@@ -16,7 +16,7 @@ from starlette.datastructures import QueryParams
 from starlette.requests import Request
 from starlette.responses import Response
 
-from atoll.config import Config
+from atoll.config import Config, ServerSettings
 from atoll.log import get_logger
 from atoll.oidc import Providers
 from atoll.web import Call, HttpError
@@ -27,6 +27,7 @@ from dashboard.menu import MenuEntry, current, visible_entries
 from dashboard.rendering import Templates
 from dashboard.session import Session, Sessions
 from dashboard.store.connections import Store
+from dashboard.store.iam import Iam
 from dashboard.store.s3 import Bucket
 from dashboard.store.swift import Account
 from dashboard.tasks import Tasks
@@ -104,6 +105,19 @@ class Dashboard:
     data: Path = field(default_factory=Path)
     providers: Providers = field(default_factory=dict)
 
+    def store_url(self, request: Request) -> str:
+        """Return the store's URL for a browser, which may not reach a container's own address."""
+        server, own, host = (
+            self.config[ServerSettings],
+            urlsplit(self.store.url),
+            request.url.hostname,
+        )
+        if public := self.config.value("swift.storage_url"):
+            return str(public).rstrip("/")
+        if server.name or not host or not server.listen.startswith(("0.0.0.0:", "[::]:")):
+            return self.store.url
+        return f"{own.scheme}://{f'[{host}]' if ':' in host else host}:{own.port}"
+
     def frame(self, request: Request, session: Session | None) -> dict[str, Any]:
         """Return the variables that every template receives."""
         path, query = path_of(request).lstrip("/"), request.query_params
@@ -120,7 +134,7 @@ class Dashboard:
             "is_operator": is_operator,
             "data_folder": str(self.data) if is_operator else "",
             "services": self.operations,
-            "store_url": self.store.url,
+            "store_url": self.store_url(request),
             "places": places,
             "place": current(places, path),
             "done": done.removeprefix(_DONE) if done.startswith(_DONE) else "",
@@ -151,7 +165,12 @@ class PageContext:
     @property
     def objects(self) -> Account:
         """A Swift client for the project's account."""
-        return Account(self.dashboard.store, self.session)
+        return Account(self.dashboard.store, self.session, self.dashboard.store_url(self.request))
+
+    @property
+    def iam(self) -> Iam:
+        """An IAM client for the project's account."""
+        return Iam(self.dashboard.store, self.session)
 
     @property
     def bucket(self) -> Bucket:

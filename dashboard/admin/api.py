@@ -15,7 +15,7 @@ from pydantic import BaseModel, Field, NonNegativeInt
 
 from atoll.audit_record import QUEUE
 from atoll.errors import OperatorError
-from atoll.failures import ConflictError, UnavailableError
+from atoll.failures import ConflictError, NotFoundError, UnavailableError
 from atoll.listing import Listing
 from atoll.reconciler import Report
 from atoll.sql import DatabaseError
@@ -26,6 +26,10 @@ from dashboard.admin import capacity
 from dashboard.admin.audit import AuditIndex
 from dashboard.admin.faults import Faults
 from dashboard.admin.model import SCHEMA
+from dashboard.admin.performance import SAMPLE_INTERVAL_S, Performance, Reports
+from dashboard.admin.performance import SERVICE as TRAFFIC
+from identity.facade import Identity
+from storage.auth.authenticator import ACCOUNT_PREFIX
 from storage.model.errors import StoreError
 from storage.volume.errors import UnreachableError
 
@@ -36,6 +40,8 @@ if TYPE_CHECKING:
 FLUSH_INTERVAL_S: Final = 2.0
 COLLECT_INTERVAL_S: Final = 60.0
 FIRST_SAMPLE_S: Final = 600.0
+RANGES: Final = {"hour": (60, 60), "day": (300, 288)}
+"""The length in seconds and the number of a time range's periods."""
 PERMISSIONS: Final = {
     "admin:get_fleet": "admin or reader@system",
     "admin:drain_devices": "admin",
@@ -66,6 +72,7 @@ class Admin:
     context: ServiceContext
     audit: AuditIndex
     faults: Faults
+    performance: Performance
 
     async def running(self) -> Running:
         """Return the node that this process belongs to."""
@@ -89,7 +96,7 @@ def _as_failure() -> Iterator[None]:
     except OperatorError as error:
         reason = str(error)
         raise ConflictError(f"{reason[:1].upper()}{reason[1:]}.") from error
-    except (StoreError, UnreachableError, ConnectionError) as error:
+    except (StoreError, UnreachableError, ConnectionError, trio.TooSlowError) as error:
         raise UnavailableError(f"The store does not respond: {error}.") from error
 
 
@@ -117,6 +124,31 @@ async def get_ledger(admin: Admin, _call: Call[None]) -> ResponseBody:
 
     with _as_failure():
         return {"ledger": await fleet.ledger(await admin.running())}
+
+
+async def get_performance(admin: Admin, call: Call[None]) -> ResponseBody:
+    """Show the store's traffic in the last `hour` or `day`, and the busiest volumes' I/O."""
+    if (name := call.path["range"]) not in RANGES:
+        raise NotFoundError("time range", name)
+    performance = admin.performance
+    with _as_failure():
+        await performance.sample()
+    return {
+        "periods": performance.history.periods(*RANGES[name]),
+        "volumes": performance.volumes,
+        "missing_nodes": performance.missing,
+    }
+
+
+async def list_buckets(admin: Admin, _call: Call[None]) -> ResponseBody:
+    """List the largest buckets of all projects, with the number and size of all buckets."""
+    from dashboard.admin.buckets import largest_buckets
+
+    identity, store = admin.context.service(Identity), cast("Accounts", admin.context.store)
+    owners = {user.account: user.tenant for user in (await identity.iam()).users.values()}
+    owners |= {ACCOUNT_PREFIX + id_: name for id_, name in (await identity.project_names()).items()}
+    with _as_failure():
+        return await largest_buckets(await store.engine(), owners)
 
 
 async def list_imports(admin: Admin, _call: Call[None]) -> ResponseBody:
@@ -197,6 +229,8 @@ ROUTES = (
     Route("GET", "/v1/fleet", get_fleet, "admin:get_fleet"),
     Route("GET", "/v1/faults", get_faults, "admin:get_fleet"),
     Route("GET", "/v1/ledger", get_ledger, "admin:get_fleet"),
+    Route("GET", "/v1/performance/{range}", get_performance, "admin:get_fleet"),
+    Route("GET", "/v1/buckets", list_buckets, "admin:get_fleet"),
     Route("GET", "/v1/imports", list_imports, "admin:get_fleet"),
     Route("GET", "/v1/backup-schedules", list_backup_schedules, "admin:get_fleet"),
     Route("GET", "/v1/safety", get_safety, "admin:get_safety"),
@@ -220,7 +254,7 @@ ROUTES = (
 
 @asynccontextmanager
 async def open_admin(context: ServiceContext) -> AsyncIterator[Admin]:
-    """Start the service, which indexes the audit log and samples free space."""
+    """Start the service, which indexes the audit log and samples free space and traffic."""
     begins_at = trio.current_time() + FIRST_SAMPLE_S
     collects_at = trio.current_time() + COLLECT_INTERVAL_S  # opening the store would slow the start
     audit = AuditIndex(context.database, context.store.service(QUEUE), context.bus)
@@ -239,8 +273,25 @@ async def open_admin(context: ServiceContext) -> AsyncIterator[Admin]:
 
         return await fleet.status(await admin.running())
 
+    async def find_reports() -> Reports:
+        from dashboard.admin import fleet
+
+        return await fleet.named_reports(await admin.running())
+
+    async def measure() -> Report:
+        try:
+            with _as_failure():
+                if trio.current_time() >= collects_at:
+                    await performance.sample()
+                    await performance.save()
+        except UnavailableError as error:
+            return {"waiting": str(error)}
+        return {}
+
+    performance = Performance(find_reports, context.store.service(TRAFFIC), context.world.clock)
     async with trio.open_nursery() as nursery:
-        admin = Admin(context, audit, Faults(find_status, nursery))
+        admin = Admin(context, audit, Faults(find_status, nursery), performance)
+        context.duties.add("admin.measure", measure, interval_s=SAMPLE_INTERVAL_S)
         context.duties.add("admin.sample", sample, interval_s=capacity.HOUR_S)
         context.duties.add("admin.index", admin.audit.flush, interval_s=FLUSH_INTERVAL_S)
         context.duties.add("admin.collect", collect, interval_s=COLLECT_INTERVAL_S)
@@ -249,6 +300,8 @@ async def open_admin(context: ServiceContext) -> AsyncIterator[Admin]:
         yield admin
         with trio.move_on_after(FLUSH_INTERVAL_S), suppress(DatabaseError):  # also in the log
             await admin.audit.flush()
+        with trio.move_on_after(FLUSH_INTERVAL_S), suppress(UnavailableError):
+            await performance.save(0)
         nursery.cancel_scope.cancel()
 
 

@@ -11,6 +11,8 @@ import trio
 
 from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError
+from atoll.status import MEASURES
+from atoll.times import format_time
 from atoll.world import World
 from storage.fleet.devices import estimate
 from storage.fleet.remote_replacement import start_replacement
@@ -18,29 +20,48 @@ from storage.fleet.removal import plan_removal
 from storage.fleet.status import UP, fleet_status
 from storage.ledger.ledger import Ledger
 from storage.node.planning import known_device, plan_replacement
-from storage.node.report import ask_nodes, ask_supervisor
+from storage.node.report import Report, ask_nodes, ask_supervisor, keeper_status, roster_of
 from storage.node.running import Running, find_node
 
 PLAN_S: Final = 20.0
 """How long a drain waits for a running change of the rings to reach a step that it can follow."""
+_OF_DISK: Final = ("path", "disk", "model", "commit_latency_s")
 _OF_PROCESS: Final = ("name", "phase", "reason")
 
 
 async def status(running: Running) -> dict[str, Any]:
     """Return what `atoll status` shows, with the size of devices and the processes of nodes."""
     node = running.node
-    rings, ask = node.follower.rings, ask_supervisor(running.world, DataFolder(running.data))
-    reports = await ask_nodes(node.identity, rings, node.peers, ask)
+    rings, reports = node.follower.rings, await _ask_nodes(running)
     clocks = {at: known.clock_ahead_s for at, known in node.peers.known.items()}
     result = fleet_status(rings, reports, {node.identity.address: 0.0, **clocks})
     roles = {at: report["roles"] for at, report in reports.items() if report is not None}
     statuses = {role["name"]: role["status"] for own in roles.values() for role in own}
     for device in result["devices"]:
-        device["total_bytes"] = statuses.get(f"disk-{device['device']}", {}).get("total_bytes", 0)
+        disk = statuses.get(f"disk-{device['device']}", {})
+        device["total_bytes"] = disk.get("total_bytes", 0)
+        device |= {name: disk.get(MEASURES, {}).get(name) for name in _OF_DISK}
+        audits = keeper_status(reports.get(device["node"])).get(MEASURES, {}).get("verified_s", ())
+        verified_s = dict(audits).get(device["device"])
+        device["audited_at"] = format_time(verified_s) if verified_s else None
     for node_status in result["nodes"]:
         own = roles.get(node_status["address"], ())
         node_status["processes"] = [{key: role[key] for key in _OF_PROCESS} for role in own]
     return result
+
+
+async def named_reports(running: Running) -> dict[str, Report | None]:
+    """Return each node's report by its name; None if it is silent."""
+    reports = await _ask_nodes(running)
+    roster = roster_of(reports)
+    if not running.node.identity.address:  # the only node, whatever addresses its devices have
+        return {"": next(iter(reports.values()))}
+    return {roster.name(address): report for address, report in reports.items()}
+
+
+async def _ask_nodes(running: Running) -> dict[str, Report | None]:
+    node, ask = running.node, ask_supervisor(running.world, DataFolder(running.data))
+    return await ask_nodes(node.identity, node.follower.rings, node.peers, ask)
 
 
 async def durability(world: World, data: Path) -> Mapping[str, Any]:

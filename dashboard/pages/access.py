@@ -1,4 +1,4 @@
-"""Access pages: key pairs, S3 keys, application credentials, project members and password."""
+"""Access pages: application credentials, project members and password."""
 
 from __future__ import annotations
 
@@ -13,50 +13,11 @@ from dashboard.page_context import PageContext, Resource, View, optional
 from dashboard.routing import page
 
 KEYS: Final = ("compute", "os-keypairs")
-_ENDS: Final = "Programs that use it lose access immediately. This can't be undone."
-_DELETE_KEYS: Final = Deletion(
-    "key", KEYS, "Existing servers that have this key still accept it.", noun="key pair"
-)
+ENDS: Final = "Programs that use it lose access immediately. This can't be undone."
 
 
 def _mine(context: PageContext, *path: str) -> tuple[str, ...]:
     return "identity", "users", context.session.user_id, *path
-
-
-def _s3_keys(context: PageContext) -> tuple[str, ...]:
-    return _mine(context, "credentials", "OS-EC2")
-
-
-async def show_keys(context: PageContext, new: Resource | None = None) -> View:
-    """Show the user's key pairs and S3 keys. A new key's secret is shown only once."""
-    s3_keys = await context.all(*_s3_keys(context))
-    return View(
-        "access/keys.html",
-        keys=[one["keypair"] for one in await context.all(*KEYS)],
-        new=new,
-        s3_keys=[
-            one["access"] for one in s3_keys if one["tenant_id"] == context.session.project_id
-        ],
-    )
-
-
-async def _add_key(context: PageContext) -> View | str:
-    key = {"name": context.text("name")}
-    if public := context.text("public").strip():
-        key["public_key"] = public
-    created = (await context.call("POST", *KEYS, body={"keypair": key}))["keypair"]
-    return await show_keys(context, created) if "private_key" in created else "Key pair imported"
-
-
-async def _make_s3_key(context: PageContext) -> View:
-    created = await context.call(
-        "POST", *_s3_keys(context), body={"tenant_id": context.session.project_id}
-    )
-    return await show_keys(context, created["credential"])
-
-
-async def _delete_s3_keys(context: PageContext) -> View | str:
-    return await Deletion("key", _s3_keys(context), _ENDS)(context)
 
 
 async def show_credentials(context: PageContext, new: Resource | None = None) -> View:
@@ -101,7 +62,7 @@ async def _create_credential(context: PageContext) -> View:
 
 
 async def _delete_credentials(context: PageContext) -> View | str:
-    return await Deletion("credential", _mine(context, "application_credentials"), _ENDS)(context)
+    return await Deletion("credential", _mine(context, "application_credentials"), ENDS)(context)
 
 
 def _project(context: PageContext) -> str:
@@ -174,14 +135,6 @@ async def _change_password(context: PageContext) -> Response:
 
 
 ROUTES = (
-    *page(
-        "/access",
-        show_keys,
-        create=_add_key,
-        delete=_DELETE_KEYS,
-        create_s3=_make_s3_key,
-        delete_s3=_delete_s3_keys,
-    ),
     *page(
         "/access/credentials",
         show_credentials,

@@ -15,7 +15,15 @@ from dashboard.session import Session
 from dashboard.store.connections import Store, reason_of
 
 CHECKSUM: Final = "x-amz-checksum-crc32"
-_RULES: Final = "LifecycleConfiguration"
+ROOTS: Final = {
+    "encryption": "ServerSideEncryptionConfiguration",
+    "lifecycle": "LifecycleConfiguration",
+    "object-lock": "ObjectLockConfiguration",
+    "publicAccessBlock": "PublicAccessBlockConfiguration",
+    "replication": "ReplicationConfiguration",
+}
+"""The root element of each XML subresource of a bucket."""
+_MINIMUM: Final = "x-amz-transition-default-minimum-object-size"
 
 
 def checksum_of(data: bytes) -> str:
@@ -79,15 +87,29 @@ class Bucket:
         """Replace a bucket subresource; empty data deletes it."""
         await self.request("PUT" if data else "DELETE", "", data, **{name: ""})
 
+    async def configuration(self, name: str) -> Element:
+        """Return one of `ROOTS`; it has no children if it is not set."""
+        data = await self.setting(name)
+        return parse(data, ROOTS[name]) if data else Element(ROOTS[name], {})
+
+    async def configure(self, name: str, elements: Sequence[tuple[str, Content]]) -> None:
+        """Replace one of `ROOTS`; without elements, delete it."""
+        await self.set_setting(name, document(ROOTS[name], elements) if elements else b"")
+
     async def rules(self) -> list[Element]:
         """Return the bucket's lifecycle rules."""
-        data = await self.setting("lifecycle")
-        return parse(data, _RULES).all("Rule") if data else []
+        return (await self.configuration("lifecycle")).all("Rule")
 
     async def set_rules(self, rules: Sequence[Content]) -> None:
-        """Replace the bucket's lifecycle rules."""
-        data = document(_RULES, [("Rule", one) for one in rules]) if rules else b""
-        await self.set_setting("lifecycle", data)
+        """Replace the bucket's lifecycle rules, but keep the minimum size of transitions."""
+        elements = [("Rule", one) for one in rules]
+        if rules and await self.setting("lifecycle"):
+            headers = {_MINIMUM: (await self.request("GET", lifecycle="")).headers[_MINIMUM]}
+            await self.request(
+                "PUT", "", document(ROOTS["lifecycle"], elements), headers, lifecycle=""
+            )
+        else:
+            await self.configure("lifecycle", elements)
 
     async def storage_class(self, key: str) -> str:
         """Return the storage class of an object."""

@@ -24,7 +24,8 @@ LINK_KEY: Final = "x-container-meta-temp-url-key-2"
 class Account:
     """The buckets and objects of a project. Every request may raise `HttpError`."""
 
-    def __init__(self, store: Store, session: Session) -> None:
+    def __init__(self, store: Store, session: Session, public_url: str = "") -> None:
+        self._public_url = public_url or store.url
         self._store = store
         self._session = session
 
@@ -35,7 +36,7 @@ class Account:
 
     def url(self, *names: str) -> str:
         """Return the public URL of a bucket or an object."""
-        return self._store.url + quote(self._path(*names))
+        return self._public_url + quote(self._path(*names))
 
     async def request(
         self,

@@ -23,6 +23,9 @@ from compute.agent.listener import HostListener
 from compute.agent.sync import DesiredState
 from dashboard.admin.api import SERVICE as ADMIN
 from dashboard.declaration import SERVICE as DASHBOARD
+from storage.access_review.actions import AccessReview
+from storage.access_review.simulator import Simulator
+from storage.auth.access_keys import AccessKeys
 from storage.processes.front import Front
 from storage.proxy.multipart.multipart import Multipart, MultipartSettings
 from storage.s3.access.veto import Veto
@@ -30,6 +33,9 @@ from storage.s3.app import S3App
 from storage.s3.configuration import Configurations
 from storage.s3.encryption.by_default import EncryptionByDefault
 from storage.s3.encryption.keyring import Keyring
+from storage.s3.iam.app import IamApp
+from storage.s3.iam.principals import Principals
+from storage.s3.iam.store import DirectoryStore
 from storage.s3.settings import S3Settings
 from storage.swift.app import SwiftApp
 from storage.swift.settings import SwiftSettings
@@ -146,7 +152,7 @@ async def dashboard_cloud(
     }
     world, stopping = real_world(), trio.Event()
     async with open_cloud(data, settings, **services) as identity, trio.open_nursery() as nursery:
-        store = _store(identity, contexts[0].world)
+        store = _store(identity, contexts[0].world, contexts[0].config[S3Settings])
         app = BehindProxies(Gateway(identity.apps, {}), ("127.0.0.1",), "")
         for served, at in ((store, for_store), (app, for_all)):
             nursery.start_soon(_serve, served, at, world, stopping)
@@ -162,12 +168,20 @@ async def dashboard_cloud(
         nursery.cancel_scope.cancel()
 
 
-def _store(identity: IdentityCloud, world: World) -> Front:
+def _store(identity: IdentityCloud, world: World, settings: S3Settings) -> Front:
     engine, users = identity.engine, identity.workers
     multipart = Multipart(world, engine.clock, engine, MultipartSettings())
     engine.keys = keyring = Keyring([bytes(32)])
     encryption = EncryptionByDefault(Configurations(engine), keyring, world)
-    s3 = S3App(engine, multipart, users, S3Settings(), world, keyring=keyring, tokens=[users])
+    directories, usage = DirectoryStore(engine), identity.app.state.key_usage
+    fixed = AccessKeys(engine, {}, identity.secret, world)
+    keys = Principals(users, {}, directories, identity.secret, world)
+    simulator = Simulator(engine, settings, SwiftSettings(), world)
+    review = AccessReview(simulator, keys, directories, {}, fixed, [users], usage).handlers()
+    iam = IamApp(
+        keys, directories, {}, settings, world, tokens=[users], extensions=review, usage=usage
+    )
+    s3 = S3App(engine, multipart, keys, settings, world, keyring=keyring, tokens=[users])
     return Front(
         SwiftApp(
             engine,
@@ -180,6 +194,7 @@ def _store(identity: IdentityCloud, world: World) -> Front:
         s3,
         s3.addressing.bucket_of_host,
         bytes,
+        iam=iam,
     )
 
 

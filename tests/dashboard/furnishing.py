@@ -55,4 +55,6 @@ async def furnish(cloud: DashboardCloud, mark: str = "") -> Browser:
     )
     await picture.press("Add tag", tag="place", value="harbour")
     await picture.press("Create temporary URL")
+    await (await get("access")).press("Create bucket key", name="gallery")
+    await (await get("access/policies")).press("Create policy", name="reports")
     return browser

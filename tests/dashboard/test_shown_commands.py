@@ -27,11 +27,13 @@ STATEMENT = {
     "Action": "s3:GetObject",
     "Resource": "arn:aws:s3:::photos/*",
 }
+OF_USER = {"Effect": "Allow", "Action": "s3:GetObject", "Resource": "*"}
 FILES = {
     "debian.qcow2": QCOW2,
     "site.yaml": TEMPLATE.encode(),
     "rules.json": json.dumps({"Rules": [RULE]}).encode(),
     "policy.json": json.dumps({"Statement": [STATEMENT]}).encode(),
+    "iam-policy.json": json.dumps({"Version": "2012-10-17", "Statement": [OF_USER]}).encode(),
     ".ssh/id_ed25519.pub": b"ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAI" + b"B" * 43,
 }
 """That the commands name."""

@@ -171,7 +171,9 @@ class Browser:
         left = [self.root]
         for url in left:
             key = re.sub(r"[0-9a-f-]{32,36}|=[^&]*", "", url) if once_a_kind else url
-            if key not in found and not re.search("operator/(nodes|imports|backups)", url):
+            if key not in found and not re.search(
+                "operator/(nodes|performance|imports|backups)", url
+            ):
                 page = found[key] = await self.get(url)
                 assert page.status == 200, page
                 links = (

@@ -14,8 +14,10 @@ from starlette.responses import Response
 from atoll.web import HttpError
 from dashboard.page_context import PageContext, View, optional
 from dashboard.pages.objects.folders import BUCKET, crumbs
+from dashboard.pages.objects.sharing import find_exposure
 from dashboard.pages.objects.transfers import medium_of
 from dashboard.routing import TRANSFER, page
+from dashboard.store.locks import find_locks
 from dashboard.store.renaming import rename_object
 from dashboard.store.swift import is_deletion
 
@@ -50,9 +52,11 @@ async def show_object(context: PageContext, link: str = "", until: str = "") -> 
         bucket=bucket,
         changed=about and parsedate_to_datetime(about["last-modified"]).isoformat(),
         crumbs=list(crumbs(bucket, name)),
+        exposure=await find_exposure(context, name),
         folder=name.removesuffix(title),
         lifetimes=LIFETIMES,
         link=link,
+        lock=(await find_locks(context.bucket, [name], context.now_s)).get(name),
         medium=medium,
         metadata={
             key.removeprefix(_META): one for key, one in about.items() if key.startswith(_META)

@@ -14,7 +14,10 @@ from urllib.parse import quote, unquote
 from atoll.web import HttpError
 from dashboard.confirmations import confirm
 from dashboard.page_context import PageContext, Resource, View
+from dashboard.pages.objects.sharing import find_exposure
 from dashboard.routing import TRANSFER, page
+from dashboard.store.locks import find_locks, has_object_lock
+from dashboard.store.s3 import Bucket
 from dashboard.store.swift import is_deletion
 from dashboard.uploads import UploadForm
 from dashboard.urls import address
@@ -67,7 +70,13 @@ async def list_objects(context: PageContext) -> View:
         crumbs=list(crumbs(bucket, folder)),
         deleted=deleted,
         entries=[_row(one, base, folder, "&deleted=yes" if deleted else "") for one in visible],
+        exposure=await find_exposure(context),
         folder=folder,
+        locks=await find_locks(
+            context.bucket,
+            [] if deleted else [one["name"] for one in visible if "name" in one],
+            context.now_s,
+        ),
         next=next_page(context, entries),
         title=folder.rstrip("/").rpartition("/")[2] or bucket,
         uploaded=context.seal("Uploaded"),
@@ -93,9 +102,29 @@ async def _create(context: PageContext) -> str:
     return "Folder created"
 
 
+async def refuse_locked(
+    context: PageContext, name: str, keys: Sequence[str], folders: Sequence[str]
+) -> None:
+    """Raise HttpError if one of a bucket's objects, or an object in these folders, is locked."""
+    bucket = Bucket(context.dashboard.store, context.session, name)
+
+    async def check(some: Sequence[str]) -> None:
+        if locks := await find_locks(bucket, some, context.now_s):
+            raise HttpError(409, f"Nothing was deleted, because {name}/{min(locks)} is locked.")
+
+    if name and await has_object_lock(bucket):
+        await check([key for key in keys if key])
+        for folder in folders:
+            marker = ""
+            while entries := await context.objects.entries(name, prefix=folder, marker=marker):
+                await check([one["name"] for one in entries])
+                marker = entries[-1]["name"]
+
+
 async def _delete(context: PageContext) -> View | str:
     bucket, keys = context.path["bucket"], [unquote(one) for one in context.form.getlist("key")]
     folders = [one for one in keys if one.endswith("/")]
+    await refuse_locked(context, bucket, keys, folders)
     if keys and not context.text("sure"):
         is_kept = (await context.objects.about(bucket)).get("x-versions-enabled") == "True"
         text = "Folders are deleted with all their contents. " if folders else ""

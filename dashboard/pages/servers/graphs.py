@@ -9,7 +9,8 @@ from typing import Final, NamedTuple
 
 from atoll.times import format_time
 from atoll.web import HttpError
-from dashboard.formatting import memory, parse_time, size
+from dashboard.formatting import memory, parse_time, speed
+from dashboard.graphs import Graph, plot
 from dashboard.page_context import PageContext, Resource, optional
 from metering.settings import MeteringSettings
 
@@ -34,18 +35,6 @@ RANGES: Final[Mapping[str, TimeRange]] = {
 }
 LIVE_RANGE: Final = "hour"
 """The only range that is redrawn while the page is open; the others have too many points."""
-
-
-class Graph(NamedTuple):
-    """One graph.
-
-    Attributes:
-        points: SVG coordinates in a box of 100 by 100; empty if there are no measures.
-    """
-
-    title: str
-    caption: str
-    points: str
 
 
 async def find_graphs(context: PageContext, server: Resource, name: str) -> list[Graph]:
@@ -87,8 +76,8 @@ async def find_graphs(context: PageContext, server: Resource, name: str) -> list
     return [
         _graph("vCPUs", cpu, periods, flavor["vcpus"], lambda vcpus: f"{vcpus:.2f}"),
         _graph(title, used, periods, flavor["ram"], _format_memory),
-        _graph("Disks", disks, periods, 1e5, _format_speed),
-        _graph("Network", traffic, periods, 1e4, _format_speed),
+        _graph("Disks", disks, periods, 1e5, speed),
+        _graph("Network", traffic, periods, 1e4, speed),
     ]
 
 
@@ -153,17 +142,8 @@ def _graph(
     values = [series.get(at_s, 0.0) for at_s in periods]
     if not any(at_s in series for at_s in periods):
         return Graph(title, "No measures yet", "")
-    peak = max(values)
-    points = " ".join(
-        f"{100 * index / (len(values) - 1):.1f},{100 - 100 * value / max(top, peak):.1f}"
-        for index, value in enumerate(values)
-    )
-    return Graph(title, f"{describe(values[-1])}, peak {describe(peak)}", points)
+    return plot(title, values, top, describe)
 
 
 def _format_memory(mib: float) -> str:
     return memory(round(mib))
-
-
-def _format_speed(bytes_per_s: float) -> str:
-    return f"{size(round(bytes_per_s))}/s"

@@ -1,0 +1,1 @@
+"""Pages for the access keys, users and policies of the project's storage account."""

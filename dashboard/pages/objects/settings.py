@@ -1,0 +1,74 @@
+"""A bucket's settings page. Its forms are in `sharing`, `lifecycle` and `protection`."""
+
+from __future__ import annotations
+
+from urllib.parse import unquote_plus
+
+from dashboard.formatting import pretty_json
+from dashboard.page_context import PageContext, View, optional
+from dashboard.pages.objects import lifecycle, protection, sharing
+from dashboard.pages.objects.folders import BUCKET
+from dashboard.routing import page
+from dashboard.store.s3 import ROOTS, leaves
+from dashboard.store.swift import LINK_KEY
+from storage.s3.settings import S3Settings
+
+
+async def show_settings(context: PageContext, draft: str = "") -> View:
+    """Show who can access a bucket, and all its settings."""
+    from storage.s3.lifecycle.rules import CLASSES_BY_COLDNESS  # it loads the storage engine
+
+    bucket = context.bucket
+    # A policy can deny everything but its own repair, so each part may be unreadable: None.
+    policy = await optional(bucket.setting("policy"))
+    about = await (
+        optional(context.objects.about(bucket.name))
+        if policy
+        else context.objects.about(bucket.name)
+    )
+    has_s3 = bool(policy) or await bucket.is_known()
+    names = ROOTS.keys() - {"lifecycle"}
+    documents = {name: await optional(bucket.configuration(name)) for name in names}
+    rules, replication = await optional(bucket.rules()), documents["replication"]
+    readers = sharing.readers(about or {})
+    return View(
+        "objects/settings.html",
+        about=about,
+        blocks=sharing.BLOCKS,
+        bucket=bucket.name,
+        classes={name: name for name in CLASSES_BY_COLDNESS},
+        draft=draft,
+        expiries={name: label for name, (_, label) in lifecycle.EXPIRIES.items()},
+        exposure=await sharing.find_exposure(context),
+        fields={name: one and leaves(one) for name, one in documents.items()},
+        has_links=LINK_KEY in (about or {}),
+        has_s3=has_s3,
+        is_public=sharing.ANYBODY in readers,
+        others=[one for one in readers if one != sharing.ANYBODY],
+        policy=None if policy is None else pretty_json(policy.decode(errors="replace")),
+        presets={sid: preset.label for sid, preset in sharing.PRESETS.items()},
+        quota_gb=protection.quota_gb(about or {}),
+        replication=replication
+        and [*map(protection.describe_replication, replication.all("Rule"))],
+        rules=rules and [*map(lifecycle.describe_rule, rules)],
+        targets=list(context.dashboard.config[S3Settings].replication_targets),
+        uploads=[
+            {**one, "name": unquote_plus(one["Key"])}
+            for one in await optional(bucket.uploads()) or ()
+        ],
+        url=context.objects.url(bucket.name),
+    )
+
+
+async def _preset(context: PageContext) -> View:
+    return await show_settings(context, await sharing.draft_policy(context))
+
+
+ROUTES = page(
+    f"{BUCKET}/settings",
+    show_settings,
+    preset=_preset,
+    **sharing.ACTIONS,
+    **lifecycle.ACTIONS,
+    **protection.ACTIONS,
+)
