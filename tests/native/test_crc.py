@@ -18,8 +18,8 @@ from native.reference import ReferenceKernels
 
 REFERENCE = ReferenceKernels()
 KINDS = st.sampled_from(CrcKind)
-# Long enough for every loop of every kernel, the three lanes of 1 KiB included.
-DATA = st.integers(0, 7000).flatmap(
+# Long enough for every loop of every kernel, two chunks of 4 KiB included.
+DATA = st.integers(0, 9000).flatmap(
     lambda size: st.randoms(use_true_random=False).map(lambda random: random.randbytes(size))
 )
 
