@@ -40,7 +40,9 @@ from atoll.errors import OperatorError
     help='Storage policy of a new folder: "3" copies, or "ec:4+2"; may be repeated.',
 )
 @click.option(
-    "--services", metavar="NAME,…", help='Services to run; "storage" runs only the store.'
+    "--services",
+    metavar="NAME,…",
+    help='Services to run; "storage" runs only the store, "dashboard" adds its console.',
 )
 @click.option("--workers", type=int, metavar="N", help="Worker processes; 0 is one per core.")
 @click.option(

@@ -29,6 +29,7 @@ from dashboard.admin.model import SCHEMA
 from dashboard.admin.performance import SAMPLE_INTERVAL_S, Performance, Reports
 from dashboard.admin.performance import SERVICE as TRAFFIC
 from identity.facade import Identity
+from storage.auth import key_usage
 from storage.auth.authenticator import ACCOUNT_PREFIX
 from storage.model.errors import StoreError
 from storage.volume.errors import UnreachableError
@@ -305,6 +306,12 @@ async def open_admin(context: ServiceContext) -> AsyncIterator[Admin]:
         nursery.cancel_scope.cancel()
 
 
+async def purge(admin: Admin, project_id: str) -> None:
+    """Forget when the keys of a deleted project were used."""
+    records = admin.context.store.service(key_usage.SERVICE)
+    await records.delete(key_usage.CONTAINER, ACCOUNT_PREFIX + project_id)
+
+
 SERVICE: Service[Admin] = Service(
     kind="admin",
     open=open_admin,
@@ -312,4 +319,5 @@ SERVICE: Service[Admin] = Service(
     permissions=PERMISSIONS,
     error_body=plain_body,
     schema=SCHEMA,
+    purge=purge,
 )

@@ -16,6 +16,7 @@ from atoll.log import get_logger
 from atoll.metrics import Metrics
 from atoll.node_tls import NodesSettings
 from atoll.roles import RoleContext
+from atoll.status import MEASURES
 from atoll.supervisor.answer import Answer
 from atoll.world.direct import DirectDisk
 from storage.metrics import VOLUME_CLIENTS, VOLUME_SEGMENTS, VOLUMES_OPEN, VOLUMES_SHORT
@@ -39,6 +40,7 @@ from storage.volume.hosting.tcp import listen
 from storage.volume.maintenance import Upkeep
 from storage.volume.nbd.exports import Exports
 from storage.volume.segments.layout import Layout
+from storage.volume.top import Json
 from storage.volume.volumes import Volumes
 
 VOLUME_SLOT: Final = 4092
@@ -69,7 +71,8 @@ async def serve(context: RoleContext, task_status: trio.TaskStatus[Answering]) -
         volumes.features = node.store.features
         exports, is_ready = Exports(volumes), trio.Event()
         upkeep = Upkeep(volumes, repair_delay_s=settings.handoff_delay_s)
-        context.status = partial(_status, context.metrics, node, volumes, exports, upkeep)
+        busiest: list[Json] = []
+        context.status = partial(_status, busiest, context.metrics, node, volumes, exports, upkeep)
         context.status_pause = node.follower.shorten
         host, port = node.identity.address.rpartition(":")[0], 0
         address = settings.volume_host or host or "127.0.0.1", settings.volume_port
@@ -101,7 +104,9 @@ async def serve(context: RoleContext, task_status: trio.TaskStatus[Answering]) -
             if config[MetricsSettings].enabled:
                 nursery.start_soon(count_backups, world, node, context.metrics)
                 folder = DataFolder(data).metrics
-                nursery.start_soon(publish_activity, volumes, exports, folder, context.name)
+                nursery.start_soon(
+                    publish_activity, volumes, exports, folder, context.name, busiest
+                )
             if interval_s := settings.volume_rehearsal_interval_s:
                 nursery.start_soon(
                     rehearse_backups, world, node, cluster, interval_s, context.metrics
@@ -113,7 +118,12 @@ async def serve(context: RoleContext, task_status: trio.TaskStatus[Answering]) -
 
 
 def _status(
-    metrics: Metrics, node: Node, volumes: Volumes, exports: Exports, upkeep: Upkeep
+    busiest: list[Json],
+    metrics: Metrics,
+    node: Node,
+    volumes: Volumes,
+    exports: Exports,
+    upkeep: Upkeep,
 ) -> Mapping[str, object]:
     """Set the gauges of volumes, and return the facts for `atoll status`."""
     metrics.gauge(VOLUMES_OPEN)[()] = len(volumes.owner.open)
@@ -124,6 +134,7 @@ def _status(
     )
     return {
         "rings": node.epochs.oldest,
+        MEASURES: {"volumes": list(busiest)},
         "open": len(volumes.owner.open),
         "clients": exports.clients(),
         "open_segments": {str(device): count for device, count in upkeep.held.items()},
