@@ -15,7 +15,7 @@ BIN := .venv/bin
 # Some machines forbid it; a cloud's processes would then all compile the same sources at each start.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help setup up down status compile wheel install check test run-tests coverage test-long lint docs site bench clean
+.PHONY: help setup up down status compile wheel image install check test run-tests coverage test-long lint docs site bench clean
 
 help:
 	@echo "make up       build what is missing, start a cloud, print how to use it"
@@ -24,6 +24,7 @@ help:
 	@echo "make status   show its processes"
 	@echo "make compile  have the data path as machine code, for up to a third less CPU time; takes minutes"
 	@echo "make wheel    a wheel in dist/, with that machine code"
+	@echo "make image    a container image of the store and its console, localhost/atoll"
 	@echo "make check    lint, and the quick tests of changed packages; under 2 minutes"
 	@echo "make test     build what is missing, run all checks and tests but the long ones"
 	@echo "make run-tests  the same tests, without the checks and without compiling"
@@ -53,6 +54,9 @@ compile: .venv/compiled
 wheel: .venv/compiled
 	rm -rf build/lib.*
 	$(BIN)/uv build --quiet --wheel --no-build-isolation --python $(BIN)/python
+
+image:
+	@tools/image.sh $(ARGS)
 
 install: .venv/installed-test
 

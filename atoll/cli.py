@@ -87,7 +87,12 @@ def cli() -> None:
 
 
 def main() -> None:
-    """Run the command line.
+    """Run the command line."""
+    run(cli)
+
+
+def run(command: click.Command, name: str | None = None) -> None:
+    """Run a command as the whole program.
 
     An error that the operator can fix prints one line and exits with code 2.
     """
@@ -96,7 +101,7 @@ def main() -> None:
         sys.dont_write_bytecode = True
         os.environ["PYTHONDONTWRITEBYTECODE"] = "1"
     try:
-        sys.exit(cli.main(standalone_mode=False))
+        sys.exit(command.main(prog_name=name, standalone_mode=False))
     except click.exceptions.NoArgsIsHelpError as error:
         error.show()
         sys.exit(EXIT_REFUSED)

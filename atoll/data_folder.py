@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import os
 from dataclasses import dataclass
 from pathlib import Path
+
+from atoll.errors import OperatorError
 
 DEFAULT_FOLDER = Path("atoll-data")
 
@@ -122,3 +125,13 @@ class DataFolder:
     def config_file(self) -> Path:
         """The configuration that is read when `--config` is not given; it may be absent."""
         return self.root / "atoll.toml"
+
+
+def refuse_minio_data(folder: Path) -> None:
+    """Raise OperatorError if a folder is MinIO's: a store there would look as if all were lost."""
+    if os.path.lexists(folder / ".minio.sys") and not os.path.lexists(folder / "cluster.json"):
+        raise OperatorError(
+            f"{folder} holds MinIO's data, which Atoll cannot read; nothing was changed. Run MinIO "
+            "on it and Atoll on another folder, and then: atoll import run minio "
+            "--from http://MINIO:9000 --user ACCESS_KEY --iam"
+        )

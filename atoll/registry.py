@@ -189,6 +189,7 @@ CONFIG_SECTIONS: Mapping[str, str] = MappingProxyType(
         "ratelimit": "storage.ratelimit.settings:RateLimitSettings",
         "aws": "atoll.aws.settings:AwsApiSettings",
         "s3": "storage.s3.settings:S3Settings",
+        "provision": "storage.s3.provision_settings:ProvisionSettings",
         "multipart": "storage.proxy.multipart.multipart:MultipartSettings",
         "identity": "identity.settings:IdentitySettings",
         "image": "image.settings:ImageSettings",

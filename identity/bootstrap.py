@@ -29,6 +29,7 @@ from identity.roster.address import auth_url
 from identity.roster.folder import IdentityFolder
 from identity.settings import IdentitySettings
 from storage.processes.bootstrap import write_if_changed
+from storage.s3.provision_settings import ProvisionSettings
 from storage.s3.settings import S3Settings
 
 _PASSWORD_CONTEXT = "atoll 2026 first password of "  # noqa: S105 - what it is derived for
@@ -47,6 +48,14 @@ def first_passwords(secret: bytes) -> Passwords:
         return blake3(secret, derive_key_context=context).hexdigest(_PASSWORD_SIZE_BYTES)
 
     return Passwords(derive("admin"), derive("demo"))
+
+
+def _passwords(config: Config, data: Path, world: World) -> Passwords:
+    """Return the first users' passwords; see `identity.service.provisioned_login`."""
+    passwords, key = first_passwords(secret_of(data, world)), config[ProvisionSettings]
+    if key.access_key in Passwords._fields:
+        return passwords._replace(**{key.access_key: key.secret_key})
+    return passwords
 
 
 def aws_region(config: Config) -> Region:
@@ -74,7 +83,7 @@ def prepare(config: Config, data: Path, world: World) -> Bootstrap:
         raise ConfigError(
             "identity", "home", "identity runs here too; start with --services storage"
         )
-    secrets = first_passwords(secret_of(data, world))
+    secrets = _passwords(config, data, world)
     clouds = {
         "atoll": _cloud(environment, ADMIN, secrets.admin),
         "atoll-demo": _cloud({**environment, "OS_AUTH_URL": auth_url(config)}, DEMO, secrets.demo),
@@ -114,7 +123,7 @@ def variables(config: Config, data: Path, world: World) -> dict[str, str]:
         **({"OS_INTERFACE": "admin"} if own else {}),
         "OS_IDENTITY_API_VERSION": "3",
         "OS_USERNAME": ADMIN,
-        "OS_PASSWORD": first_passwords(secret_of(data, world)).admin,
+        "OS_PASSWORD": _passwords(config, data, world).admin,
         "OS_USER_DOMAIN_ID": DEFAULT_DOMAIN_ID,
         "OS_PROJECT_NAME": DEMO,
         "OS_PROJECT_DOMAIN_ID": DEFAULT_DOMAIN_ID,

@@ -45,9 +45,11 @@ from identity.roster.offline import RosterUsers
 from identity.service.deletion import DELETE_PROJECT, DeletionContext
 from identity.service.first_start import prepare
 from identity.service.ldap_refresh import INTERVAL_S, refresh
+from identity.service.provisioned_login import provide_login
 from identity.service.restoration import after_restore
 from identity.settings import IdentitySettings
 from storage.auth import key_usage
+from storage.s3.provision_settings import ProvisionSettings
 from storage.s3.settings import S3Settings
 from storage.services.opening import Accounts
 
@@ -95,6 +97,8 @@ async def _open(context: ServiceContext) -> AsyncIterator[Identity]:
         identity.node_catalog = partial(_node_catalog, context)
         where = region(context.config), context.catalog
         await identity.write(prepare, first_passwords(secret), *where, context.quotas)
+        key, first = context.config[ProvisionSettings], first_passwords(secret)
+        await provide_login(identity, key.access_key, key.secret_key, first, context.world.random)
         yield identity
 
 

@@ -86,7 +86,11 @@ class ServerSettings:
         check=_url_error,
     )
     workers: int = setting(
-        0, "Worker processes that serve clients; 0 is one per core.", low=0, high=1024
+        0,
+        "Worker processes that serve clients. 0 is one per core, within the control group's CPU "
+        "quota, and at most one per 512 MiB of its memory limit.",
+        low=0,
+        high=1024,
     )
     nodes: int | None = setting(
         None,

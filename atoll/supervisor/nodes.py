@@ -8,7 +8,6 @@ supervisor.
 from __future__ import annotations
 
 import json
-import os
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
@@ -21,6 +20,7 @@ from atoll.registry import REGISTRY_MODULE
 from atoll.roles import RoleContext, RoleInstance
 from atoll.supervisor.sockets import ListeningAddress
 from atoll.world import Disk
+from atoll.world.cgroups import default_workers
 
 FILE_SIZE_BYTES_MAX = 1024 * 1024
 
@@ -121,7 +121,7 @@ async def supervise_node(context: RoleContext) -> None:
     folder = of_all.node(context.index)
     addresses = read_nodes(of_all.nodes)[context.index]
     server = context.config[ServerSettings]
-    cores = len(os.sched_getaffinity(0))
+    cores = default_workers()
     settings: dict[str, object] = {
         "server.nodes": None,
         "server.listen": addresses.listen,

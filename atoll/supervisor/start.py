@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import resource
 from collections.abc import Callable
 from contextlib import ExitStack, nullcontext
@@ -30,6 +29,7 @@ from atoll.supervisor.sockets import ListeningAddress
 from atoll.supervisor.supervise import Supervisor
 from atoll.ticking import share_ticks
 from atoll.world import World
+from atoll.world.cgroups import default_workers
 
 _CONTROL_FLAG = "--set control.listen="
 _FRONTS = ("control", "forwarder")
@@ -159,7 +159,7 @@ def _resolved(config: Config, addresses: dict[str, ListeningAddress]) -> Config:
     server = config[ServerSettings]
     address = ListeningAddress(server.listen, server.backlog, "--listen ")
     addresses[address.address] = address
-    workers = server.workers or len(os.sched_getaffinity(0))
+    workers = server.workers or default_workers()
     return config.replace(
         "this machine", {"server.listen": address.address, "server.workers": workers}
     )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from pathlib import Path
 from typing import Any
@@ -75,22 +76,28 @@ def up(
     With --detach on a running cloud, it prints the start screen again, and refuses flags that
     differ from the cloud's. Exits with 1 if the cloud does not come up, or an address does not
     answer.
+
+    ATOLL_ACCESS_KEY and ATOLL_SECRET_KEY set the first user's key, and ATOLL_BUCKETS names buckets
+    to create. With the suffix _FILE, each names a file that holds the value.
     """
     from atoll.config import load_config
-    from atoll.data_folder import DataFolder
+    from atoll.data_folder import DataFolder, refuse_minio_data
     from atoll.registry import NODE_DEFAULTS, load, load_registry
     from atoll.supervisor.nodes import resolve_nodes
+    from atoll.up.environment import settings_in
     from atoll.up.flags import parse_assignment, with_absolute_paths
     from atoll.up.request import StartRequest, default_name
     from atoll.up.start import start
     from atoll.world import real_world
 
     folder = DataFolder(data.absolute())
+    refuse_minio_data(folder.root)
+    variables = settings_in(os.environ)
     by_flag = {"--set": dict(map(parse_assignment, assignments)), **_settings_by_flag(options)}
     config = load_config(
         config_file or (folder.config_file if folder.config_file.exists() else None),
         sections=load_registry(registry).CONFIG_SECTIONS,
-        flags=by_flag,
+        flags={"the environment": variables, **by_flag},
     )
     flags = {name: value for settings in by_flag.values() for name, value in settings.items()}
     world, explicit = real_world(), config.explicit()
@@ -102,6 +109,7 @@ def up(
         config=resolve_nodes(config.replace("the node", defaults), folder),
         defaults=frozenset(defaults),
         flags=with_absolute_paths(flags, config),
+        variables=tuple(variables),
         config_file=config_file,
         saves=save,
         registry=registry,

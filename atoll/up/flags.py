@@ -18,6 +18,7 @@ from atoll.log import HIDDEN, is_secret
 from atoll.registry import SERVICES
 from atoll.text_files import decode_text
 from atoll.world import Disk
+from atoll.world.cgroups import default_workers
 from atoll.world.ownership import is_system_user
 
 Settings: TypeAlias = Mapping[str, Any]
@@ -121,7 +122,7 @@ def _is_fulfilled(name: str, desired: Config, running: Config) -> bool:
     if name == "server.tls":
         return desired[ServerSettings].uses_tls == running[ServerSettings].uses_tls
     if name == "server.workers" and not value:
-        return actual in (0, len(os.sched_getaffinity(0)))
+        return actual in (0, default_workers())
     if name.endswith("listen") and value.endswith(":0"):  # any free port
         return bool(actual.rpartition(":")[0] == value.removesuffix(":0"))
     if isinstance(value, Path) and isinstance(actual, Path):

@@ -29,6 +29,7 @@ class StartRequest:
         config: the file's settings, changed by the flags.
         flags: the settings that flags gave.
         defaults: the names of the settings in `config` that are only the node's defaults.
+        variables: the names of those that environment variables gave. They are never saved.
         config_file: the value of `--config`, if it was given.
         saves: whether the flags are to be written into the configuration file.
         registry: the module that names roles and bootstraps.
@@ -38,6 +39,7 @@ class StartRequest:
     config: Config
     flags: Settings
     defaults: frozenset[str] = frozenset()
+    variables: tuple[str, ...] = ()
     config_file: Path | None = None
     saves: bool = False
     registry: str
@@ -127,6 +129,9 @@ def check_running(request: StartRequest, running: Config | None, world: World) -
     """
     if running is None:
         return ["The cloud runs an earlier version. Flags apply only after a restart."]
+    if differing := differences(request.variables, request.config, running):
+        names = ", ".join(f"ATOLL_{name.partition('.')[2].upper()}" for name in differing)
+        raise OperatorError(f"the running cloud was started without this {names}; stop it first")
     elsewhere = {*request.flags, *request.defaults}
     in_file = [name for name in request.config.explicit() if name not in elsewhere]
     explicit = [*request.flags, *(in_file if request.config_file else ())]

@@ -73,6 +73,11 @@ def restore_admin(tx: Transaction, password: str) -> None:
         ref = {"name": ADMIN, "domain_id": DEFAULT_DOMAIN_ID}
         user_id = users.create(tx, ref, password_hash)["id"]
     users.update(tx, user_id, {"enabled": True}, password_hash)
+    grant_administration(tx, user_id)
+
+
+def grant_administration(tx: Transaction, user_id: str) -> None:
+    """Give a user the roles of the first administrator."""
     for target in (SYSTEM, *_targets_of(tx, (ADMIN, DEMO))):
         _grant(tx, user_id, target, ADMIN)
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from atoll.errors import OperatorError
-from atoll.text_files import parse_toml
+from atoll.text_files import decode_text, parse_toml
 from atoll.world import FileTooLargeError, World, read_file
 from storage.auth.account_ids import account_id
 from storage.auth.authenticator import ACCOUNT_PREFIX
@@ -116,6 +116,32 @@ def create_users_file(path: Path, world: World) -> Credentials:
     credentials = Credentials("demo:admin", key, account, access_key, secret_key)
     world.disk.replace(path, _TEMPLATE.format(**credentials._asdict()).encode())
     return credentials
+
+
+def replace_first_key(path: Path, world: World, access_key: str, secret: str) -> bool:
+    """Give the first user this key for S3 and Swift; return whether the file changed.
+
+    Raises:
+        UsersFileError: the file has no user, or another user has the key.
+        DiskError: it cannot be read or written.
+    """
+    user = next(iter(read_users_file(path, world).values()), None)
+    if user is None:
+        raise UsersFileError(path, "it has no user who could get the configured access key")
+    if (user.access_key, user.secret_key, user.key) == (access_key, secret, secret):
+        return False
+    import tomlkit  # it keeps comments, but is slow to import
+
+    document: Any = tomlkit.parse(
+        decode_text(read_file(world.disk, path, USERS_FILE_SIZE_BYTES_MAX))
+    )
+    document["user"][0].update(access_key=access_key, secret_key=secret, key=secret)
+    try:
+        parse_users(document.unwrap())
+    except ValueError as error:
+        raise UsersFileError(path, f"with the configured access key, {error}") from error
+    world.disk.replace(path, tomlkit.dumps(document).encode())
+    return True
 
 
 def read_users_file(path: Path, world: World) -> dict[str, User]:

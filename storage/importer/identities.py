@@ -34,7 +34,7 @@ _NAME_LENGTH_MAX: Final = 64
 _UPDATE_KEY: Final = "iam:UpdateAccessKey"
 DISABLED_POLICY: Final = "disabled-at-source"
 """The name of an inline policy. It also stops a user's sessions, and keys created here."""
-_DENY_ALL: Final = json.dumps(
+DENY_ALL: Final = json.dumps(
     {"Version": "2012-10-17", "Statement": [{"Effect": "Deny", "Action": "*", "Resource": "*"}]}
 )
 
@@ -192,7 +192,7 @@ class _Merge:
             inline = {key: text for key, text in user.inline.items() if key != DISABLED_POLICY}
             here, there = inline == user.inline, name is not None and name not in export.disabled
             if not self._is_enabled(f"user {user.name}", user.id, here=here, there=there):
-                inline[DISABLED_POLICY] = _DENY_ALL
+                inline[DISABLED_POLICY] = DENY_ALL
             keys = tuple(
                 self._updated_key(key, export.keys.get(key.id), sealer) for key in user.keys
             )

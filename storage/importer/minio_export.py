@@ -3,37 +3,19 @@
 from __future__ import annotations
 
 import json
-import re
 import zlib
 from dataclasses import dataclass, field
 from datetime import datetime
-from fnmatch import fnmatchcase
 from io import BytesIO
 from typing import Any, Final
 from zipfile import BadZipFile, ZipFile
 
 from atoll.errors import OperatorError
 from storage.s3.policy import Kind, PolicyError, parse_new_policy
+from storage.s3.policy.minio_dialect import as_list, s3_statement
 
 FILE_BYTES_MAX: Final = 32 * 1024 * 1024
 ROOT_POLICY: Final = "minio-root"
-_S3: Final = "arn:aws:s3:::"
-_ALL_OBJECTS: Final = re.compile(r"(arn:aws:s3:::[^/]+)/\*")
-_IMPLIED: Final = {
-    "GetObject": "GetObjectVersion",
-    "DeleteObject": "DeleteObjectVersion",
-    "ListBucket": "ListBucketVersions",
-    "GetObjectTagging": "GetObjectVersionTagging",
-    "PutObjectTagging": "PutObjectVersionTagging",
-    "DeleteObjectTagging": "DeleteObjectVersionTagging",
-}
-"""At MinIO, these actions cover versions too."""
-_ALSO_DENIED: Final = {
-    "GetObject": "GetObjectAttributes GetObjectVersionAttributes",
-    "GetBucketPolicy": "GetBucketAcl GetObjectAcl GetObjectVersionAcl",
-    "PutBucketPolicy": "PutBucketAcl PutObjectAcl PutObjectVersionAcl PutBucketOwnershipControls",
-}
-"""At MinIO, whoever lacks one of these actions cannot do what the others allow here."""
 
 
 def _everything(effect: str) -> str:
@@ -185,7 +167,7 @@ def _add_service_account(export: IamExport, name: str, account: dict[str, Any]) 
 
 def _policy(subject: str, document: dict[str, Any], omissions: list[str]) -> str:
     """Return a document that means here what it means at MinIO; empty if nothing is left of it."""
-    statements = [_statement(statement) for statement in _list(document["Statement"])]
+    statements = [s3_statement(statement) for statement in as_list(document["Statement"])]
     if None in statements:
         omissions.append(f"{subject}: its statements about the administration of MinIO")
     kept = [in_order(statement) for statement in statements if statement is not None]
@@ -209,39 +191,3 @@ def in_order(value: Any) -> Any:
         is_set = all(isinstance(item, str) for item in value)
         return sorted(value) if is_set else list(map(in_order, value))
     return value
-
-
-def _statement(statement: dict[str, Any]) -> dict[str, Any] | None:
-    """Return a statement for S3 alone; None if it has no action of S3."""
-    result = {name: value for name, value in statement.items() if name != "Sid" and value}
-    for name in {"Action", "NotAction"} & result.keys():
-        actions = ["s3:*" if action == "*" else action for action in _list(result[name])]
-        actions += _implied(actions, _IMPLIED)
-        if (result.get("Effect") == "Deny") == (name == "Action"):
-            actions += _implied(actions, _ALSO_DENIED)
-        result[name] = sorted({action for action in actions if action.startswith("s3:")})
-        if not result[name] and name == "NotAction":  # it excepts nothing of S3
-            del result[name]
-            result["Action"] = ["s3:*"]
-        elif not result[name]:
-            return None
-    for name in {"Resource", "NotResource"} & result.keys():
-        resources = [f"{_S3}*" if resource == "*" else resource for resource in _list(result[name])]
-        # At MinIO, "bucket/*" also matches the bucket itself.
-        resources += [match[1] for match in map(_ALL_OBJECTS.fullmatch, resources) if match]
-        result[name] = sorted(set(resources))
-    return result
-
-
-def _implied(patterns: list[str], table: dict[str, str]) -> list[str]:
-    """Return the actions that patterns imply, but do not match."""
-
-    def matches(action: str) -> bool:
-        return any(fnmatchcase(f"s3:{action}", pattern) for pattern in patterns)
-
-    implied = (other for action in filter(matches, table) for other in table[action].split())
-    return [f"s3:{action}" for action in implied if not matches(action)]
-
-
-def _list(value: Any) -> list[Any]:
-    return value if isinstance(value, list) else [value]

@@ -14,7 +14,9 @@ from storage.model.container import ContainerRecord
 from storage.model.imports import source_version
 from storage.model.object import ObjectRecord, State
 
-LISTENERS = ("x-s3-config-notification", "x-s3-config-replication", "x-container-sync-to")
+WATCHED = "x-s3-watched-until"
+"""In a container's metadata: the end of its watchers' lease, in seconds since 1970."""
+LISTENERS = ("x-s3-config-notification", "x-s3-config-replication", "x-container-sync-to", WATCHED)
 """Names in a container's metadata which say that somebody wants its events."""
 
 _VERSIONING = "x-s3-versioning"

@@ -62,6 +62,7 @@ VOLUME_RESERVATIONS = ReleaseFeature(
 VOLUME_FAILOVER = ReleaseFeature(
     "volume-failover", "0.4.0", Scope.CLUSTER, "failover attachments of volumes"
 )
+WATCHES = ReleaseFeature("watches", "0.4.0", Scope.CLUSTER, "watches of buckets")
 
 FEATURES = declared_in(globals())  # declare features above this line
 CLUSTER_FEATURES = tuple(one for one in FEATURES if one.scope is Scope.CLUSTER)

@@ -49,6 +49,9 @@ IMPORT_FAILURES: Final = "import-failures"
 IMPORT_DELETIONS: Final = "import-deletions"
 """Its container of the versions that were deleted here during an import: one object for each."""
 
+EVENT_FEED: Final = "event-feed"
+"""Its container of the recent events of watched buckets: one object for each."""
+
 VOLUMES: Final = "volumes"
 """Its container of the registers and families of volumes."""
 

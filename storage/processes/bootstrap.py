@@ -16,7 +16,7 @@ from atoll.registry import VARIABLES, load
 from atoll.roles import Bootstrap, RoleInstance, ScreenLine
 from atoll.up.shell import install_first
 from atoll.world import Disk, DiskFullError, World
-from storage.auth.users_file import User, create_users_file, read_users_file
+from storage.auth.users_file import User, create_users_file, read_users_file, replace_first_key
 from storage.data_folder import StorageFolder
 from storage.device.folder import DEVICE_ENTRIES, DeviceFolder
 from storage.device.index_home import choose_parent
@@ -34,6 +34,7 @@ from storage.placement.first_rings import (
 )
 from storage.placement.node_file import NodeIdentity, read_node
 from storage.placement.rings import Rings, read_rings
+from storage.s3.provision_settings import ProvisionSettings
 from storage.s3.settings import S3Settings
 
 log = get_logger()
@@ -162,8 +163,10 @@ def _instances(
     )
     after = tuple(disk.name for disk in disks)
     listen = (config[ServerSettings].listen, *([identity.address] if identity.address else []))
+    # The first worker creates the buckets, so that the others only find them.
+    first = ("worker-0",) if config[ProvisionSettings].buckets else ()
     workers = tuple(
-        RoleInstance("worker", f"worker-{index}", index, after, listen)
+        RoleInstance("worker", f"worker-{index}", index, after + first * bool(index), listen)
         for index in range(config[ServerSettings].workers)
     )
     volumes = RoleInstance("nbd", "nbd", 0, after, is_missed=False)
@@ -184,6 +187,12 @@ def start_screen(
     is_first = folder.users.name not in world.disk.entries(folder.root)
     if is_first:
         create_users_file(folder.users, world)
+    key = config[ProvisionSettings]
+    is_changed = key.access_key and replace_first_key(
+        folder.users, world, key.access_key, key.secret_key
+    )
+    if is_changed and not is_first:
+        log.warning("replaced the first user's key", access_key=key.access_key)
     users = read_users_file(folder.users, world)
     user = next(iter(users.values()), None)
     endpoint, authority = origin_of(config, listen), own_authority(config, folder.root)
@@ -214,7 +223,7 @@ def _variables(user: User, endpoint: str, region: str) -> dict[str, str]:
     """Return the environment variables that the clients of both front doors read."""
     variables = {
         "ST_AUTH": f"{endpoint}/auth/v1.0",
-        "ST_AUTH_VERSION": "1.0",  # otherwise python-swiftclient uses the OS_ variables
+        "ST_AUTH_VERSION": "1",  # otherwise python-swiftclient uses the OS_ variables
         "ST_USER": user.name,
         "ST_KEY": user.key,
     }

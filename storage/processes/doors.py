@@ -13,6 +13,7 @@ from atoll.aws.settings import AwsApiSettings
 from atoll.config import Config, MetricsSettings
 from atoll.control.addresses import url_of_dashboard
 from atoll.data_folder import DataFolder
+from atoll.errors import RefusedError
 from atoll.http import App
 from atoll.metrics import exposition
 from atoll.metrics import read as read_metric
@@ -28,13 +29,16 @@ from storage.access_review.simulator import Simulator
 from storage.auth.access_keys import AccessKeys
 from storage.auth.chain import Authenticators, SeveralKeys
 from storage.auth.key_usage import KeyUsage
-from storage.auth.static_users import StaticUsers
+from storage.auth.static_users import StaticUsers, identity_of
 from storage.auth.suspensions import Suspensions
 from storage.auth.users_file import User, read_users_file
 from storage.data_folder import StorageFolder
 from storage.importer.fall_through import FallThrough
+from storage.minio.app import MinioApp
+from storage.minio.cluster import ClusterView
 from storage.model.path import PathHasher
 from storage.node.node import Node
+from storage.node.report import ask_supervisor
 from storage.processes.front import Front
 from storage.processes.relay import Relay
 from storage.proxy.engine import Engine
@@ -50,6 +54,8 @@ from storage.s3.encryption.keyring import open_keyring
 from storage.s3.iam.app import IamApp
 from storage.s3.iam.principals import Principals
 from storage.s3.iam.store import DirectoryStore
+from storage.s3.provision_settings import ProvisionSettings
+from storage.s3.provisioning import provide_buckets
 from storage.s3.settings import S3Settings
 from storage.settings import StorageSettings
 from storage.swift.app import SwiftApp
@@ -84,15 +90,22 @@ class Doors:
             load(path)(context.data, secret, context.config, context.world) for path in USERS
         ]
         self._rate_limits = _rate_limits(node.store, context, node.cluster.hash_salt)
-        self.app = self._open()
+        self.app, self._s3, self._first_user = self._open()
         context.reloads.append(self._read_again)
 
     async def _read_again(self) -> None:
         """Read the files again for new requests; running requests are not affected."""
-        self.app = self._open()
+        self.app, self._s3, self._first_user = self._open()
         await trio.lowlevel.checkpoint()
 
-    def _open(self) -> App:
+    async def provide_buckets(self) -> None:
+        """Create the buckets of `provision.buckets`; raises RefusedError."""
+        if buckets := self._context.config[ProvisionSettings].buckets:
+            if self._first_user is None:
+                raise RefusedError("users.toml has no user who could own the configured buckets")
+            await provide_buckets(self._s3.services, identity_of(self._first_user), buckets)
+
+    def _open(self) -> tuple[App, S3App, User | None]:
         return _open(self._context, self._node, self._others, self._rate_limits, self._usage)
 
 
@@ -102,8 +115,8 @@ def _open(
     others: Sequence[Any],
     rate_limits: RateLimits | None,
     usage: KeyUsage | None,
-) -> App:
-    """Read the files, and return the application that uses them."""
+) -> tuple[App, S3App, User | None]:
+    """Read the files; return the application that uses them, its S3 part, and the first user."""
     world, config = context.world, context.config
     swift_settings, s3_settings = _api_settings(config)
     secret = bytes.fromhex(node.cluster.token_secret)
@@ -116,18 +129,13 @@ def _open(
     node.store.imports = FallThrough(node.store, keyring, secret)
     configurations = Configurations(node.store)
     veto = Veto(configurations, s3_settings)
-    hasher = PathHasher(bytes.fromhex(node.cluster.hash_salt))
-    metrics_folder = DataFolder(context.data).metrics
-    view = LocalView(
-        world, StorageFolder(context.data), hasher, partial(read_metric, metrics_folder)
-    )
     swift = SwiftApp(
         node.store,
         Authenticators([fixed, *others]),
         swift_settings,
         world,
         veto,
-        view,
+        _local_view(context, node),
         rate_limits,
         EncryptionByDefault(configurations, keyring, world),
         realms,
@@ -147,21 +155,30 @@ def _open(
         rate_limits=rate_limits,
         accepts_any_class=bool(context.config[AwsApiSettings].substitute_image),
         read_only=ReadOnly(swift_settings) if ReadOnly.is_set(swift_settings) else None,
+        stopping=context.stopping,
     )
-    bucket_of_host = s3.addressing.bucket_of_host
+    first = next(iter(users.values()), None)
+    cluster = ClusterView(node, ask_supervisor(world, DataFolder(context.data)))
     front = Front(
         swift,
         s3,
-        bucket_of_host,
-        lambda: exposition(metrics_folder),
+        s3.addressing.bucket_of_host,
+        partial(exposition, DataFolder(context.data).metrics),
         swift.claims,
         Relay(iam, config, secret, world, context.data),
         node.clock,
         read_access(config[MetricsSettings], world.disk),
         url_of_dashboard(config),
         s3.control,
+        minio=MinioApp(s3, iam, principals.other_keys, cluster, first.account if first else ""),
     )
-    return _with_aliases(front, swift_settings, world)
+    return _with_aliases(front, swift_settings, world), s3, first
+
+
+def _local_view(context: RoleContext, node: Node) -> LocalView:
+    hasher = PathHasher(bytes.fromhex(node.cluster.hash_salt))
+    read = partial(read_metric, DataFolder(context.data).metrics)
+    return LocalView(context.world, StorageFolder(context.data), hasher, read)
 
 
 def _open_iam(

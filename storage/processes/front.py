@@ -3,9 +3,10 @@
 These belong to Swift: `/v1/…`, `/v1.0/…`, `/auth/v1.0`, `/info` and `/healthcheck`, unless the
 request has an S3 signature or the host name names a bucket; also the few other paths and hosts that
 Swift claims. `/-/…` belongs to the operator; no bucket can have that name. A form or AWS's JSON
-posted to `/`, or a GET of `/` with an action, belongs to AWS's other services, unless the host name
+posted to `/`, or an action in its query, belongs to AWS's other services, unless the host name
 names a bucket. A browser that asks for `/` is sent to the dashboard. `/v20180820/…` with an
-account's id in its header belongs to S3 Control. Everything else belongs to S3.
+account's id in its header belongs to S3 Control, and some paths below `/minio/` to MinIO's APIs.
+Everything else belongs to S3.
 """
 
 from __future__ import annotations
@@ -17,14 +18,17 @@ from atoll.browsers import is_visit, send_redirect
 from atoll.http import App, Receive, Scope, Send
 from atoll.metrics.access import ScrapeAccess
 from atoll.ticking import note_activity
+from storage.minio.app import HEALTH_PATHS
+from storage.minio.app import PREFIX as MINIO_PREFIX
 from storage.model.timestamp import HybridClock
 from storage.s3.control import ACCOUNT_HEADER
 from storage.s3.control import PREFIX as CONTROL_PREFIX
 
 METRICS_PATH: Final = b"/-/metrics"
 HEALTH_PATH: Final = b"/healthcheck"
-_PREFIXES: Final = (b"/v1/", b"/v1.0/", b"/auth/v1.0/", CONTROL_PREFIX)
-"""Those of Swift and S3 Control, in one tuple, so that S3's requests are tested once."""
+_MONITORING_PATHS: Final = HEALTH_PATHS | {HEALTH_PATH, METRICS_PATH}
+_PREFIXES: Final = (b"/v1/", b"/v1.0/", b"/auth/v1.0/", CONTROL_PREFIX, MINIO_PREFIX)
+"""Those of Swift, S3 Control and MinIO, in one tuple, so that S3's requests are tested once."""
 _SWIFT_PATHS: Final = frozenset((b"/v1", b"/v1.0", b"/auth/v1.0", b"/info", HEALTH_PATH))
 _S3_SCHEMES: Final = (b"AWS ", b"AWS4-")
 _ACTION_TYPES: Final = (b"application/x-www-form-urlencoded", b"application/x-amz-json-")
@@ -33,7 +37,7 @@ _S3_PARAMETERS: Final = (b"X-Amz-Signature=", b"AWSAccessKeyId=")
 
 def is_monitoring(scope: Scope) -> bool:
     """Tell whether a request is a health check or a scrape, which are answered under any load."""
-    return scope["raw_path"] in (HEALTH_PATH, METRICS_PATH) and scope["method"] in ("GET", "HEAD")
+    return scope["raw_path"] in _MONITORING_PATHS and scope["method"] in ("GET", "HEAD")
 
 
 class Front:
@@ -50,6 +54,7 @@ class Front:
         scrape_access: who may read the metrics; by default, only this machine.
         dashboard_url: where browsers are sent; empty if there is no dashboard.
         s3_control: S3 Control, if enabled.
+        minio: MinIO's APIs, if enabled; it passes other requests on to S3.
     """
 
     def __init__(
@@ -64,6 +69,7 @@ class Front:
         scrape_access: ScrapeAccess | None = None,
         dashboard_url: str = "",
         s3_control: App | None = None,
+        minio: App | None = None,
     ) -> None:
         self._swift = swift
         self._s3 = s3
@@ -72,6 +78,7 @@ class Front:
         self._swift_claims = swift_claims
         self._iam = iam
         self._s3_control = s3 if s3_control is None else s3_control
+        self._minio = s3 if minio is None else minio
         self._clock = clock
         self._dashboard_url = dashboard_url
         self._scrape_access = ScrapeAccess() if scrape_access is None else scrape_access
@@ -79,7 +86,7 @@ class Front:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Answer one request."""
         path = scope["raw_path"] if scope["type"] == "http" else b""
-        if path not in (HEALTH_PATH, METRICS_PATH):
+        if path not in _MONITORING_PATHS:
             note_activity()
         if self._clock is not None and self._clock.drift_ms and path not in (b"", METRICS_PATH):
             await self._send(send, 503, b"This node's clock is off. Ask another one.\n")
@@ -88,6 +95,8 @@ class Front:
                 door = self._s3_control
             elif path.startswith(CONTROL_PREFIX) and not self._swift_claims(scope):
                 door = self._s3
+            elif path.startswith(MINIO_PREFIX) and not self._swift_claims(scope):
+                door = self._minio
             else:
                 door = self._s3 if self._is_s3(scope) else self._swift
             await door(scope, receive, send)
@@ -116,7 +125,7 @@ class Front:
     def _names_action(self, scope: Scope) -> bool:
         """Tell whether a request for "/" uses AWS's Query or JSON protocol."""
         headers, method = scope["headers"], scope["method"]
-        is_query = method == "GET" and b"Action=" in scope["query_string"]
+        is_query = method in ("GET", "POST") and b"Action=" in scope["query_string"]
         for name, value in headers:
             if name == b"host" and self._bucket_of_host(value):
                 return False

@@ -57,6 +57,7 @@ from storage.reconstructor.duty import ReconstructionDuty
 from storage.replicator.duty import ReplicationDuty
 from storage.s3.encryption.keyring import Keyring, open_keyring
 from storage.s3.events.delivery import Delivery
+from storage.s3.events.feed import Feed
 from storage.s3.events.notifier import Notifier
 from storage.s3.inventory.worker import InventoryWorker
 from storage.s3.lifecycle.transitions import TransitionWorker
@@ -389,6 +390,7 @@ class Keeper:
             {number: device.replica for number, device in self._node.devices.items()},
             (
                 Notifier(self._world, self._node.store, settings).route,
+                Feed(self._node.store).route,
                 self._replicator.route,
                 self._synchronizer.route,
             ),

@@ -92,7 +92,8 @@ async def main(context: RoleContext) -> None:
         site, usage = _site(context, node), None
         if ADMIN in enabled_services(config, SERVICES) or has_home(config):
             usage = KeyUsage(site.store.service(KEY_USAGE), world.clock)
-        front = _Counted(Doors(context, node, usage), node.epochs, trail)
+        doors = Doors(context, node, usage)
+        front = _Counted(doors, node.epochs, trail)
         spool = Spool(world, StorageFolder(context.data).access_logs, context.index, server.workers)
         access_logs = Gatherer(world, node.store, config[S3Settings].region, spool)
         served = ServedRequests(node.store, f"{node.identity.node_id}-{context.index}")
@@ -112,6 +113,7 @@ async def main(context: RoleContext) -> None:
                 nursery.start_soon(_serve_nodes, context, node, listener)
             await node.peers.meet_all()
             await nursery.start(serve_jobs, site, context.name)
+            await doors.provide_buckets()
             context.ready()
             await host(
                 context,

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+import trio
+
 from atoll.cohort import keep_step
 from atoll.features import FeatureUnavailableError
 from atoll.http.admission import RETRY_AFTER, SHED
@@ -28,9 +30,10 @@ from storage.s3.addressing import Addressing, read_address
 from storage.s3.attributes.versions import asked_version
 from storage.s3.configuration import Configurations
 from storage.s3.control import S3Control
-from storage.s3.cors import CORS_POINTER, let_page_read
+from storage.s3.cors import CORS_POINTER, allow_any_origin, let_page_read
 from storage.s3.encryption.keyring import Keyring
 from storage.s3.errors import S3Error, error_document
+from storage.s3.events import watches
 from storage.s3.extensions import refuse_extensions
 from storage.s3.ids import RequestIds
 from storage.s3.names import BucketNames, missing_bucket
@@ -43,6 +46,7 @@ from storage.s3.response import XML, Response, of_store_error
 from storage.s3.routes import Handler, Routes
 from storage.s3.services import Services
 from storage.s3.settings import S3Settings
+from storage.s3.signing.chunked import SMALL_CHUNKS
 from storage.s3.subresources import handlers as subresources
 from storage.s3.website.site import Sites
 
@@ -52,6 +56,7 @@ PARTS: Final = (
     subresources.handlers,
     listing.handlers,
     objects.handlers,
+    watches.handlers,
 )
 """Functions that return handlers by operation.
 
@@ -82,8 +87,10 @@ class S3App:
         read_only: tells which accounts are read-only.
         tokens: know the tokens that are accepted in the place of a signature.
         rate_limits: the limits of the node, if there are any.
+        stopping: set when the process stops.
 
     Attributes:
+        services: what the handlers work with.
         routes: all routes.
         addressing: determines what requests address.
         control: the application of S3 Control.
@@ -103,6 +110,7 @@ class S3App:
         tokens: Sequence[TokenKeys] = (),
         rate_limits: RateLimits | None = None,
         accepts_any_class: bool = False,
+        stopping: trio.Event | None = None,
     ) -> None:
         self._ids = RequestIds(world)
         sessions = sessions or NoSessions()
@@ -116,7 +124,8 @@ class S3App:
             self._authorizer = RateLimitedAuthorizer(self._authorizer, rate_limits)
         self._region = settings.region.encode("ascii")
         self.addressing = Addressing(settings.domains + settings.website_domains)
-        services = Services(
+        self._is_like_minio = settings.minio_compatibility
+        self.services = services = Services(
             engine,
             multipart,
             keys,
@@ -128,6 +137,7 @@ class S3App:
             self._authorizer,
             keyring,
             accepts_any_class,
+            trio.Event() if stopping is None else stopping,
         )
         handlers: dict[str, Handler] = {}
         for part in PARTS:
@@ -179,6 +189,11 @@ class S3App:
         if host_bucket and self._sites.bucket_of_host(host):
             return await self._sites.answer(request, host_bucket)
         address = request.address = read_address(host_bucket, request.raw_path)
+        if self._is_like_minio:
+            allow_any_origin(request)
+            if address.key.startswith("/"):
+                key = self.services.settings.stored_key(address.key)
+                address = request.address = address._replace(key=key)
         if host_bucket:
             request.signed.host_bucket = host_bucket.encode("latin-1")
         if request.query_string:
@@ -192,6 +207,8 @@ class S3App:
         if handler is None:
             raise S3Error("NotImplemented")
         refuse_extensions(request)
+        if self._is_like_minio and request.body_terms.payload.is_chunked:
+            request.body_terms = request.body_terms._replace(limits=SMALL_CHUNKS)
         if operation.method not in _READING:
             occasion.set(_occasion(request))
         if address.level is not Level.SERVICE and operation.name not in _NO_BUCKET_OPERATIONS:

@@ -11,7 +11,12 @@ from typing import Final, NamedTuple
 from atoll.http.asgi import Receive
 from storage.model.errors import BodyIncompleteError
 from storage.s3.errors import S3Error
-from storage.s3.signing.chunked import AwsChunkedDecoder, read_decoded_length, wrong_length
+from storage.s3.signing.chunked import (
+    AwsChunkedDecoder,
+    ChunkLimits,
+    read_decoded_length,
+    wrong_length,
+)
 from storage.s3.signing.payload import EMPTY_SHA256, Payload
 from storage.s3.signing.v4 import Seed
 
@@ -108,6 +113,7 @@ class ChunkedBody(RequestBody):
         headers: Mapping[bytes, bytes],
         payload: Payload,
         seed: Seed | None,
+        limits: ChunkLimits | None = None,
     ) -> None:
         super().__init__(receive, headers)
         size_bytes = read_decoded_length(headers.get(b"x-amz-decoded-content-length"))
@@ -116,7 +122,7 @@ class ChunkedBody(RequestBody):
         self._encoded = RequestBody(receive, headers)
         names = headers.get(b"x-amz-trailer", b"").decode("latin-1").lower().split(",")
         trailers = frozenset(name.strip() for name in names if name.strip())
-        self._decoder = AwsChunkedDecoder(payload, size_bytes, trailers, seed)
+        self._decoder = AwsChunkedDecoder(payload, size_bytes, trailers, seed, limits)
         self._ready: deque[bytes] = deque()
 
     async def receive(self) -> bytes:
@@ -143,6 +149,7 @@ class BodyTerms(NamedTuple):
     payload: Payload
     content_sha256: bytes = b""
     seed: Seed | None = None
+    limits: ChunkLimits | None = None
 
 
 UNSIGNED: Final = BodyTerms(Payload.UNSIGNED)
@@ -160,7 +167,7 @@ def read_body(receive: Receive, headers: Mapping[bytes, bytes], terms: BodyTerms
         S3Error: a length is missing or malformed.
     """
     if terms.payload.is_chunked:
-        return ChunkedBody(receive, headers, terms.payload, terms.seed)
+        return ChunkedBody(receive, headers, terms.payload, terms.seed, terms.limits)
     return RequestBody(receive, headers, terms.content_sha256)
 
 

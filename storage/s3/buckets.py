@@ -161,11 +161,24 @@ class Buckets:
             await self._authorizer.authorize(request, "s3:PutBucketAcl", Resource(bucket=name))
         if request.header(b"x-amz-bucket-object-lock-enabled").lower() == "true":
             values |= {OBJECT_LOCK: ON, VERSIONING: ON}
+        if not await self.add(identity, name, values, policy):
+            if region != CLASSIC_REGION or self._settings.minio_compatibility:
+                raise S3Error("BucketAlreadyOwnedByYou", BucketName=name)
+        elif tags:
+            await self._tag(identity.account, name, tags)
+        return _created(name)
+
+    async def add(
+        self, identity: Identity, name: str, values: Mapping[str, str], policy: int | None = None
+    ) -> bool:
+        """Create a bucket; return False if its account has it already. On cancel: repeat it.
+
+        Raises:
+            S3Error: BucketAlreadyExists, OperationAborted or TooManyBuckets.
+        """
         held = await self._engine.container(identity.account, name)
         if held is not None and is_marked(held):
-            if region != CLASSIC_REGION:
-                raise S3Error("BucketAlreadyOwnedByYou", BucketName=name)
-            return _created(name)
+            return False
         if await self._names.is_others(name, identity.account):
             raise S3Error("BucketAlreadyExists", BucketName=name)
         created = await self._make(identity.account, name, values, policy)
@@ -177,9 +190,7 @@ class Buckets:
             if created:
                 await self._take_back(identity.account, name)
             raise
-        if tags:
-            await self._tag(identity.account, name, tags)
-        return _created(name)
+        return True
 
     async def _tag(self, account: str, name: str, tags: Mapping[str, str]) -> None:
         record = await self._engine.container(account, name)

@@ -26,6 +26,7 @@ _METHODS = ("GET", "PUT", "POST", "DELETE", "HEAD")
 _ELEMENTS = (
     "ID", "AllowedHeader", "AllowedMethod", "AllowedOrigin", "ExposeHeader", "MaxAgeSeconds",
 )  # fmt: skip
+_EXPOSED = ("ETag", "Accept-Ranges", "Content-Range", "Content-Disposition", "Location", "*")
 VARY: Header = (
     b"Vary",
     b"Origin, Access-Control-Request-Headers, Access-Control-Request-Method",
@@ -180,12 +181,25 @@ def preflight(rules: tuple[CorsRule, ...], headers: Mapping[bytes, bytes]) -> li
     raise _forbidden(_NOT_ALLOWED, method)
 
 
+def open_rule(request: Request) -> CorsRule:
+    """Return MinIO's rule, which allows everything, also with credentials."""
+    return CorsRule((request.header(b"origin"),), _METHODS, ("*",), _EXPOSED, "")
+
+
+def allow_any_origin(request: Request) -> None:
+    """Let any page read the response, unless `let_page_read` finds rules later."""
+    if request.method != "OPTIONS":
+        origin = request.header(b"origin")
+        allowed = open_rule(request).response_headers(origin, ()) if origin else []
+        request.more_headers = [VARY, *allowed]
+
+
 async def let_page_read(request: Request, configurations: Configurations) -> None:
     """Add the headers to a response, even an error, that let the requesting page read it."""
     container = request.container
     if container is None or not pointer_of(container, KIND):
         return
-    request.more_headers.append(VARY)
+    request.more_headers = [VARY]  # the bucket's rules replace those of `allow_any_origin`
     if b"origin" in request.headers:
         rules = await configurations.get(container, KIND, read_cors) or ()
         request.more_headers += headers_for(rules, request.method, request.headers)

@@ -30,13 +30,15 @@ class Variant(Enum):
     """The parameter list-type is 2."""
     ID = "id"
     """The parameter that selects one of many is present: id, or annotationName."""
+    EVENTS = "events"
+    """The parameter events is present."""
 
 
 class Operation(NamedTuple):
     """An operation.
 
     Attributes:
-        name: its name in botocore's model, which lacks only PostObject and Preflight.
+        name: its name in botocore's model, which lacks PostObject, Preflight and MinIO's Listen….
         method: the HTTP method.
         level: what the path addresses.
         subresource: the query parameter that selects it, or empty.
@@ -62,9 +64,11 @@ class Operation(NamedTuple):
 _TABLE = """
 service
     1 GET      ListBuckets ListAllMyBuckets
+    3 GET+events ListenNotification -
 bucket
     1 GET      ListObjects ListBucket
     1 GET+v2   ListObjectsV2 ListBucket
+    3 GET+events ListenBucketNotification -
     1 HEAD     HeadBucket ListBucket
     1 PUT      CreateBucket -
     1 POST     PostObject -

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+
+import trio
 
 from atoll.world import World
 from storage.auth.keys import Keys, Sessions
@@ -32,6 +34,7 @@ class Services:
             action.
         keyring: the master keys of encrypted objects.
         accepts_any_class: whether buckets and lifecycle rules may name an unmapped storage class.
+        stopping: set when the process stops, so that endless responses end.
     """
 
     engine: Engine
@@ -45,3 +48,4 @@ class Services:
     authorizer: Authorizer
     keyring: Keyring
     accepts_any_class: bool = False
+    stopping: trio.Event = field(default_factory=trio.Event)

@@ -13,6 +13,7 @@ from atoll.config import setting
 
 _REGION = re.compile(r"[a-z0-9-]{0,63}")
 _DOMAIN = re.compile(r"[a-z0-9.-]{1,253}")
+_DEFAULT_DOMAINS = ("s3.localhost", "localhost")
 
 
 def _check_region(region: str) -> str | None:
@@ -72,9 +73,15 @@ class S3Settings:
         "`region` is set.",
     )
     domains: tuple[str, ...] = setting(
-        ("s3.localhost", "localhost"),
+        _DEFAULT_DOMAINS,
         "Domains for virtual-hosted buckets: photos.s3.localhost is the bucket photos.",
         check=_check_domains,
+    )
+    minio_compatibility: bool = setting(
+        False,
+        "Whether to behave like MinIO where it differs from AWS: AssumeRole needs no role, buckets "
+        "without CORS rules allow any origin, keys lose leading slashes, chunks may be small, "
+        "creating a bucket twice is an error, and `localhost` is not among the default `domains`.",
     )
     loopback_is_secure: bool = setting(
         True,
@@ -162,10 +169,16 @@ class S3Settings:
     )
 
     def __post_init__(self) -> None:
-        """Fill in the region's defaults."""
+        """Fill in the defaults that depend on other settings."""
+        if self.minio_compatibility and self.domains is _DEFAULT_DOMAINS:
+            object.__setattr__(self, "domains", _DEFAULT_DOMAINS[:1])
         if self.region_aliases is None:
             object.__setattr__(self, "region_aliases", not self.region)
         object.__setattr__(self, "region", self.region or DEFAULT_REGION)
+
+    def stored_key(self, key: str) -> str:
+        """Return the name of the object that a client's key refers to."""
+        return (key.lstrip("/") or key) if self.minio_compatibility else key
 
     @property
     def aws_region(self) -> Region:

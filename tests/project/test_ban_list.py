@@ -82,7 +82,7 @@ BANS = (
         )
     ),
     Ban("backports", "atoll.zstd", ("atoll/zstd.py",)),
-    Ban("tempfile", f"{WORLD}.disk"),
+    Ban("tempfile", f"{WORLD}.disk", ("atoll/testing.py",)),
     Ban(
         "shutil",
         f"{WORLD}.disk",
@@ -146,6 +146,7 @@ BANS = (
         ROLE,
         (
             "atoll/host/programs.py",
+            "atoll/testing.py",
             "storage/device/probe.py",
             "atoll/supervisor/forks.py",
             "ring/orders.py",  # before there is a supervisor

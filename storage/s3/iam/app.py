@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from hashlib import sha256
-from typing import Final
+from typing import Final, TypeVar
 
 from atoll.failures import UnavailableError
 from atoll.features import FeatureUnavailableError
@@ -32,7 +32,7 @@ from storage.s3.iam.errors import IamError
 from storage.s3.iam.fixed_users import FixedUsers
 from storage.s3.iam.limits import BODY_BYTES_MAX
 from storage.s3.iam.model import Directory
-from storage.s3.iam.operations import OPERATIONS, Operation, implied_accesses
+from storage.s3.iam.operations import OPERATIONS, implied_accesses
 from storage.s3.iam.parameters import Parameters, read_form
 from storage.s3.iam.principals import Principals
 from storage.s3.iam.references import NAME_RELEASES, Replacement, replace_everywhere, replacements
@@ -72,6 +72,7 @@ _CODE_OF_OIDC_ERROR: Final[Mapping[type[Exception], str]] = {
     ProviderUnavailableError: "IDPCommunicationError",
 }
 
+T = TypeVar("T")
 log = get_logger(part="iam")
 
 
@@ -111,7 +112,13 @@ class IamApp:
         self._fixed = FixedUsers(users.values())
         providers = providers or {}
         self._issuers = [provider.settings.issuer for provider in providers.values()]
-        self._sts = Sts(directories, principals.tokens, providers, principals.suspended)
+        self._sts = Sts(
+            directories,
+            principals.tokens,
+            providers,
+            principals.suspended,
+            needs_role=not settings.minio_compatibility,
+        )
         self._region = settings.aws_region
         self._world = world
         self._ids = RequestIds(world)
@@ -165,9 +172,7 @@ class IamApp:
         if not action:
             raise IamError("MissingAction", "The request must have an Action.")
         check_session(key, service, action)
-        caller = caller_of_key(key)
-        situation = Situation(scope, caller, key, now_s, self._region.name, caller.account)
-        keys = ConditionKeys(situation, parameters)
+        keys = self.condition_keys(scope, key, parameters)
         if service == "sts" and action in self._sts.handlers:
             return await self._sts.handlers[action](Ask(parameters, key, is_session, keys, now_s))
         if service == "iam" and action in self._extensions:
@@ -178,32 +183,48 @@ class IamApp:
             shown = f"{action[:64]} for version {parameters.get('Version')[:32]}"
             raise IamError("InvalidAction", f"Could not find operation {shown}")
         account = key.identity.account
-        snapshot = await self._directories.get(account)
-        call = self._call(parameters, key, snapshot.directory, now_s)
-        resource = operation.resource(call)
-        keys = keys.about(caller.account, tags_of(call.directory, resource))
-        _authorize(key, action, resource, keys)
-        for implied, arn in implied_accesses(action, call, resource):
-            tags = tags_of(call.directory, resource if implied == action else arn)
-            _authorize(key, implied, arn, keys.about(caller.account, tags))
+        call = await self.open_call(parameters, key)
+        self.authorize(scope, key, call)
         if operation.is_write:
-            return await self._change(operation, parameters, key, now_s)
+            return await self.change(operation.handler, parameters, key)
         if action == "GetAccessKeyLastUsed" and self._usage is not None:
             call.key_uses, call.region = await self._usage.read(account), self._region.name
         return operation.handler(call)
 
-    async def _change(
-        self, operation: Operation, parameters: Parameters, key: AccessKey, now_s: int
-    ) -> Fields:
-        """Answer an operation that writes.
+    def condition_keys(self, scope: Scope, key: AccessKey, parameters: Parameters) -> ConditionKeys:
+        """Return the condition keys of a signed request."""
+        caller = caller_of_key(key)
+        situation = Situation(scope, caller, key, self._now_s(), self._region.name, caller.account)
+        return ConditionKeys(situation, parameters)
+
+    async def open_call(self, parameters: Parameters, key: AccessKey) -> Call:
+        """Return a call on the caller's current directory, which it must not change."""
+        snapshot = await self._directories.get(key.identity.account)
+        return self._call(parameters, key, snapshot.directory, self._now_s())
+
+    def authorize(self, scope: Scope, key: AccessKey, call: Call) -> None:
+        """Raise IamError unless a key may perform the operation that a call names."""
+        action, account = call.parameters.get("Action"), caller_of_key(key).account
+        resource = OPERATIONS[action].resource(call)
+        keys = self.condition_keys(scope, key, call.parameters)
+        keys = keys.about(account, tags_of(call.directory, resource))
+        _authorize(key, action, resource, keys)
+        for implied, arn in implied_accesses(action, call, resource):
+            tags = tags_of(call.directory, resource if implied == action else arn)
+            _authorize(key, implied, arn, keys.about(account, tags))
+
+    async def change(
+        self, handler: Callable[[Call], T], parameters: Parameters, key: AccessKey
+    ) -> T:
+        """Run a handler that changes the caller's directory, perhaps several times, and commit.
 
         On cancel: the change may have happened. An access key that nobody knows may exist.
         """
-        account = key.identity.account
+        account, now_s = key.identity.account, self._now_s()
 
-        def work(directory: Directory) -> tuple[Call, Fields]:
+        def work(directory: Directory) -> tuple[Call, T]:
             call = self._call(parameters, key, directory, now_s)
-            return call, operation.handler(call)
+            return call, handler(call)
 
         after: list[Replacement] = []
         if parameters.get("Action") in NAME_RELEASES:

@@ -44,3 +44,5 @@ CHAINED_DURATION_S_MAX: Final = 3600
 """Duration of a role's session that was begun by another role's session ("role chaining")."""
 SESSION_DURATION_S: Final = 43_200
 SESSION_DURATION_S_MAX: Final = 129_600
+MINIO_DURATION_S_MAX: Final = 7 * 86_400
+"""Duration of a session from AssumeRole without a role."""

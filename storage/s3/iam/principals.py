@@ -44,6 +44,7 @@ class Principals:
         world: provides clock and random numbers.
 
     Attributes:
+        other_keys: the keys that are not IAM's.
         suspended: the accounts whose keys and sessions are invalid.
         tokens: creates the tokens of new sessions.
         sealer: encrypts the secrets of IAM's access keys.
@@ -59,7 +60,7 @@ class Principals:
         suspended: Suspensions = NO_SUSPENSIONS,
     ) -> None:
         self.suspended = suspended
-        self._keys = keys
+        self.other_keys = keys
         self._fixed = {user.name: identity_of(user) for user in users.values()}
         self._directories = directories
         self._clock = world.clock
@@ -70,7 +71,7 @@ class Principals:
         """Return the access key with an id, or None if it is not valid."""
         account = self._directories.known_holder(access_key)
         if account is None:
-            found = await self._keys.find(access_key)
+            found = await self.other_keys.find(access_key)
             if found is not None:
                 return None if found.identity.account in self.suspended else found
             if not KEY_ID_FORM.fullmatch(access_key):
@@ -84,6 +85,8 @@ class Principals:
             key = await self._with_limits(self._look_up(snapshot, account, access_key))
             if key is not None and len(snapshot.bearers) < BEARERS_KNOWN_MAX:
                 snapshot.bearers[access_key] = key
+        if key is None and await self._directories.holder(access_key) not in (None, account):
+            return await self.find(access_key)  # another account has reused a chosen id
         if key is None or key.session_policies is None:
             return key
         return key if key.identity.expires_s > wall_s(self._clock) else None
@@ -94,7 +97,9 @@ class Principals:
             return None
         if not limits.policy:
             return key
-        identity = key.identity._replace(expires_s=limits.expires_s or NEVER_S)
+        identity = key.identity._replace(
+            expires_s=limits.expires_s or NEVER_S, is_reseller_admin=False, is_reseller_reader=False
+        )
         return key._replace(identity=identity, session_policies=(limits.policy,))
 
     async def open(self, access_key: str, token: str) -> AccessKey | None:
@@ -110,7 +115,7 @@ class Principals:
             raise TokenExpiredError
         snapshot = await self._directories.get(session.account)
         if parent_key(session):  # not cached: its rights do not depend on the directory
-            parent = await self._keys.find(parent_key(session))
+            parent = await self.other_keys.find(parent_key(session))
             if parent is None or parent.identity.user != session.name:
                 return None
             return self._of_session(snapshot, session, access_key, _federated(parent, session))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Final, NamedTuple, TypeAlias
 
@@ -23,8 +24,9 @@ from storage.s3.iam.principals import session_of_key
 from storage.s3.iam.rights import find_policy
 from storage.s3.iam.store import DirectoryStore
 from storage.s3.iam.tokens import ISSUER, Issued, Origin, Session, SessionTokens, TokenTooLongError
-from storage.s3.policy import BYTE_ORDER_MARK, account_text
+from storage.s3.policy import BYTE_ORDER_MARK, PolicyError, account_text
 from storage.s3.policy.actions import WEB_IDENTITY_ACTION
+from storage.s3.policy.minio_dialect import translate_policy
 
 _POLICY_ARNS_MAX: Final = 10
 _EXTERNAL_ID_LENGTH_MAX: Final = 1224
@@ -75,6 +77,7 @@ class Sts:
         directories: the IAM directories.
         tokens: creates their tokens.
         providers: the OpenID Connect providers that the administrator has configured.
+        needs_role: if false, AssumeRole without an existing role returns the caller's own session.
 
     Attributes:
         handlers: name of an operation that needs a signature → its handler.
@@ -86,7 +89,10 @@ class Sts:
         tokens: SessionTokens,
         providers: Providers,
         suspended: Suspensions = NO_SUSPENSIONS,
+        *,
+        needs_role: bool = True,
     ) -> None:
+        self._needs_role = needs_role
         self._suspended = suspended
         self._providers = providers
         self._directories = directories
@@ -135,6 +141,8 @@ class Sts:
         """AssumeRole: returns a session with a role's rights."""
         parameters = ask.parameters
         parameters.refuse("SerialNumber", "TokenCode", "Tags", "SourceIdentity")
+        if not (self._needs_role or await self._is_role(parameters.get("RoleArn"))):
+            return await self._assume_own_rights(ask)
         request = _role_request(parameters, ask.now_s)
         parameters.text("ExternalId", _EXTERNAL_ID_LENGTH_MAX)
         account = await self._directories.find(request.arn.account)
@@ -149,6 +157,32 @@ class Sts:
             duration_s_max = min(role.duration_s_max, limits.CHAINED_DURATION_S_MAX)
             role = role._replace(duration_s_max=duration_s_max)
         return self._role_session(request, account, directory, role, {})
+
+    async def _is_role(self, text: str) -> bool:
+        """Return whether an ARN names a role. SDKs require one, so MinIO's users make one up."""
+        if (arn := read_arn(text)) is None:
+            return False
+        snapshot = await self._directories.get(await self._directories.find(arn.account))
+        return arn.name.lower() in snapshot.directory.roles
+
+    async def _assume_own_rights(self, ask: Ask) -> Fields:
+        """MinIO's AssumeRole: returns the caller's own session, which a policy may restrict."""
+        bounds = limits.ROLE_DURATION_S, limits.DURATION_S_MIN, limits.MINIO_DURATION_S_MAX
+        session = _user_session(
+            ask, "AssumeRole", ask.parameters.number("DurationSeconds", *bounds)
+        )
+        directory = (await self._directories.get(session.account)).directory
+        texts, arns = _session_policies(ask.parameters, directory, display_name(session.account))
+        try:
+            texts = tuple(translate_policy(json.loads(text)) for text in texts)
+        except PolicyError as error:
+            raise IamError("MalformedPolicyDocument", str(error)) from error
+        for text in texts:
+            check_document(text)
+        context = {ISSUER: ("GetSessionToken",)}
+        session = session._replace(policies=texts, policy_arns=arns, context=context)
+        user: Fields = [("AssumedRoleId", user_id(ask.key)), ("Arn", caller_of_key(ask.key).arn)]
+        return [_show(self._issue(session), session), ("AssumedRoleUser", user)]
 
     async def assume_role_with_web_identity(
         self, parameters: Parameters, keys: ConditionKeys, now_s: int

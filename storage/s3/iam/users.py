@@ -90,7 +90,7 @@ def create_access_key(call: Call) -> Fields:
     key_id = new_id(KEY_ID, call.random)
     secret = new_secret_key(call.random.randbytes(SECRET_KEY_RANDOM_BYTES))
     key = Key(key_id, call.sealer.seal(secret.encode(), key_id.encode()), call.now_s)
-    _set_keys(call, user, (*user.keys, key))
+    set_keys(call, user, (*user.keys, key))
     call.made_keys.append(key_id)
     return [("AccessKey", [*_show_key(user, key), ("SecretAccessKey", secret)])]
 
@@ -114,14 +114,14 @@ def update_access_key(call: Call) -> Fields:
     if status not in _STATUSES:
         raise invalid("Status", status, "Member must be one of [Active, Inactive]")
     changed = key._replace(is_active=_STATUSES[status])
-    _set_keys(call, user, tuple(changed if one is key else one for one in user.keys))
+    set_keys(call, user, tuple(changed if one is key else one for one in user.keys))
     return []
 
 
 def delete_access_key(call: Call) -> Fields:
     """DeleteAccessKey."""
     user, key = _key(call)
-    _set_keys(call, user, tuple(one for one in user.keys if one is not key))
+    set_keys(call, user, tuple(one for one in user.keys if one is not key))
     call.gone_keys.append(key.id)
     return []
 
@@ -151,7 +151,8 @@ def _key(call: Call) -> tuple[User, Key]:
     raise no_such("access key", key_id)
 
 
-def _set_keys(call: Call, user: User, keys: tuple[Key, ...]) -> None:
+def set_keys(call: Call, user: User, keys: tuple[Key, ...]) -> None:
+    """Replace the access keys of a user, who may be in the file of users."""
     name = user.name.lower()
     if name in call.directory.users:
         call.directory.users[name] = user._replace(keys=keys)

@@ -69,6 +69,7 @@ class MultiDelete:
     def __init__(self, services: Services) -> None:
         self._engine = services.engine
         self._deletes = Deletes(services)
+        self._settings = services.settings
         self._pacer = Pacer()
         self._authorizer = services.authorizer
         self._document_bytes_max = services.settings.document_bytes_max
@@ -78,6 +79,8 @@ class MultiDelete:
         wanted, quiet = _parse(
             await read_document(request, "Delete", self._document_bytes_max, needs_digest=True)
         )
+        if self._settings.minio_compatibility:
+            wanted = [one._replace(key=self._settings.stored_key(one.key)) for one in wanted]
         results: dict[int, tuple[str, Content]] = {}
         if versioning_of(request.existing) is Versioning.OFF:
             await self._remove_plain(request, wanted, results)

@@ -99,7 +99,7 @@ class Posts:
         fields = form.fields
         if "x-minio-fanout-list" in fields:
             raise S3Error("NotImplemented", "The field x-minio-fanout-list is not supported.")
-        key = _key(fields)
+        key = self._settings.stored_key(_key(fields))
         claim = read_post_claim(fields, allow_v2=self._settings.signature_v2)
         policy = None
         if claim is not None:

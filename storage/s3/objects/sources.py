@@ -91,6 +91,7 @@ class Sources:
                 PreconditionFailed, or InvalidRequest for a delete marker.
         """
         named = parse_copy_source(request.headers[b"x-amz-copy-source"])
+        named = named._replace(key=self._services.settings.stored_key(named.key))
         container = await self._names.find(named.bucket, request.identity, for_object=True)
         if container is None:
             raise missing_bucket(named.bucket)

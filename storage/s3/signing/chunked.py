@@ -48,9 +48,14 @@ class ChunkLimits:
 
     Attributes:
         signed_chunk_bytes_max: limit for a signed chunk, because it is kept in memory.
+        chunk_bytes_min: applies to all chunks but the last.
     """
 
     signed_chunk_bytes_max: int = 16 << 20
+    chunk_bytes_min: int = SMALL_CHUNK_BYTES
+
+
+SMALL_CHUNKS: Final = ChunkLimits(chunk_bytes_min=1)
 
 
 class _State(Enum):
@@ -178,7 +183,7 @@ class AwsChunkedDecoder:
         if not digits or len(digits) > _SIZE_DIGITS_MAX or digits.translate(None, _HEX_DIGITS):
             raise S3Error("IncompleteBody")
         previous_bytes, self._size_bytes = self._size_bytes, int(digits, 16)
-        if self._chunks and self._size_bytes and previous_bytes < SMALL_CHUNK_BYTES:
+        if self._chunks and self._size_bytes and previous_bytes < self._limits.chunk_bytes_min:
             raise S3Error("InvalidChunkSizeError", Chunk=self._chunks, BadChunkSize=previous_bytes)
         self._chunks += 1
         self._total_bytes += self._size_bytes

@@ -24,7 +24,7 @@ SETTINGS = S3Settings(
     notification_targets={HOOK: "http://hook.test/"},
     replication_targets={THERE: "http://KEY:secret@there.test/elsewhere"},
 )
-UNMODELLED = {"PostObject", "Preflight"}
+UNMODELLED = {"PostObject", "Preflight", "ListenBucketNotification", "ListenNotification"}
 """Operations of browsers, which botocore does not know."""
 
 Answers = Mapping[str, Mapping[str, Any]]

@@ -23,7 +23,7 @@ SUPERSEDED = {
 ELSEWHERE = {"WriteGetObjectResponse"}
 """Of a service that shares the model: its host is never ours."""
 
-OURS = {"PostObject", "Preflight"}
+OURS = {"PostObject", "Preflight", "ListenBucketNotification", "ListenNotification"}
 BY_NAME = {operation.name: operation for operation in OPERATIONS}
 
 

@@ -1,0 +1,32 @@
+# The store and its console; see docs/how-to/replace-minio.md. The base must be Debian 12 or later.
+ARG BASE=debian:12-slim
+
+FROM ${BASE} AS runtime
+RUN apt-get update \
+    && apt-get install -y --no-install-recommends python3 libstdc++6 ca-certificates curl tini \
+    && rm -rf /var/lib/apt/lists/* /var/cache/apt/* /var/cache/debconf/*-old /var/log/apt
+
+FROM runtime AS compiler
+RUN apt-get update \
+    && apt-get install -y --no-install-recommends gcc libc6-dev libssl-dev python3-dev python3-venv \
+    && python3 -m venv /opt/pip
+
+FROM compiler AS build
+# A wheel in dist/ to install instead of compiling the sources.
+ARG WHEEL
+ARG ATOLL_INTERPRETED
+ARG PIP_INDEX_URL
+ARG PIP_CERT
+COPY . /source
+RUN sh /source/container/install.sh
+
+FROM runtime
+COPY --from=build /opt/atoll /opt/atoll
+COPY container/bin/ /usr/local/bin/
+RUN ln -s /opt/atoll/bin/atoll /usr/local/bin/ && mkdir -m 1777 /data
+ENV ATOLL_DATA=/data/.atoll
+VOLUME /data
+EXPOSE 9000 9001
+HEALTHCHECK --interval=5s --timeout=10s --start-period=60s CMD ["healthcheck"]
+ENTRYPOINT ["entrypoint"]
+CMD ["server", "/data"]

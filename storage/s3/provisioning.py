@@ -1,0 +1,78 @@
+"""Creates the buckets of the setting `provision.buckets`."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from typing import Final
+
+import trio
+
+from atoll.errors import RefusedError
+from atoll.log import get_logger
+from storage.auth.authenticator import Identity
+from storage.model.errors import OUTAGES, StoreError, UnavailableError
+from storage.s3.access.gate import POLICY
+from storage.s3.access.granting import block_of
+from storage.s3.buckets import Buckets
+from storage.s3.configuration import pointer_of
+from storage.s3.errors import S3Error
+from storage.s3.marks import REGION
+from storage.s3.policy import ARN_PREFIX
+from storage.s3.policy.actions import BUCKET_ACTIONS, OBJECT_ACTIONS
+from storage.s3.services import Services
+
+RETRY_PAUSE_S_MAX: Final = 1.0
+_DOWNLOAD: Final = frozenset(("GetBucketLocation", "ListBucket", "GetObject"))
+_UPLOAD: Final = frozenset(
+    ("GetBucketLocation", "PutObject", "DeleteObject", "AbortMultipartUpload")
+) | {"ListBucketMultipartUploads", "ListMultipartUploadParts"}
+_ACTIONS: Final = {"download": _DOWNLOAD, "upload": _UPLOAD, "public": _DOWNLOAD | _UPLOAD}
+"""What `mc anonymous set` allows."""
+
+log = get_logger(part="s3")
+
+
+async def provide_buckets(services: Services, owner: Identity, buckets: Sequence[str]) -> None:
+    """Create the missing buckets. The supervisor's startup timeout limits the wait for a quorum.
+
+    On cancel: it can be repeated.
+
+    Raises:
+        RefusedError: a bucket cannot be created.
+    """
+    for bucket in buckets:
+        name, _, access = bucket.partition(":")
+        while True:
+            try:
+                await _provide(services, owner, name, access)
+                break
+            except (S3Error, StoreError) as error:
+                is_race = isinstance(error, S3Error) and error.code == "OperationAborted"
+                if not (is_race or isinstance(error, OUTAGES)):
+                    raise RefusedError(f"cannot create the bucket {name}: {error}") from error
+                log.warning("cannot create a bucket; will retry", bucket=name, reason=str(error))
+            await trio.sleep(services.world.random.random() * RETRY_PAUSE_S_MAX)
+
+
+async def _provide(services: Services, owner: Identity, name: str, access: str) -> None:
+    await Buckets(services).add(owner, name, {REGION: services.settings.region})
+    bucket = await services.engine.container(owner.account, name)
+    if bucket is None:
+        raise UnavailableError("another request deleted it")
+    if access not in _ACTIONS or pointer_of(bucket, POLICY):
+        return
+    if block_of(bucket).policy:
+        log.warning("Block Public Access is on; the bucket stays private", bucket=name)
+        return
+    statements = [
+        {
+            "Effect": "Allow",
+            "Principal": {"AWS": ["*"]},
+            "Action": sorted(f"s3:{action}" for action in _ACTIONS[access] & actions),
+            "Resource": [ARN_PREFIX + resource],
+        }
+        for actions, resource in ((BUCKET_ACTIONS, name), (OBJECT_ACTIONS, f"{name}/*"))
+    ]
+    policy = json.dumps({"Version": "2012-10-17", "Statement": statements})
+    await services.configurations.put(bucket, POLICY, policy.encode())

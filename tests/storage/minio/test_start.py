@@ -1,0 +1,128 @@
+"""Keys and buckets from the environment, MinIO's command line, and the limits of a container."""
+
+import os
+from random import Random
+
+import pytest
+from click.testing import CliRunner
+
+from atoll.errors import OperatorError, RefusedError
+from atoll.up.cli import up
+from atoll.up.environment import settings_in
+from atoll.world import real_world
+from atoll.world.cgroups import default_workers
+from identity.service import provisioned_login
+from storage.auth.static_users import identity_of
+from storage.auth.users_file import create_users_file, read_users_file, replace_first_key
+from storage.minio.command import server
+from storage.s3.provisioning import provide_buckets
+from tests.identity.identity_cloud import open_cloud
+from tests.storage.s3.s3_harness import USERS, s3_api
+
+ROOT = {"MINIO_ROOT_USER": "root", "MINIO_ROOT_PASSWORD": "root secret"}
+OWN = {"ATOLL_ACCESS_KEY": "root", "ATOLL_SECRET_KEY": "root secret"}
+
+
+@pytest.fixture
+def executed(monkeypatch):
+    calls = []
+    monkeypatch.setattr(os, "execve", lambda _, *rest: calls.append(rest))
+    return calls
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_variables_can_name_files(tmp_path, encoding):
+    (tmp_path / "list").write_text("one, two:public\r\nthree\r\n", encoding)
+    settings = settings_in({"ATOLL_BUCKETS_FILE": str(tmp_path / "list")})
+    assert settings == {"provision.buckets": ["one", "two:public", "three"]}
+
+
+@pytest.mark.parametrize(
+    ("variables", "reason"),
+    [
+        ({"ATOLL_ACCESS_KEY": "root"}, "must be set together"),
+        ({**OWN, "ATOLL_SECRET_KEY": "hunter2"}, "8 to 256 printable characters$"),
+        ({**OWN, "ATOLL_SECRET_KEY_FILE": "/dev/null"}, "both set"),
+        ({"ATOLL_SECRET_KEY_FILE": "/dev/null"}, "is empty"),
+        ({"ATOLL_BUCKETS": "good,Bad"}, "'Bad' must be"),
+        ({"ATOLL_BUCKETS": "good:all"}, "must be one of"),
+    ],
+)
+def test_bad_variables_create_nothing(tmp_path, variables, reason):
+    with pytest.raises(OperatorError, match=reason):
+        CliRunner(env=variables).invoke(up, [f"--data={tmp_path}"], catch_exceptions=False)
+    assert not list(tmp_path.iterdir())
+
+
+def test_minios_data_is_left_alone(tmp_path, executed):
+    (tmp_path / ".minio.sys").mkdir()
+    for command, argument in ((up, f"--data={tmp_path}"), (server, str(tmp_path))):
+        assert "atoll import run" in str(CliRunner(env=ROOT).invoke(command, [argument]).exception)
+    assert len(list(tmp_path.iterdir())) == 1
+
+
+@pytest.mark.parametrize("variables", [ROOT, OWN])
+def test_minios_command_line(tmp_path, executed, variables):
+    assert "no default password" in str(CliRunner().invoke(server, [str(tmp_path)]).exception)
+    for name in ("photos", "lost+found"):
+        (tmp_path / name).mkdir()
+    runner = CliRunner(env={**variables, "MINIO_KMS_SECRET_KEY": "key"})
+    result = runner.invoke(server, [str(tmp_path), "--address", ":9900"])
+    assert "MINIO_KMS_SECRET_KEY has no effect" in result.stderr
+    ((command, environment),) = executed
+    assert "--listen=0.0.0.0:9900" in command
+    assert ("--set=s3.minio_compatibility=true" in command) == (variables is ROOT)
+    assert list(settings_in(environment).values()) == ["root", "root secret", ["photos"]]
+
+
+def test_the_key_is_written_once_and_as_it_is(tmp_path):
+    path, world, secret = tmp_path / "users.toml", real_world(), "\"quoted\\' $é"
+    create_users_file(path, world)
+    assert [replace_first_key(path, world, "root", secret) for _ in range(2)] == [True, False]
+    assert read_users_file(path, world)["demo:admin"].secret_key == secret
+
+
+async def test_buckets():
+    async with s3_api() as s3:
+        for _ in range(2):
+            await provide_buckets(s3.app.services, identity_of(USERS[0]), ["own", "web:download"])
+        requests = (("GET", "/own"), ("GET", "/web"), ("PUT", "/web/key"))
+        assert [(await s3.anonymous.request(*one)).status for one in requests] == [403, 200, 403]
+        with pytest.raises(RefusedError, match="BucketAlreadyExists"):
+            await provide_buckets(s3.app.services, identity_of(USERS[2]), ["own"])
+
+
+@pytest.mark.slow
+async def test_only_the_current_key_signs_in(tmp_path, monkeypatch):
+    monkeypatch.setattr(provisioned_login, "FOR_PEOPLE", provisioned_login.FOR_MACHINES)
+    keys = [("root", "secret-1"), ("root", "secret-2"), ("admin", "secret-3"), ("new", "secret-4")]
+    async with open_cloud(tmp_path) as cloud:
+        first = "admin", cloud.passwords.admin
+        for key in (*keys, ("", "")):
+            await provisioned_login.provide_login(cloud.identity, *key, cloud.passwords, Random(0))
+            for name, secret in (*keys, first):
+                cloud.clock.ahead_s += 3600
+                user = {"name": name, "password": secret, "domain": {"id": "default"}}
+                answer = await cloud.log_in({"system": {"all": True}}, password={"user": user})
+                is_valid = (name, secret) == key or ((name, secret) == first and key[0] != "admin")
+                assert answer.status == (201 if is_valid else 401), (key, name, secret)
+
+
+@pytest.mark.parametrize(
+    ("groups", "files", "workers"),
+    [
+        ("0::/", {"cpu.max": "max 100000", "memory.max": "max"}, 64),
+        ("0::/a/b", {"a/cpu.max": "250000 100000", "a/b/cpu.max": "max 100000"}, 3),
+        ("0::/", {"cpu.max": "800000 100000", "memory.max": 2**30}, 2),
+        ("1:cpu,cpuacct:/id", {"cpu/cpu.cfs_quota_us": 400, "cpu/cpu.cfs_period_us": 100}, 4),
+        ("1:cpu:/", {"cpu/cpu.cfs_quota_us": -1, "cpu/cpu.cfs_period_us": 100}, 64),
+        ("4:memory:/", {"memory/memory.limit_in_bytes": 2**28}, 1),
+    ],
+)
+def test_workers_follow_the_control_group(tmp_path, monkeypatch, groups, files, workers):
+    monkeypatch.setattr(os, "sched_getaffinity", lambda _: range(64))
+    files = {f"sys/fs/cgroup/{name}": text for name, text in files.items()}
+    for name, text in {**files, "proc/self/cgroup": groups}.items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(f"{text}\n")
+    assert default_workers(tmp_path) == workers
