@@ -48,6 +48,11 @@ def check(
     from storage.s3.settings import S3Settings
     from storage.swift.settings import SwiftSettings
 
+    try:
+        "".join((key, resource, *context)).encode()
+    except UnicodeEncodeError as error:
+        raise OperatorError("the arguments must be valid UTF-8") from error
+
     async def decide(running: Running) -> Decision:
         running = _with_flags(running, data)
         config, access_key = running.config, None if key == "-" else await _find_key(running, key)

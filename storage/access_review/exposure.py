@@ -73,7 +73,10 @@ async def caveats(simulator: Simulator, container: ContainerRecord, name: str = 
         not block.ignore_acls
         and ownership_of(container, simulator.settings) is not Ownership.ENFORCED
     )
-    referrers = parse_container_acl(container.values.get("x-container-read", "")).referrers
+    readers, writers = (
+        parse_container_acl(container.values.get(f"x-container-{one}", ""))
+        for one in ("read", "write")
+    )
     if name and policy is not None:  # the object was tried, so only conditions leave doubt
         policy = policy._replace(
             statements=tuple(one for one in policy.statements if one.conditions)
@@ -95,7 +98,8 @@ async def caveats(simulator: Simulator, container: ContainerRecord, name: str = 
             )
         ),
         "Its Swift ACL may admit some anonymous requests, such as those with a certain Referer.": (
-            referrers and not (block.ignore_acls or block.restrict)
+            readers.referrers and not (block.ignore_acls or block.restrict)
         ),
+        "Its Swift ACL admits all users of this cloud.": "*:*" in readers.groups | writers.groups,
     }
     return [sentence for sentence, is_so in applies.items() if is_so]

@@ -2,11 +2,13 @@
 
 import json
 import re
+from dataclasses import replace
 
 import pytest
 from botocore.auth import S3SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
+from starlette.requests import Request
 
 from atoll.aws.xml import document
 from atoll.web import HttpError
@@ -169,10 +171,14 @@ async def test_users_policies_and_keys(console):
     user = await (await console.get("access/users")).follow("job")
     key = key_on(await (await user.press("Attach policy", policy="reads")).press("Create key"))
     assert await console.status("GET", "/photos/a", key) == 403
-    await policy.press(
+    policy = await policy.press(
         "Save", document=policy.tree.findtext(".//textarea").replace("reports", "photos")
     )
     assert await console.status("GET", "/photos/a", key) == 200
+    for _ in range(3):
+        await policy.press("Save")
+    await policy.press("Save", document="{", status=422)
+    (await (await policy.press("Save")).press("Delete version v1")).says("Version v6")
     await (await console.get(user.url)).press("Deactivate")
     assert await console.status("GET", "/photos/a", key) == 403
     (await console.get("access")).says(f"{key[0]} job, IAM user · Inactive No record")
@@ -217,3 +223,15 @@ async def test_encryption_quota_transitions_and_replication(console):
     page = await page.says("first/").press("Remove replication 1")
     assert "first/" not in page.says(f"All objects and deletions are copied to {TARGET}").text
     (await page.press("Remove replication")).says("Nothing is copied")
+
+
+async def test_a_store_on_all_addresses_is_linked_by_the_browsers_host(small):
+    dashboard = small.identity.apps["dashboard"].state
+    request = Request({"type": "http", "path": "/", "headers": [(b"host", b"nas.test:9001")]})
+    for settings, url in (
+        ({}, dashboard.store.url),
+        ({"server.listen": "0.0.0.0:9000"}, dashboard.store.url.replace("127.0.0.1", "nas.test")),
+        ({"swift.storage_url": "https://s3.test"}, "https://s3.test"),
+    ):
+        config = dashboard.config.replace("the test", settings)
+        assert replace(dashboard, config=config).store_url(request) == url

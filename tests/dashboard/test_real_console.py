@@ -32,6 +32,7 @@ def client(service, url, key, secret):
     "flags", [(), ("--nodes", "3", "--devices", "1", "--replicas", "3")], ids=["node", "cluster"]
 )
 def test_a_request_to_any_node_is_shown(tmp_path, flags):
+    flags += ("--set", "storage.audit_interval_s=10")
     with (
         real_store(tmp_path / "data", *flags) as (cloud, url, passwords),
         requests.Session() as browser,
@@ -56,7 +57,10 @@ def test_a_request_to_any_node_is_shown(tmp_path, flags):
 
         sees("operator/performance", r"Uploads \S+ \S+ peak [\d.]+ [kM]B/s")
         sees("operator/buckets", "very-large demo 1 6 MB small demo 1 1 kB")
-        sees("operator/nodes", rf"({tmp_path}.*Commit latency.*Last audit.*){{{len(stores)}}}")
+        sees(
+            "operator/nodes",
+            rf"({tmp_path}.*Commit latency.*Last audit: \w+day.*){{{len(stores)}}}",
+        )
         sees("access", f"{key} demo:admin, in users.toml .* UTC s3")
         with client("iam", stores[0], key, secret) as iam:
             assert (

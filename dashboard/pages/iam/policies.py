@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Final
 from urllib.parse import unquote
 
 from starlette.responses import Response
@@ -13,8 +12,6 @@ from dashboard.formatting import pretty_json
 from dashboard.page_context import PageContext, View
 from dashboard.pages.iam.users import next_page
 from dashboard.routing import page
-
-VERSIONS_MAX: Final = 5
 
 
 async def list_iam_policies(context: PageContext) -> View:
@@ -83,18 +80,18 @@ async def show_iam_policy(context: PageContext) -> View:
 
 async def _save(context: PageContext) -> View | str:
     iam, arn = context.iam, context.query.get("arn", "")
-    old = await _old_versions(context, arn)
-    if len(old) + 1 >= VERSIONS_MAX:
+    params = {"PolicyArn": arn, "PolicyDocument": context.text("document"), "SetAsDefault": "true"}
+    try:
+        await iam.call("CreatePolicyVersion", **params)
+    except HttpError as error:  # IAM checks the document first, so a bad one costs no version
+        if "VersionsPerPolicy" not in str(error):
+            raise
+        oldest = (await _old_versions(context, arn))[0]
         if not context.text("sure"):
-            text = f"A policy has at most {VERSIONS_MAX} versions. To save, delete the oldest."
-            return confirm([f"version {old[0]}"], "version", text)
-        await iam.call("DeletePolicyVersion", PolicyArn=arn, VersionId=old[0])
-    await iam.call(
-        "CreatePolicyVersion",
-        PolicyArn=arn,
-        PolicyDocument=context.text("document"),
-        SetAsDefault="true",
-    )
+            text = "The policy has as many versions as IAM allows. To save, delete the oldest."
+            return confirm([f"version {oldest}"], "version", text)
+        await iam.call("DeletePolicyVersion", PolicyArn=arn, VersionId=oldest)
+        await iam.call("CreatePolicyVersion", **params)
     return "Policy saved"
 
 

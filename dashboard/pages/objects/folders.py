@@ -70,7 +70,7 @@ async def list_objects(context: PageContext) -> View:
         crumbs=list(crumbs(bucket, folder)),
         deleted=deleted,
         entries=[_row(one, base, folder, "&deleted=yes" if deleted else "") for one in visible],
-        exposure=await find_exposure(context),
+        exposure=None if folder else await find_exposure(context),
         folder=folder,
         locks=await find_locks(
             context.bucket,

@@ -122,11 +122,11 @@ async def draft_policy(context: PageContext) -> str:
     if (sid := context.text("preset")) not in PRESETS:
         raise HttpError(400, "Choose a preset.")
     preset, stored = PRESETS[sid], await context.bucket.setting("policy")
-    policy = json.loads(stored) if stored else {"Version": "2012-10-17", "Statement": []}
+    policy: Resource = json.loads(stored) if stored else {"Version": "2012-10-17", "Statement": []}
     statements = (
         policy["Statement"] if isinstance(policy["Statement"], list) else [policy["Statement"]]
     )
-    statement = {
+    statement: dict[str, object] = {
         "Sid": sid,
         "Effect": preset.effect,
         "Principal": "*",

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from atoll.errors import RefusedError
-from atoll.world.media import is_rotational
+from atoll.world.media import describe_disk, is_rotational
 from ring import RingInputError
 from storage.model.policies import Policies, PolicyError, first_policies, parse_policy
 from storage.node.planning import edit_devices, plan_change
@@ -144,6 +144,10 @@ def test_the_kind_of_disk_is_read_for_a_partition(tmp_path, flag, expected):
     number = tmp_path.stat().st_dev
     (tmp_path / f"{os.major(number)}:{os.minor(number)}").symlink_to("sda/sda1")
     assert is_rotational(tmp_path / "not" / "yet", tmp_path) is expected
+    assert describe_disk(tmp_path, tmp_path) == {"disk": "/dev/sda"}
+    (tmp_path / "sda/device").mkdir()
+    (tmp_path / "sda/device/model").write_text("Disk 4000  \n")
+    assert describe_disk(tmp_path, tmp_path)["model"] == "Disk 4000"
 
 
 def test_listings_move_to_a_class_stay_there_and_can_be_spread_again(rings):
