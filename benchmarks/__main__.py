@@ -61,6 +61,7 @@ SUITES = (
     "volume",
     "volume_backups",
     "volume_copies",
+    "volume_encryption",
     "volume_idle",
     "volume_memory",
     "volume_neighbours",

@@ -81,9 +81,9 @@ class Rig(NamedTuple):
     cloud: Cloud
     client: VolumeClient
 
-    def attach(self, name: str, size_bytes: int) -> str:
+    def attach(self, name: str, size_bytes: int, *, is_encrypted: bool = False) -> str:
         """Make a volume, and return its URI."""
-        trio.run(self.client.create, name, size_bytes)
+        trio.run(partial(self.client.create, name, size_bytes, is_encrypted=is_encrypted))
         return trio.run(self.client.attach, name, "bench").uri or ""
 
     def close_segments(self, name: str) -> str:
@@ -159,14 +159,14 @@ def compare_loads(rig: Rig, rounds: int) -> list[Row]:
             for load in (*LOADS, CLEANED):
                 if load is CLEANED:
                     time.sleep(QUIET_S + CLEAN_S + ORDER_S)
-                compared = compare(rounds, *(partial(_measure, rig, uri, load) for uri in uris))
+                compared = compare(rounds, *(partial(measure, rig, uri, load) for uri in uris))
                 rows.append(ratio_row(load.name, compared, at_least=load.ratio))
             return rows
         finally:
             reference.kill()
 
 
-def _measure(rig: Rig, uri: str, load: Load) -> float:
+def measure(rig: Rig, uri: str, load: Load) -> float:
     """Return requests a second."""
     rig.rest()
     rig.write_back(evicts=not load.is_cached)

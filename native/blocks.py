@@ -20,6 +20,7 @@ from atoll.invariant import invariant
 from native._kernels import ffi, lib
 from native.connection import NativeStream
 from native.dispatch import LEVEL
+from native.volume_cipher import VolumeCipher
 from native.volume_log import BLOCK_BYTES, SEGMENT_BLOCKS_MAX
 
 DESCRIPTORS_MAX: Final = 2048
@@ -239,13 +240,15 @@ class ReadQueue:
             raise MemoryError
         lib.block_client_send(table.pointer.client)
 
-    def take(self) -> FinishedRead | None:
-        """Remove and return the oldest finished read."""
+    def take(self, cipher: VolumeCipher | None = None) -> FinishedRead | None:
+        """Remove and return the oldest finished read; decrypted, if no block is missing."""
         read: Any = lib.block_queue_take(self.pointer)
         if not read:
             with suppress(BlockingIOError):
                 os.eventfd_read(self.descriptor())
             return None
+        if cipher and read.is_intact:
+            lib.volume_decrypt(cipher.pointer, read.places, read.count, read.data)
         size_bytes = read.count * BLOCK_BYTES
         data = ffi.gc(read.data, lambda _: lib.block_read_free(read))
         view = memoryview(ffi.buffer(data, size_bytes) if data else b"")

@@ -18,6 +18,7 @@ from native._kernels import ffi, lib
 from native.blocks import LocationTable, ReadQueue
 from native.connection import NativeStream, plain_connection
 from native.dispatch import LEVEL
+from native.volume_cipher import VolumeCipher
 from native.volume_counters import Counters
 from native.volume_files import Files
 from native.volume_limits import Buckets
@@ -114,6 +115,7 @@ class Front:
         front.counters = self.counters.pointer
         front.received, front.out = self._buffers
         self._front = front
+        self.cipher: VolumeCipher | None = None
         self._tail: Tail | None = None
         self._borrowed: tuple[object, ...] = ()  # what C has pointers to
 
@@ -135,6 +137,10 @@ class Front:
     def defer_flushes(self) -> None:
         """After `begin`: leave this turn's flushes to the caller, who can combine them."""
         self._front.may_sync = False
+
+    def use_cipher(self, cipher: VolumeCipher) -> None:
+        """From now on, encrypt writes and decrypt reads."""
+        self.cipher, self._front.cipher = cipher, cipher.pointer
 
     def sync_writes(self) -> None:
         """From now on, acknowledge each write only after a flush."""

@@ -119,6 +119,11 @@ class StorageSettings:
         low=0,
         high=3600,
     )
+    volume_encryption: bool = setting(
+        False,
+        "Whether new volumes are encrypted by default: those of `atoll volume`, Cinder and EC2, "
+        "but not servers' own disks. Use the same value on all nodes.",
+    )
     volume_host: str = setting(
         "",
         "Host name or address at which other machines reach this node's volumes over NBD. "

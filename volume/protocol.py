@@ -11,9 +11,16 @@ kept, because the tables may have been restored from an older backup.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import Annotated, ClassVar, Final, Literal
+from typing import Annotated, Any, ClassVar, Final, Literal
 
-from pydantic import BaseModel, ConfigDict, Field, TypeAdapter
+from pydantic import (
+    BaseModel,
+    ConfigDict,
+    Field,
+    SerializerFunctionWrapHandler,
+    TypeAdapter,
+    model_serializer,
+)
 
 from storage.volume.model import Limits
 
@@ -61,6 +68,12 @@ class _Task(Record):
 
     is_cleanup: ClassVar[bool] = False
 
+    @model_serializer(mode="wrap")
+    def _omit_unused(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
+        """Omit what 0.3.0 refuses. It is set only once all nodes have `VOLUME_ENCRYPTION`."""
+        fields = serialize(self).items()
+        return {key: value for key, value in fields if value or key not in ("encrypts", "rewrites")}
+
     @property
     def creates(self) -> set[str]:
         """The ids of the disks, backups or image files that this task creates."""
@@ -101,13 +114,21 @@ class Create(NewDisk):
     """Create an empty disk."""
 
     verb: Literal["create"] = "create"
+    encrypts: bool = False
 
 
 class Clone(NewDisk):
-    """Create a disk with the current content of another."""
+    """Create a disk with the current content of another. If that is encrypted, so is the clone.
+
+    Attributes:
+        encrypts: whether the clone of a plain disk encrypts what is written to it.
+        rewrites: whether it then rewrites the inherited data, to encrypt that too.
+    """
 
     verb: Literal["clone"] = "clone"
     source_id: Id
+    encrypts: bool = False
+    rewrites: bool = False
 
     @property
     def reads(self) -> set[str]:
@@ -161,6 +182,7 @@ class Restore(NewDisk):
     verb: Literal["restore"] = "restore"
     archive: Archive
     is_rehearsal: bool = False
+    encrypts: bool = False
 
     @property
     def reads(self) -> set[str]:
@@ -220,6 +242,7 @@ class BackUp(_Task):
     archive: Archive
     is_full: bool = True
     volume_id: Id | None = None
+    encrypts: bool = False
 
     @property
     def creates(self) -> set[str]:

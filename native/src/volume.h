@@ -9,6 +9,7 @@
 
 #include "connection.h"
 #include "volume_log.h"
+#include "volume_cipher.h"
 #include "volume_map.h"
 #include "block.h"
 #include "volume_files.h"

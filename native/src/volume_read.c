@@ -22,10 +22,13 @@ static _Thread_local uint64_t places[VOLUME_SERVE_BYTES / BLOCK];
 int volume_read_cached(int level, const struct volume_front *front, uint64_t address, size_t count,
                        uint8_t *data)
 {
-    return !volume_map_read(front->map, address, count, places) &&
-           (front->files ? block_read_cached(front->files, places, count, data)
-                         : !volume_gather(front->descriptors, places, count, data, NULL)) &&
-           volume_verify(level, data, places, count) == count;
+    if (volume_map_read(front->map, address, count, places) ||
+        (front->files ? !block_read_cached(front->files, places, count, data)
+                      : volume_gather(front->descriptors, places, count, data, NULL)) ||
+        volume_verify(level, data, places, count) != count)
+        return 0;
+    volume_decrypt(front->cipher, places, count, data);
+    return 1;
 }
 
 int read_group_add(const struct volume_front *front, struct read_group *group, uint64_t cookie,

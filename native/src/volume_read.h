@@ -15,7 +15,7 @@ struct read_group {
     } reads[READS_MAX];
 };
 
-/* Reads and verifies up to VOLUME_SERVE_BYTES. Returns 0 unless all are cached and intact. */
+/* Reads, verifies and decrypts up to VOLUME_SERVE_BYTES. Returns 0 unless all are cached and intact. */
 int volume_read_cached(int level, const struct volume_front *front, uint64_t address, size_t count,
                        uint8_t *data);
 

@@ -108,6 +108,7 @@ void volume_answer_reads(struct volume_front *front)
         struct request request = {.cookie = htobe64(read->tag.cookie),
                                   .offset = htobe64(read->tag.offset), .length = htobe32(length)};
         put_data_head(front, &request);
+        volume_decrypt(front->cipher, read->places, read->count, read->data);
         put(front, read->data, length);
         volume_count(front->counters, VOLUME_OP_READ, 1, length, now_us() - read->tag.start_us);
         next = read->next;

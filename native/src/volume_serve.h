@@ -7,6 +7,7 @@
 
 #include "block.h"
 #include "connection.h"
+#include "volume_cipher.h"
 #include "volume_counters.h"
 #include "volume_files.h"
 #include "volume_limits.h"
@@ -59,6 +60,7 @@ struct volume_front {
     struct connection *client;
     struct volume_counters *counters;
     struct volume_limits *limits; /* NULL if there are none */
+    struct volume_cipher *cipher; /* NULL for a plain volume */
     double delay_s;        /* not 0 if the next request was throttled before */
     int64_t received_us, flush_us; /* when the last bytes arrived, and the first of `flushes` */
     size_t share_bytes;    /* if not 0, further reads are queued only while all fit in it */

@@ -1,6 +1,7 @@
 /* Appends a client's writes to the home copy of the open segment. */
 #define _GNU_SOURCE
 #include <errno.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "volume_write.h"
@@ -25,6 +26,17 @@ static int write_all(int file, struct iovec *parts, size_t count, uint64_t offse
     return 0;
 }
 
+/* Returns the ciphertext, or NULL. The request stays as it is, because the caller may repeat it. */
+static const uint8_t *encrypt_blocks(const struct volume_front *front, struct write_group *group,
+                                     size_t count, const uint8_t *data)
+{
+    if (!group->ciphertext && !(group->ciphertext = aligned_alloc(VOLUME_BLOCK_BYTES, VOLUME_SERVE_BYTES)))
+        return NULL;
+    uint8_t *out = group->ciphertext + group->blocks * VOLUME_BLOCK_BYTES;
+    uint32_t block = front->block + (uint32_t)group->blocks;
+    return volume_encrypt(front->cipher, front->segment, block, count, data, out) ? NULL : out;
+}
+
 int write_group_add(int level, const struct volume_front *front, struct write_group *group,
                     uint64_t address, size_t count, const uint8_t *data)
 {
@@ -33,6 +45,8 @@ int write_group_add(int level, const struct volume_front *front, struct write_gr
     if (front->log < 0 || front->index + done + count > front->blocks ||
         front->block + done + count > front->blocks ||
         volume_map_gap(front->map, address, count, VOLUME_SKIP_LEAVES, &gap))
+        return 0;
+    if (front->cipher && !(data = encrypt_blocks(front, group, count, data)))
         return 0;
     volume_write_entries(level, group->entries + done * VOLUME_ENTRY_BYTES, front->key,
                          front->segment, front->index + (uint32_t)done, VOLUME_DATA, address,

@@ -15,6 +15,7 @@ struct write_group {
     uint64_t addresses[GROUP_WRITES];
     uint8_t entries[GROUP_BLOCKS * VOLUME_ENTRY_BYTES];
     uint64_t places[GROUP_BLOCKS];
+    uint8_t *ciphertext; /* for GROUP_BLOCKS; allocated by the first encrypted write, and kept */
 };
 
 /* Adds a write to the group. Returns 0 if the segment is too full, or the map has a gap. */

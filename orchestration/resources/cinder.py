@@ -418,7 +418,7 @@ class EncryptedVolumeType(Unmarked):
     """OS::Cinder::EncryptedVolumeType."""
 
     type = "OS::Cinder::EncryptedVolumeType"
-    about = "The encryption settings of a volume type. Cinder refuses volumes of such a type."
+    about = "The encryption settings of a volume type."
     had_no_record = False
     properties: Mapping[str, Property] = {
         "volume_type": Field(names="volume_type", is_required=True, is_sent=False),

@@ -63,6 +63,7 @@ VOLUME_FAILOVER = ReleaseFeature(
     "volume-failover", "0.4.0", Scope.CLUSTER, "failover attachments of volumes"
 )
 WATCHES = ReleaseFeature("watches", "0.4.0", Scope.CLUSTER, "watches of buckets")
+VOLUME_ENCRYPTION = ReleaseFeature("volume-encryption", "0.4.0", Scope.CLUSTER, "encrypted volumes")
 
 FEATURES = declared_in(globals())  # declare features above this line
 CLUSTER_FEATURES = tuple(one for one in FEATURES if one.scope is Scope.CLUSTER)

@@ -4,7 +4,8 @@ A backup is a list of chunks. Chunks are named by what they hold, so a backup ta
 what no other one has, and each of them can go at any time.
 
     volumes/NAME        the list: version, size of the volume, when, and the root of its index
-                        (`storage.volume.increments`); in version 1, the hashes of its chunks
+                        (`storage.volume.increments`); in version 1, the hashes of its chunks; in
+                        version 3, also the wrapped key with which its chunks are encrypted
     chunks/HASH         4 MiB of a volume, a patch, or a page of an index
     stamps/VOLUME/NAME  marks NAME as a backup of VOLUME; in version 1, it has the hash of the chunk
                         that had each stamp
@@ -40,11 +41,14 @@ from storage.model.errors import PayloadLostError
 from storage.volume.errors import DamagedError
 from storage.volume.export import Extent
 from storage.volume.increments.chunks import ChunkWriter, read_chunk
+from storage.volume.increments.encryption import BackupKey, content_hash
 from storage.volume.increments.index import INDEX_VERSION, BackupIndex, Entry, Layer
+from storage.volume.keys import DataKeys
 from storage.volume.model import NAME
 
 CONTAINER: Final = "volume-backups"
 VERSION: Final = 1
+ENCRYPTED_VERSION: Final = 3
 CHUNK_BYTES: Final = 4 * 2**20
 LOOK_AHEAD_BYTES: Final = 2**30
 RENEW_S: Final = 5.0
@@ -94,6 +98,7 @@ class Backup:
     made_s: int
     chunks: Sequence[bytes]
     index: BackupIndex | None = None
+    key: BackupKey | None = None
 
     def indexed(self) -> BackupIndex:
         """Return its index, in either version."""
@@ -131,6 +136,7 @@ class Backups:
         cloud: str = "",
         is_alone: bool = False,
         uses_patches: bool = False,
+        keys: DataKeys | None = None,
     ) -> None:
         """Take the account.
 
@@ -141,6 +147,7 @@ class Backups:
             uses_patches: whether the feature `BACKUP_PATCHES` is active.
         """
         self._uses_patches = uses_patches
+        self._keys = keys or DataKeys(world.random)
         self._cloud = cloud
         self._is_alone = is_alone
         self._account = account
@@ -200,6 +207,7 @@ class Backups:
         is_full: bool = False,
         volume: str = "",
         stamps: Mapping[int, str] | None = None,
+        is_encrypted: bool = False,
     ) -> int:
         """Back up an export that does not change; return how many bytes were stored.
 
@@ -222,49 +230,65 @@ class Backups:
             damaged = await self._damaged()
             known = set() if is_full else {*await self._etags(renew)} - damaged
             store, stamps = _Chunks(self, known, damaged, renew), stamps or {}
-            parent = None if is_full else await self._parent(store, volume, stamps)
-            writer = ChunkWriter(store, parent, uses_patches=self._uses_patches)
+            latest = await self._latest(store, volume, is_encrypted=is_encrypted)
+            store.key = None
+            if is_encrypted:
+                old = latest.key if latest else None
+                store.key = BackupKey.following(old, name, self._keys, self._world.random)
+            parent = (
+                await self._parent(latest, known, volume, stamps)
+                if latest and not is_full
+                else None
+            )
+            uses_patches = self._uses_patches or is_encrypted
+            writer = ChunkWriter(store, parent, uses_patches=uses_patches)
             source = ChunkReader(export, size_bytes)
             for number, offset in enumerate(range(0, size_bytes, CHUNK_BYTES)):
                 await renew()
                 if not writer.reuse(number, stamp := stamps.get(number, "")):
                     await writer.add(number, stamp, await source.read(offset))
             index, marker = await writer.finish(), f"{_STAMPS}{volume}/{name}"
-            if self._uses_patches:
+            if uses_patches:
                 await self._put(marker, msgpack.packb((INDEX_VERSION, {})))
             else:
                 hashes = {e.stamp: e.digest for e in index.entries.values() if e.stamp}
                 await self._put(marker, msgpack.packb((VERSION, hashes)))
-            await self._commit(name, size_bytes, index, renew)
+            await self._commit(name, size_bytes, index, store.key, renew)
         return store.new_bytes
 
-    async def _parent(
-        self, store: _Chunks, volume: str, stamps: Mapping[int, str]
-    ) -> BackupIndex | None:
-        """Return the index of a volume's latest readable backup."""
+    async def _latest(self, store: _Chunks, volume: str, *, is_encrypted: bool) -> Backup | None:
+        """Return a volume's latest readable backup that is encrypted, or that is not."""
         markers = await self._all(f"{_STAMPS}{volume}/")
         for marker in sorted(markers, key=lambda marker: marker.modified_s, reverse=True):
-            try:
+            with suppress(OperatorError):  # it was interrupted, is damaged, or lacks its master key
                 backup = await self._load(store, marker.name.rpartition("/")[2])
-            except OperatorError:  # it was interrupted, or is damaged
-                continue
-            if backup.index:
-                return backup.index
-            entries, hashes = {**backup.indexed().entries}, await self._hashes(volume, store.known)
-            for number, stamp in stamps.items():
-                if hashes.get(stamp) == (entry := entries.get(number, Entry(number))).digest:
-                    entries[number] = entry._replace(stamp=stamp)
-            return BackupIndex.of(entries.values())
+                if bool(backup.key and backup.key.unwrap()) == is_encrypted:
+                    return backup
         return None
 
-    async def _commit(self, name: str, size_bytes: int, index: BackupIndex, renew: _Renew) -> None:
+    async def _parent(
+        self, backup: Backup, known: set[str], volume: str, stamps: Mapping[int, str]
+    ) -> BackupIndex:
+        """Return a backup's index, with the stamps that version 1 keeps elsewhere."""
+        if backup.index:
+            return backup.index
+        entries, hashes = {**backup.indexed().entries}, await self._hashes(volume, known)
+        for number, stamp in stamps.items():
+            if hashes.get(stamp) == (entry := entries.get(number, Entry(number))).digest:
+                entries[number] = entry._replace(stamp=stamp)
+        return BackupIndex.of(entries.values())
+
+    async def _commit(
+        self, name: str, size_bytes: int, index: BackupIndex, key: BackupKey | None, renew: _Renew
+    ) -> None:
         """Store the list of a backup, unless its chunks may have been removed before that."""
         await self._account.delete(CONTAINER, _PROOFS + name)  # of an earlier one
         await renew()
         made_s = int(wall_s(self._world.clock))
-        version = INDEX_VERSION if self._uses_patches else VERSION
-        content = index.encode() if self._uses_patches else _digests(index, size_bytes)
-        await self._put(_LISTS + name, msgpack.packb((version, size_bytes, made_s, content)))
+        version = ENCRYPTED_VERSION if key else INDEX_VERSION if self._uses_patches else VERSION
+        content = _digests(index, size_bytes) if version == VERSION else index.encode()
+        fields = version, size_bytes, made_s, content, *([key.wrapped] if key else [])
+        await self._put(_LISTS + name, msgpack.packb(fields))
         try:
             await renew()
         except OperatorError:
@@ -294,13 +318,17 @@ class Backups:
             version, *fields = msgpack.unpackb(await self._get(_LISTS + name))
             if version == VERSION:
                 return Backup(*TypeAdapter(tuple[int, int, list[bytes]]).validate_python(fields))
-            if version != INDEX_VERSION:
-                raise OperatorError(f"the backup {name!r} has version {version}, not 1 or 2")
+            store.key = None
+            if version == ENCRYPTED_VERSION:
+                *fields, wrapped = fields
+                store.key = BackupKey(str(wrapped), name, self._keys, self._world.random)
+            elif version != INDEX_VERSION:
+                raise OperatorError(f"the backup {name!r} has version {version}, not 1 to 3")
             size_bytes, made_s, root = TypeAdapter(tuple[int, int, bytes]).validate_python(fields)
             if not 0 <= size_bytes <= BLOCKS_MAX * BLOCK_BYTES:
                 raise OperatorError(f"the backup {name!r} has the invalid size {size_bytes}")
             index = await BackupIndex.load(store, root)
-            return Backup(size_bytes, made_s, _digests(index, size_bytes), index)
+            return Backup(size_bytes, made_s, _digests(index, size_bytes), index, store.key)
         except DamagedError as error:
             raise OperatorError(f"the backup {name!r} cannot be read: {error}") from error
         except NotFoundError as error:
@@ -326,7 +354,9 @@ class Backups:
             ExportError: the volume cannot be written.
             Failure: the store cannot be read.
         """
-        gaps, store = list[Gap](), _Chunks(self, set(), await self._damaged())
+        gaps, store = list[Gap](), _Chunks(self, set(), await self._damaged(), key=backup.key)
+        if backup.key:
+            backup.key.unwrap()  # even if no chunk needs it
         for entry in backup.indexed().chunks():
             offset = entry.number * CHUNK_BYTES
             size_bytes = min(CHUNK_BYTES, backup.size_bytes - offset)
@@ -353,7 +383,7 @@ class Backups:
         for number, digest in enumerate(backup.chunks):
             offset = number * CHUNK_BYTES
             data = await source.read(offset)
-            if (data and blake3(data).digest()) != digest:
+            if (data and content_hash(data, backup.key)) != digest:
                 raise OperatorError(f"{name!r} was restored with other bytes from {offset} on")
         await self._put(_PROOFS + name, proof)
 
@@ -452,10 +482,11 @@ class _Chunks:
     renew: _Renew = trio.lowlevel.checkpoint
     new_bytes: int = 0
     is_remote: bool = False
+    key: BackupKey | None = None
 
     async def hash(self, data: bytes) -> bytes:
         await trio.lowlevel.checkpoint()
-        return blake3(data).digest()
+        return content_hash(data, self.key)
 
     def name(self, digest: bytes) -> str:
         return digest.hex()
@@ -466,7 +497,9 @@ class _Chunks:
     async def put(self, name: str, data: bytes) -> None:
         await self.renew()
         if name not in self.known:
-            await self.backups._put(_CHUNKS + name, data)
+            await self.backups._put(
+                _CHUNKS + name, self.key.encrypt(name, data) if self.key else data
+            )
             await self._unmark(name)
             self.known.add(name)
             self.new_bytes += len(data)
@@ -480,7 +513,8 @@ class _Chunks:
         except DamagedError:
             problem = "has no undamaged copy"
         else:
-            if blake3(data).hexdigest().startswith(name):
+            data = self.key.decrypt(name, data) if self.key else data
+            if content_hash(data, self.key).hex().startswith(name):
                 await self._unmark(name)  # somebody has repaired it
                 return data
             problem = "is damaged"

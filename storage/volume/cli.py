@@ -46,6 +46,13 @@ _overcommit_option = click.option(
 )
 
 
+_encrypted_option = click.option(
+    "--encrypted/--no-encrypted",
+    default=None,
+    help="Encrypt what is written to it; by default as storage.volume_encryption says.",
+)
+
+
 @click.group("volume")
 @click.pass_context
 def volume_group(context: click.Context) -> None:
@@ -72,10 +79,18 @@ for command in (offsite_group, *copying_cli.COMMANDS):
     "--size", "size_bytes", type=SIZE, required=True, metavar="SIZE", help="Size, such as 10G."
 )
 @_overcommit_option
+@_encrypted_option
 @json_option
-def create(data: Path, name: str, size_bytes: int, overcommit: bool, as_json: bool) -> None:
+def create(
+    data: Path, name: str, size_bytes: int, overcommit: bool, encrypted: bool | None, as_json: bool
+) -> None:
     """Create the volume NAME. Its space is reserved, unless --overcommit is given."""
-    volume = run(data, lambda client: client.create(name, size_bytes, reserves=not overcommit))
+    volume = run(
+        data,
+        lambda client: client.create(
+            name, size_bytes, reserves=not overcommit, is_encrypted=encrypted
+        ),
+    )
     show_volume(volume, as_json)
     _check_reservation(data, name)
 
@@ -207,11 +222,17 @@ def diff(data: Path, old: str, new: str, as_json: bool) -> None:
 @data_option
 @source_argument
 @click.argument("new")
+@click.option("--encrypted", is_flag=True, help="Encrypt its writes even if the source is plain.")
 @json_option
-def clone(data: Path, source: str, new: str, as_json: bool) -> None:
+def clone(data: Path, source: str, new: str, encrypted: bool, as_json: bool) -> None:
     """Clone a volume or snapshot as NEW."""
     name, kept = split_source(source)
-    show_volume(run(data, lambda client: client.clone(name, new, snapshot=kept)), as_json)
+    show_volume(
+        run(
+            data, lambda client: client.clone(name, new, snapshot=kept, encrypts=encrypted or None)
+        ),
+        as_json,
+    )
     _check_reservation(data, name)
 
 

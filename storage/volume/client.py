@@ -66,16 +66,28 @@ class VolumeClient:
         return _volume(await self._ask("get", name=name))
 
     async def create(
-        self, name: str, size_bytes: int, origin: Origin | None = None, *, reserves: bool = False
+        self,
+        name: str,
+        size_bytes: int,
+        origin: Origin | None = None,
+        *,
+        reserves: bool = False,
+        is_encrypted: bool | None = None,
     ) -> VolumeInfo:
         """Make a volume of zeroes, or one that begins with a raw image. Neither takes time.
 
         Args:
             reserves: whether to keep enough space free to write all of it.
+            is_encrypted: None for the node's `storage.volume_encryption`.
         """
         return _volume(
             await self._ask(
-                "create", name=name, size_bytes=size_bytes, origin=origin, reserves=reserves
+                "create",
+                name=name,
+                size_bytes=size_bytes,
+                origin=origin,
+                reserves=reserves,
+                is_encrypted=is_encrypted,
             )
         )
 
@@ -111,6 +123,7 @@ class VolumeClient:
         snapshot: str | None = None,
         size_bytes: int = 0,
         into: str = "",
+        encrypts: bool | None = None,
     ) -> VolumeInfo:
         """Make a volume of a snapshot or of the present state. The source can be deleted then.
 
@@ -118,9 +131,16 @@ class VolumeClient:
             new: the name of the clone, which appears whole or not at all.
             size_bytes: the size of the clone, if it is to be larger.
             into: the pool of the clone, if it is another.
+            encrypts: whether the clone of a plain source encrypts its own writes; see `create`.
         """
         told = await self._ask(
-            "clone", name=name, new=new, snapshot=snapshot, size_bytes=size_bytes, into=into
+            "clone",
+            name=name,
+            new=new,
+            snapshot=snapshot,
+            size_bytes=size_bytes,
+            into=into,
+            encrypts=encrypts,
         )
         return _volume(told)
 
@@ -268,4 +288,5 @@ def _volume(told: dict[str, Any]) -> VolumeInfo:
         tuple(AttachmentInfo(**one) for one in told["attachments"]),
         tuple(SnapshotInfo(**one) for one in told["snapshots"]),
         Limits(**{key: Rate(**one) for key, one in told["limits"].items()}),
+        told.get("is_encrypted", False),
     )

@@ -24,6 +24,7 @@ from storage.services.account import StoredAccount
 from storage.volume.backups import CHUNK_BYTES, Backups, Gap
 from storage.volume.client import VolumeClient
 from storage.volume.errors import ERRORS, ExistsError, MissingError, NoRoomError
+from storage.volume.keys import DataKeys
 from storage.volume.model import DEFAULT_POOL, SCRATCH_POOL
 from storage.volume.nbd.client import open_export
 
@@ -37,6 +38,7 @@ class Frozen(NamedTuple):
     name: str
     size_bytes: int
     uri: str
+    is_encrypted: bool
 
 
 class Scratch:
@@ -52,13 +54,15 @@ class Scratch:
     async def frozen(self, name: str, snapshot: str | None) -> AsyncIterator[Frozen]:
         """Yield a clone of a snapshot, or of a volume as it is now."""
         async with self._name() as own:
-            made = await self._users.clone(name, own, snapshot=snapshot, into=SCRATCH_POOL)
+            made = await self._users.clone(
+                name, own, snapshot=snapshot, into=SCRATCH_POOL, encrypts=False
+            )
             attached = await self.client.attach(own, ATTACHMENT, is_read_only=True)
-            yield Frozen(own, made.size_bytes, attached.uri or "")
+            yield Frozen(own, made.size_bytes, attached.uri or "", made.is_encrypted)
 
     @asynccontextmanager
     async def filling(
-        self, new: str | None, size_bytes: int, data_bytes: int
+        self, new: str | None, size_bytes: int, data_bytes: int, *, encrypts: bool = False
     ) -> AsyncIterator[str]:
         """Yield the URI of zeroes. If the block ends well, they become a new volume, if named."""
         room = await self._users.room()
@@ -71,10 +75,10 @@ class Scratch:
         if data_bytes > (free_bytes := room.free_bytes):
             raise NoRoomError(f"that needs room for {data_bytes} bytes, and {free_bytes} are free")
         async with self._name() as own:
-            await self.client.create(own, size_bytes)
+            await self.client.create(own, size_bytes, is_encrypted=encrypts or None)
             yield (await self.client.attach(own, ATTACHMENT)).uri or ""
             if new is not None:
-                await self.client.clone(own, new, into=self._pool)
+                await self.client.clone(own, new, into=self._pool, encrypts=False)
 
     @asynccontextmanager
     async def _name(self) -> AsyncIterator[str]:
@@ -109,6 +113,7 @@ class Archive:
             world,
             cloud=cluster.cluster_id if cluster else "",
             uses_patches=store.features.is_active(BACKUP_PATCHES),
+            keys=DataKeys.of_node(world, data),
         )
         self._world = world
         self._scratch = Scratch(world, data)
@@ -121,14 +126,22 @@ class Archive:
         ):
             stamps = await self._scratch.client.stamps(state.name, CHUNK_BYTES)
             return await self.backups.make(
-                backup, export, state.size_bytes, is_full=is_full, volume=name, stamps=stamps
+                backup,
+                export,
+                state.size_bytes,
+                is_full=is_full,
+                volume=name,
+                stamps=stamps,
+                is_encrypted=state.is_encrypted,
             )
 
     async def restore(self, backup: str, new: str, *, is_partial: bool = False) -> list[Gap]:
         """Make a volume of a backup; see `Backups.restore`."""
         found = await self.backups.get(backup)
         async with (
-            self._scratch.filling(new, found.size_bytes, found.data_bytes) as uri,
+            self._scratch.filling(
+                new, found.size_bytes, found.data_bytes, encrypts=bool(found.key)
+            ) as uri,
             open_export(self._world.network, uri) as export,
         ):
             return await self.backups.restore(found, export, is_partial=is_partial)
@@ -138,7 +151,9 @@ class Archive:
         found = await self.backups.get(backup)
         room_bytes = 2 * found.data_bytes  # guests come first
         async with (
-            self._scratch.filling(None, found.size_bytes, room_bytes) as uri,
+            self._scratch.filling(
+                None, found.size_bytes, room_bytes, encrypts=bool(found.key)
+            ) as uri,
             open_export(self._world.network, uri) as export,
         ):
             await self.backups.rehearse(backup, export)

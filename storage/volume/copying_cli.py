@@ -119,11 +119,14 @@ def forget(data: Path, backup: str, as_json: bool) -> None:
 @click.argument("name")
 @click.argument("file", type=click.File("rb"))
 @_format_option
+@click.option("--encrypted", is_flag=True, help="Encrypt the volume.")
 @json_option
 @progress("Importing the image")
-def import_(data: Path, name: str, file: BinaryIO, format_: str | None, as_json: bool) -> None:
+def import_(
+    data: Path, name: str, file: BinaryIO, format_: str | None, encrypted: bool, as_json: bool
+) -> None:
     """Create the volume NAME from a raw or qcow2 image. Use - as FILE for standard input."""
-    run(data, lambda _: _images(data).load(name, file, format_))
+    run(data, lambda _: _images(data).load(name, file, format_, encrypts=encrypted))
     show_volume(run(data, lambda client: client.get(name)), as_json)
 
 

@@ -39,6 +39,10 @@ class EndedError(VolumeError):
     """The attachment has ended, for ever."""
 
 
+class MissingKeyError(VolumeError):
+    """The master key of an encrypted volume is not on this node."""
+
+
 class UnreachableError(Exception):
     """A process or too many devices do not answer. What was asked for may be done or not."""
 

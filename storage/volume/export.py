@@ -9,6 +9,7 @@ from typing import NamedTuple, Protocol
 import numpy as np
 
 from native.volume import BLOCK_BYTES, Front, Outcome, PageMap
+from native.volume_cipher import VolumeCipher
 from native.volume_counters import Counters
 from storage.volume.budget import MemoryBudget
 from storage.volume.segments.reading import Reader
@@ -77,20 +78,21 @@ class Export(Protocol):
 class MappedBytes:
     """The bytes that a map leads to."""
 
-    def __init__(self, reader: Reader) -> None:
+    def __init__(self, reader: Reader, cipher: VolumeCipher | None) -> None:
+        self.cipher = cipher
         self._reader = reader
 
     async def read(self, page_map: PageMap, offset: int, size_bytes: int) -> memoryview:
         """Return some bytes, of whichever blocks have them."""
         first, stop = offset // BLOCK_BYTES, -(-(offset + size_bytes) // BLOCK_BYTES)
-        data = await self._reader.read(page_map, first, stop - first)
+        data = await self._reader.read(page_map, first, stop - first, self.cipher)
         start = offset - first * BLOCK_BYTES
         return memoryview(data)[start : start + size_bytes]
 
     def read_now(self, page_map: PageMap, offset: int, size_bytes: int) -> memoryview | None:
         """Return the same if memory has it."""
         first, stop = offset // BLOCK_BYTES, -(-(offset + size_bytes) // BLOCK_BYTES)
-        data = self._reader.read_now(page_map, first, stop - first)
+        data = self._reader.read_now(page_map, first, stop - first, self.cipher)
         start = offset - first * BLOCK_BYTES
         return None if data is None else memoryview(data)[start : start + size_bytes]
 
@@ -130,7 +132,12 @@ class FrozenExport:
     is_single_connection = False
 
     def __init__(
-        self, reader: Reader, page_map: PageMap, size_bytes: int, budget: MemoryBudget | None = None
+        self,
+        reader: Reader,
+        page_map: PageMap,
+        size_bytes: int,
+        budget: MemoryBudget | None = None,
+        cipher: VolumeCipher | None = None,
     ) -> None:
         self._budget = budget
         if budget:
@@ -139,7 +146,7 @@ class FrozenExport:
         self.counters = Counters()
         self._map = page_map
         self._files = reader.files
-        self._bytes = MappedBytes(reader)
+        self._bytes = MappedBytes(reader, cipher)
 
     def _bounded_map(self) -> PageMap:
         # Half, because a page survives the first shrink after its use.
@@ -157,6 +164,8 @@ class FrozenExport:
 
     def begin(self, front: Front) -> Callable[[], Outcome]:
         """Prepare native code to answer reads."""
+        if cipher := self._bytes.cipher:
+            front.use_cipher(cipher)
         front.begin(self._map, self.size_bytes, self._files, None)
         return lambda: front.finish()[0]
 

@@ -87,12 +87,14 @@ class Images:
         ):
             yield spool
 
-    async def load(self, name: str, source: BinaryIO, told: str | None) -> None:
+    async def load(
+        self, name: str, source: BinaryIO, told: str | None, *, encrypts: bool = False
+    ) -> None:
         """Make a volume of an image. If that fails, there is none."""
         if not source.seekable():
             with self._spool() as spool:
                 await self._world.threads.run(_copy, source, spool)
-                return await self.load(name, spool, told)
+                return await self.load(name, spool, told, encrypts=encrypts)
         head = os.pread(source.fileno(), HEAD_BYTES, 0)
         format_, size_bytes = judge(head, source.seek(0, os.SEEK_END), told)
         facts = os.fstat(source.fileno())
@@ -104,7 +106,9 @@ class Images:
             code, reason = await _qemu_img(source, "check", "-q", f"json:{json.dumps(image)}")
             if code not in (0, _ONLY_LEAKS):
                 raise VolumeError(f"the image is damaged or cut off: {reason}")
-        async with self._scratch.filling(name, size_bytes, facts.st_blocks * 512) as uri:
+        async with self._scratch.filling(
+            name, size_bytes, facts.st_blocks * 512, encrypts=encrypts
+        ) as uri:
             target = ("-n", "--target-is-zero", "-O", "raw")
             return await _convert(source, *target, f"json:{json.dumps(image)}", public_name(uri))
 
@@ -120,6 +124,11 @@ class Images:
                     for at in range(0, state.size_bytes, PIECE_BYTES):
                         target.write(await export.read(at, min(PIECE_BYTES, state.size_bytes - at)))
                 target.flush()
+            elif state.is_encrypted:
+                raise VolumeError(
+                    f"{name} is encrypted, and a qcow2 stream would leave its plaintext on this "
+                    "node's disk; export it as raw, or to a file"
+                )
             else:
                 with self._spool() as spool:
                     await _convert(spool, *arguments, f"/dev/fd/{spool.fileno()}")

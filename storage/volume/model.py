@@ -114,6 +114,7 @@ class VolumeInfo:
     attachments: tuple[AttachmentInfo, ...]
     snapshots: tuple[SnapshotInfo, ...]
     limits: Limits
+    is_encrypted: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -42,7 +42,8 @@ def facts(volume: VolumeInfo) -> dict[str, Any]:
 
 def volume_lines(volume: VolumeInfo) -> list[str]:
     """Return a volume as a table has it."""
-    rows = [(volume.name, volume.size_bytes, "; ".join(map(_state, volume.attachments)))]
+    states = ["encrypted"] * volume.is_encrypted + list(map(_state, volume.attachments))
+    rows = [(volume.name, volume.size_bytes, "; ".join(states))]
     rows += [(f"{volume.name}@{one.name}", one.size_bytes, "") for one in volume.snapshots]
     return [f"{name:32} {size_text(size):>8}  {state}".rstrip() for name, size, state in rows]
 

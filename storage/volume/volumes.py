@@ -15,13 +15,14 @@ from blake3 import blake3
 from atoll.features import FeatureGate, FixedFeatures, ReleaseFeature, unfinished
 from atoll.world import World, wall_s
 from native.volume import BLOCK_BYTES, BLOCKS_MAX, PAGE_WORDS
-from storage.model.features import VOLUME_FAILOVER
+from storage.model.features import VOLUME_ENCRYPTION, VOLUME_FAILOVER
 from storage.volume.catalog.catalog import Catalog
 from storage.volume.catalog.register import (
     PASSING,
     Attachment,
     Base,
     Change,
+    Encryption,
     Family,
     Phase,
     Pool,
@@ -127,6 +128,7 @@ class Volumes:
         origin: Origin | None = None,
         *,
         reserves: bool = False,
+        is_encrypted: bool = False,
         id_: str = "",
     ) -> Register:
         """Make a volume of zeroes, optionally reserved, or one that begins with a raw image."""
@@ -135,6 +137,8 @@ class Volumes:
             if not await self.copies.free_bytes():
                 raise NoRoomError("the devices have no room for a volume")
         new = Register(key, id_, id_, size_bytes, self._now_s())
+        if is_encrypted:
+            new = replace(new, encryption=self._encryption(Family()))
         if origin and reserves:
             raise VolumeError("a volume that begins with an image cannot be reserved")
         reserve = partial(self.accounting.reserve, new) if reserves else None
@@ -154,14 +158,30 @@ class Volumes:
 
         base = Base(image.size_bytes, image.etag, origin)
         first = Family(serial=len(segments_of(base.size_bytes)), base=base)
-        return await self._add(replace(new, root=ROOT), borrow, first)
+        encryption = new.encryption and self._encryption(first)
+        return await self._add(replace(new, root=ROOT, encryption=encryption), borrow, first)
+
+    def _encryption(self, family: Family) -> Encryption:
+        """Return a new key for the segments that a family has not used yet."""
+        self.require(VOLUME_ENCRYPTION)
+        if family.serial > self.copies.layout.numbers // 2:  # the rest is all that it may ever use
+            raise VolumeError("the source is too old for an encrypted clone; export and import it")
+        return self.readers.keys.generate(self.copies.layout.number(family.serial))
 
     async def clone(
-        self, key: str, snapshot: str | None, new: str, size_bytes: int = 0, id_: str = ""
+        self,
+        key: str,
+        snapshot: str | None,
+        new: str,
+        size_bytes: int = 0,
+        id_: str = "",
+        *,
+        encrypts: bool = False,
     ) -> Register:
         """Make a volume that begins as a snapshot is, or as another volume is now."""
         check_name(name_of(new))
         source = await self.catalog.named(key)
+        inherited = self.readers.keys.rewrap(source)
 
         async def add(state: Register | Snapshot) -> Register:
             if 0 < size_bytes < state.size_bytes:
@@ -172,6 +192,10 @@ class Volumes:
             made = Register(
                 new, id_ or self.draw_id(), source.family, made_bytes, self._now_s(), root=root
             )
+            made = replace(made, encryption=inherited)
+            if encrypts and not inherited:  # after the state, whose segments must all be counted
+                family = await self.catalog.change_family(source.family, lambda now: now)
+                made = replace(made, encryption=self._encryption(family))
             return await self._add(made, partial(self._check_kept, source.ref, root))
 
         if snapshot is None and not source.log:  # at rest, it needs no snapshot to keep its root
@@ -371,6 +395,8 @@ class Volumes:
         register, source = await self.catalog.named(key), await self.catalog.named(source_key)
         if register.family != source.family:
             raise VolumeError(f"{register.name} and {source.name} are not related by cloning")
+        if register.encryption != source.encryption:
+            raise VolumeError(f"{register.name} and {source.name} have different encryption keys")
         async with self._state(source, snapshot) as state, self._passing(register.ref) as id_:
             pin = replace(state, name=id_, id=id_, made_s=self._now_s())
             register = await self.catalog.change(register.ref, lambda now: now.with_snapshot(pin))
@@ -421,6 +447,7 @@ class Volumes:
         """Let clients of this node, or with failover of any, use a volume; idempotent by name."""
         check_name(name)
         register = await self.catalog.named(key)
+        self.readers.keys.cipher(register)  # refuses without the key
         new = Attachment(name, self.draw_id(), self.cluster.node, is_read_only, is_remote)
         if has_failover:
             self.require(VOLUME_FAILOVER)

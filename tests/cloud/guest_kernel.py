@@ -11,7 +11,7 @@ ENVIRONMENT = {
 DEADLINE_S = 1500
 
 
-def run_in_guest(script: str, shared: Path) -> None:
+def run_in_guest(script: str, shared: Path, *qemu_options: str) -> None:
     """Run shell commands, which have to succeed.
 
     They can read this machine's files, and write to `shared`, which is /mnt there. This machine's
@@ -28,6 +28,7 @@ def run_in_guest(script: str, shared: Path) -> None:
         *("-virtfs", "local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap"),
         *("-virtfs", f"local,path={shared},mount_tag=shared,security_model=none"),
         *("-nic", "user,model=virtio-net-pci,ipv6=off"),
+        *qemu_options,
     )
     subprocess.run(command, timeout=DEADLINE_S, check=True)
     said = (shared / "console").read_text(errors="replace").partition("Kernel panic")[0]

@@ -8,6 +8,7 @@ import threading
 from collections.abc import Awaitable, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from pathlib import Path
 from typing import Any, TypeVar
 from urllib.parse import parse_qs, urlsplit
 
@@ -50,6 +51,13 @@ def ask(cloud: RunningCloud, work: Callable[[VolumeClient], Awaitable[T]]) -> T:
 def qemu_io(uri: str, *commands: str) -> None:
     """Read or write an export; each write is forced to the devices."""
     run("qemu-io", "-f", "raw", *(part for one in commands for part in ("-c", one)), uri)
+
+
+def files_with(data: bytes, folder: Path) -> list[Path]:
+    """Return the files below a folder that contain some bytes, without a line break among them."""
+    command = ["grep", "--recursive", "--files-with-matches", "--fixed-strings", data, folder]
+    done = subprocess.run(command, capture_output=True, env={"LC_ALL": "C"}, check=False)
+    return [Path(line) for line in done.stdout.decode().splitlines()]
 
 
 def is_refused(uri: str, *flags: str) -> bool:

@@ -112,7 +112,3 @@ async def test_only_the_clouds_own_services_write_reserved_tags(cloud):
     await aws.do("create_tags", **gateway, Tags=own)
     await aws.do("delete_tags", **gateway)
     assert [entry["Key"] for entry in (await aws.do("describe_tags"))["Tags"]] == [tag["Key"]]
-
-    encrypted = {"Size": 1, "AvailabilityZone": "us-east-1a", "Encrypted": True}
-    message = await aws.refused("UnsupportedOperation", "create_volume", **encrypted)
-    assert "ec2.accepts_encrypted" in message

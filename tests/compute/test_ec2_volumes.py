@@ -29,6 +29,29 @@ async def volume_in(aws: Aws, volume_id: str, state: str) -> Any:
     return await aws.until("describe_volumes", "Volumes", state, VolumeIds=[volume_id])
 
 
+async def test_encrypted_volumes(cloud: AwsCloud) -> None:
+    aws, new = cloud.demo, {"Size": 1, "AvailabilityZone": "nova", "VolumeType": "gp3"}
+    cloud.cloud.apps["volume"].state.can_encrypt = bool
+    message = await aws.refused("UnsupportedOperation", "create_volume", **new, Encrypted=True)
+    assert "atoll upgrade finish" in message
+    cloud.cloud.apps["volume"].state.can_encrypt = lambda: True
+    id_ = (await aws.do("create_volume", **new, Encrypted=True))["VolumeId"]
+    volume = await volume_in(aws, id_, "available")
+    assert (volume["Encrypted"], volume["VolumeType"], volume["Tags"]) == (True, "gp3", [])
+    await aws.do("modify_volume", VolumeId=id_, VolumeType="gp2")
+    await aws.do("create_snapshot", VolumeId=id_)
+    snapshot = await aws.until("describe_snapshots", "Snapshots", "completed")
+    assert snapshot["Encrypted"]
+    assert (await aws.do("create_volume", **new, SnapshotId=snapshot["SnapshotId"]))["Encrypted"]
+    root = [{"DeviceName": "/dev/vda", "Ebs": {"Encrypted": True, "VolumeSize": 1}}]
+    launch = {"ImageId": await aws.image(), "MinCount": 1, "MaxCount": 1}
+    (instance,) = (await aws.do("run_instances", **launch, BlockDeviceMappings=root))["Instances"]
+    await aws.becomes(instance["InstanceId"], "running")
+    assert sum(disk.is_encrypted for disk in cloud.disks.disks.values()) == 4
+    image = {"InstanceId": instance["InstanceId"], "Name": "leak"}
+    assert "encrypted" in await aws.refused("InvalidParameterValue", "create_image", **image)
+
+
 async def test_volumes_and_snapshots(cloud: AwsCloud) -> None:
     aws = cloud.demo
     tags = [{"Key": "Name", "Value": "data"}, {"Key": "name", "Value": "other"}]

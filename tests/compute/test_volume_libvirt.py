@@ -26,7 +26,8 @@ def printed(attachment: AttachmentInfo, device: str, order: int) -> str:
     return f"{disk}<boot order='{order}'/></disk>"  # the BIOS skips other disks
 
 
-def test_a_guest_boots_from_a_socket_and_writes_through_tls(tmp_path: Path) -> None:
+@pytest.mark.parametrize("kind", ["tls", "failover"])
+def test_a_guest_boots_from_a_socket_and_writes_through_tls(tmp_path: Path, kind: str) -> None:
     import libvirt
 
     cloud, boot, etc = RunningCloud(tmp_path / "it's data"), tmp_path / "boot", tmp_path / "etc"
@@ -34,11 +35,13 @@ def test_a_guest_boots_from_a_socket_and_writes_through_tls(tmp_path: Path) -> N
         stack.callback(cloud.end)
         cloud.start("--workers", "1")
         ask(cloud, lambda it: it.create("disk", 2**24))
-        far = ask(cloud, lambda it: it.attach("disk", "far", is_remote=True))
+        far = ask(
+            cloud, lambda it: it.attach("disk", "far", is_remote=True, has_failover=kind != "tls")
+        )
         near = ask(cloud, lambda it: it.attach("disk", "near", is_read_only=True))
         boot.write_bytes(BOOT_SECTOR)
         run("nbdcopy", str(boot), far.uri or "")
-        shutil.copytree(cloud.storage.volumes / "tls" / "client", etc / "pki" / "libvirt-nbd")
+        shutil.copytree(cloud.storage.volumes / kind / "client", etc / "pki" / "libvirt-nbd")
         run("mount", "-t", "overlay", "-o", f"lowerdir={etc}:/etc", "none", "/etc")
         stack.callback(run, "umount", "--lazy", "/etc")
         stack.enter_context(closing(LibvirtRig(tmp_path, boot)))

@@ -61,6 +61,7 @@ static void answer_reads(struct session *s)
         need(read->is_intact && s->answers_length < sizeof s->answers, "a read failed");
         memcpy(at, &(uint32_t){htobe32(s->front.has_chunks ? 0x668e33ef : 0x67446698)}, 4);
         memcpy(at + 8, &(uint64_t){htobe64(read->tag.cookie)}, 8);
+        volume_decrypt(s->front.cipher, read->places, read->count, read->data);
         memcpy(at + header, read->data, read->count * BLOCK);
     }
 }
@@ -180,6 +181,10 @@ static void fuzz_nbd(void)
     struct connection *line = connection_new(mirror[1]);
     s->front.limits = draw(4) ? NULL : &limits;
     s->front.line.connection = draw(2) ? line : NULL;
+    s->front.syncs_writes = !draw(8);
+    const uint64_t key[VOLUME_KEY_BYTES / 8] = {1, draw(0), edge(), 0, 2, draw(0)};
+    if (draw(2)) /* with SEGMENT + 1, it must refuse all writes */
+        need(!!(s->front.cipher = volume_cipher_new((const uint8_t *)key, 1 + (uint32_t)draw(SEGMENT + 1))), "no cipher");
     for (int is_over = 0; !is_over; s->front.flush_count = 0) {
         int is_damaged = !draw(6);
         add_batch(s, (uint16_t)draw(2));
@@ -192,6 +197,12 @@ static void fuzz_nbd(void)
     need(!volume_map_read(s->front.map, BLOCKS, BLOCKS, beyond), "a gap in a new map");
     for (size_t i = 0; i < BLOCKS; i++)
         need(!beyond[i], "a write went beyond the volume");
+    for (uint32_t i = 0; s->front.cipher && i < s->front.block; i++) {
+        uint8_t stored[32];
+        need(pread(device->file, stored, 32, DATA_OFFSET + (off_t)i * BLOCK) == 32 && memcmp(stored, stored + 16, 16),
+             "plaintext reached the log");
+    }
+    volume_cipher_free(s->front.cipher);
     volume_map_free(s->front.map);
     free(s->front.received);
     free(s->front.out);

@@ -12,6 +12,14 @@ from tests.net.neutron import Listener, address, neutron
 from tests.orchestration.heat_cloud import heat_cloud
 from tests.released.agent_schemas import schemas
 
+ENCRYPTION = {
+    f"volume {task}{field}"
+    for task in ("answer.orders", "report.outcomes.order")
+    for field in (
+        "(clone).rewrites",
+        *(f"({verb}).encrypts" for verb in ("create", "clone", "restore", "back up")),
+    )
+}
 ADDED = {
     "df910c93": {
         "compute document.guest.disks.is_cd",
@@ -23,8 +31,9 @@ ADDED = {
         "compute report.host.capabilities",
         "compute report.host.has_cd_drive",
         "net document.thing(router).exits",
+        *ENCRYPTION,
     },
-    "8d4f489d": set(),
+    "8d4f489d": ENCRYPTION,
 }
 """The optional fields that each release lacks. Agents refuse unknown fields, so list a field of a
 document or answer only once control omits it for agents that do not announce it."""

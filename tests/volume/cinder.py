@@ -13,6 +13,7 @@ from atoll.sql.transaction import SYSTEM
 from atoll.web import ServiceContext
 from atoll.world import real_world
 from image.declaration import SERVICE as IMAGES
+from storage.volume.keys import DataKeys
 from tests.chassis.asgi_client import Answer
 from tests.identity.identity_cloud import IdentityCloud, Person, open_cloud
 from tests.volume.disk_rigs import new_id
@@ -125,7 +126,8 @@ class Cinder:
         cluster = read_cluster(world.disk, context.data)
         assert cluster is not None
         known = cluster.cluster_id, host, driver, context.bus, world.disk, context.data / name
-        agent = Agent(*known, store=context.store, is_default=is_default)
+        keys = DataKeys.of_node(world, context.data)
+        agent = Agent(*known, store=context.store, is_default=is_default, keys=keys)
         scope = self.agents[name] = trio.CancelScope()
 
         async def run() -> None:

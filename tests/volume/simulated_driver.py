@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
+from copy import copy
 from dataclasses import dataclass, field
 
 import trio
@@ -26,6 +27,8 @@ ROOM_BYTES = 2**40
 class _Disk:
     size_bytes: int
     begins: bytes = b""
+    is_encrypted: bool = False
+    is_rewritten: bool = False
     exports: set[str] = field(default_factory=set)
     connected: set[str] = field(default_factory=set)
     limits: Limits = field(default_factory=Limits)
@@ -61,6 +64,18 @@ class SimulatedDriver:
         self.name, self.is_shared = name, is_shared
         self.disks: dict[str, _Disk] = {}
         self.failure = ""
+        self._encrypts = False
+
+    def encrypting(self):
+        other = copy(self)
+        other._encrypts = True
+        return other
+
+    async def is_encrypted(self, disk_id):
+        return (await self._of(disk_id)).is_encrypted
+
+    async def rewrite(self, disk_id):
+        (await self._of(disk_id)).is_rewritten = True
 
     def on_another_host(self) -> SimulatedDriver:
         """Return a driver that has the same disks."""
@@ -81,18 +96,22 @@ class SimulatedDriver:
     async def create(self, disk_id: str, size_bytes: int) -> None:
         """Have a disk of zeroes."""
         await self._begin()
-        self.disks.setdefault(disk_id, _Disk(size_bytes))
+        self.disks.setdefault(disk_id, _Disk(size_bytes, is_encrypted=self._encrypts))
 
     async def clone(self, disk_id: str, size_bytes: int, source_id: str) -> None:
         """Have a disk that begins as another one."""
         source = await self._of(source_id)
         check_fit(source.size_bytes, size_bytes)
-        self.disks.setdefault(disk_id, _Disk(size_bytes, source.begins))
+        self.disks.setdefault(
+            disk_id, _Disk(size_bytes, source.begins, source.is_encrypted or self._encrypts)
+        )
 
     async def clone_together(self, sources: Mapping[str, str]) -> None:
         """Make disks as their sources all are at one moment."""
         found = {disk_id: await self._of(source_id) for disk_id, source_id in sources.items()}
-        self.disks |= {id_: _Disk(one.size_bytes, one.begins) for id_, one in found.items()}
+        self.disks |= {
+            id_: _Disk(one.size_bytes, one.begins, one.is_encrypted) for id_, one in found.items()
+        }
 
     async def stamps(self, disk_id: str, chunk_bytes: int) -> Mapping[int, str]:
         """Return hashes of the chunks that are written to their end."""
@@ -106,7 +125,7 @@ class SimulatedDriver:
     async def filling(self, disk_id: str, size_bytes: int) -> AsyncIterator[Blocks]:
         """Yield zeroes that become a disk."""
         await self._begin()
-        yield (disk := _Disk(size_bytes))
+        yield (disk := _Disk(size_bytes, is_encrypted=self._encrypts))
         self.disks.setdefault(disk_id, disk)
 
     @asynccontextmanager

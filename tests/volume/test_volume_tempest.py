@@ -22,7 +22,7 @@ HAS_SERVERS = bool(os.environ.get("SERVERS"))
 SKIPPED = {
     "compute service is not available": "it needs SERVERS=1",
     "Nova is not available": "it needs SERVERS=1",
-    "Attached encrypted volume extend is disabled": "no back end encrypts",
+    "Attached encrypted volume extend is disabled": "tempest needs Barbican for it",
 }
 """What tempest says of tests that it skips → why that is so."""
 

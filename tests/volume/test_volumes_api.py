@@ -168,8 +168,9 @@ async def test_listings(cloud: Cinder) -> None:
         await alice.refused(400, "GET", f"volumes?{query}")
 
 
-async def test_a_type_has_quotas_and_no_volumes_if_it_is_encrypted(cloud: Cinder) -> None:
-    alice, kind = cloud.admin, await cloud.admin.kind("dear")
+async def test_a_type_has_quotas(cloud: Cinder) -> None:
+    alice = cloud.admin
+    await alice.kind("dear")
     path, new = f"os-quota-sets/{alice.project_id}", {"volume": {"size": 3}}
     await alice.refused(400, "PUT", path, {"quota_set": {"gigabytes_cheap": 2}})
     await alice.do("PUT", path, {"quota_set": {"gigabytes_dear": 2}})
@@ -177,8 +178,6 @@ async def test_a_type_has_quotas_and_no_volumes_if_it_is_encrypted(cloud: Cinder
     default = f"/v3/default-types/{alice.project_id}", {"default_type": {"volume_type": "dear"}}
     await alice.person.ask("PUT", *default, {"OpenStack-API-Version": "volume 3.62"})
     assert "gigabytes_dear" in await alice.refused(413, "POST", "volumes", new)
-    await alice.do("POST", f"types/{kind['id']}/encryption", {"encryption": {"provider": "luks"}})
-    assert "no back end encrypts" in await alice.refused(400, "POST", "volumes", new)
 
 
 async def test_a_volume_goes_to_who_has_its_key_and_room(cloud: Cinder) -> None:

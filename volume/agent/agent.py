@@ -24,10 +24,11 @@ from atoll.object_store import ObjectStore
 from atoll.world import Disk as Files
 from atoll.world import DiskError, World, real_world
 from image.protocol import Part
+from storage.volume.keys import DataKeys
 from volume import protocol
 from volume.agent.backups import BackupTransfers
 from volume.agent.images import ImageTransfers
-from volume.driver.interface import Driver, DriverError
+from volume.driver.interface import Driver, DriverError, EncryptingDriver, creator
 from volume.protocol import (
     CHANGED,
     REPORTS,
@@ -68,6 +69,7 @@ class Agent:
         zone: str = ZONE,
         is_default: bool = True,
         features: LocalRecord | None = None,
+        keys: DataKeys | None = None,
     ) -> None:
         """Load the last accepted epoch.
 
@@ -78,6 +80,7 @@ class Agent:
             store: the object store, for images and backups.
             is_default: whether the back end takes volumes whose type names none.
             features: decide the format of new backups.
+            keys: for the backups of encrypted disks.
         """
         self._cloud, self._name = cloud, f"{host}@{driver.name}"
         self._zone, self._is_default = zone, is_default
@@ -86,7 +89,7 @@ class Agent:
         self._image_transfers = ImageTransfers(
             driver, bus, store, memory.with_suffix(".scratch"), world
         )
-        self._backup_transfers = BackupTransfers(driver, store, world, features)
+        self._backup_transfers = BackupTransfers(driver, store, world, features, keys)
         self._quick = trio.Semaphore(TASKS_MAX)
         self._images, self._backups = trio.Semaphore(COPIES_MAX), trio.Semaphore(COPIES_MAX)
         self._running: dict[str, tuple[Task, trio.CancelScope]] = {}
@@ -201,9 +204,12 @@ class Agent:
             case protocol.Open():
                 return await driver.export(task)
             case protocol.Create():
-                await driver.create(task.disk_id, task.size_bytes)
+                await creator(driver, encrypts=task.encrypts).create(task.disk_id, task.size_bytes)
             case protocol.Clone():
+                driver = creator(driver, encrypts=task.encrypts)
                 await driver.clone(task.disk_id, task.size_bytes, task.source_id)
+                if task.rewrites and isinstance(driver, EncryptingDriver):
+                    await driver.rewrite(task.disk_id)
             case protocol.CloneTogether():
                 await driver.clone_together(task.sources)
             case protocol.Grow():
@@ -240,6 +246,12 @@ class Agent:
                     return {"is_so": await self._driver.is_connected(disk_id, str(UUID(id_)))}
                 case {"ask": "disks"}:
                     return dict(await self._driver.find())
+                case {"ask": "encrypted", "disk_id": str(disk_id)}:
+                    driver = self._driver
+                    return {
+                        "is_so": isinstance(driver, EncryptingDriver)
+                        and await driver.is_encrypted(disk_id)
+                    }
                 case {"ask": "log", "level": str(level)}:
                     return {"level": log_level(level)}
                 case {"ask": "part", "image_id": str(id_), "part": dict(part)}:

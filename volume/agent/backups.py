@@ -7,7 +7,8 @@ from atoll.object_store import ObjectStore
 from atoll.world import World
 from storage.model.features import BACKUP_PATCHES
 from storage.volume.backups import CHUNK_BYTES, Backups
-from volume.driver.interface import Driver, DriverError
+from storage.volume.keys import DataKeys
+from volume.driver.interface import Driver, DriverError, creator
 from volume.protocol import Archive, BackUp, Restore
 
 
@@ -23,8 +24,9 @@ class BackupTransfers:
         store: ObjectStore | None,
         world: World,
         features: LocalRecord | None = None,
+        keys: DataKeys | None = None,
     ) -> None:
-        self._features = features
+        self._features, self._keys = features, keys
         self._driver, self._store, self._world = driver, store, world
 
     async def back_up(self, task: BackUp) -> int:
@@ -40,6 +42,7 @@ class BackupTransfers:
                     is_full=task.is_full,
                     volume=task.volume_id or task.disk_id,
                     stamps=stamps,
+                    is_encrypted=task.encrypts,
                 )
         return sum(map(bool, (await backups.get(name)).chunks))
 
@@ -49,7 +52,10 @@ class BackupTransfers:
         backup = await backups.get(task.archive.id)
         if backup.size_bytes > task.size_bytes:
             raise DriverError(f"The backup is larger than the volume: {backup.size_bytes} bytes.")
-        async with self._driver.filling(task.disk_id, task.size_bytes) as target:
+        if backup.key and not task.encrypts:
+            raise DriverError("The backup is encrypted, and the volume is not.")
+        driver = creator(self._driver, encrypts=task.encrypts)
+        async with driver.filling(task.disk_id, task.size_bytes) as target:
             if task.is_rehearsal:
                 await backups.rehearse(task.archive.id, target)
             else:
@@ -65,4 +71,6 @@ class BackupTransfers:
         account = self._store.service(f"volume-{archive.project_id}")
         uses_patches = self._features is not None and self._features.is_active(BACKUP_PATCHES)
         # It is alone, because conflicting tasks never overlap.
-        return Backups(account, self._world, is_alone=True, uses_patches=uses_patches)
+        return Backups(
+            account, self._world, is_alone=True, uses_patches=uses_patches, keys=self._keys
+        )

@@ -12,6 +12,7 @@ from atoll.errors import RefusedError
 from atoll.feature_record import LocalRecord
 from atoll.roles import RoleContext
 from storage.services.opening import open_store
+from storage.volume.keys import DataKeys
 from volume.agent.agent import Agent
 from volume.bootstrap import FOLDER, exports_folder
 from volume.driver.files.driver import FilesDriver
@@ -61,6 +62,7 @@ async def main(context: RoleContext) -> None:
                 zone=settings.zone,
                 is_default=driver.name == settings.drivers[0],
                 features=LocalRecord(world, data),
+                keys=DataKeys.of_node(world, data),
             )
             for driver in drivers
             if driver.name in settings.drivers

@@ -153,7 +153,7 @@ def _volume(call: Call[Any], row: VolumeRow, kind: VolumeTypeRow) -> Json:
         "snapshot_id": row["snapshot_id"] or None,
         "source_volid": row["source_id"] or None,
         "bootable": str(row["is_bootable"]).lower(),
-        "encrypted": False,
+        "encrypted": bool(kind["encryption"]),
         "multiattach": types.is_multiattach(kind),
         "replication_status": None,
         "os-vol-tenant-attr:tenant_id": row["project_id"],

@@ -91,6 +91,29 @@ class ObjectBackedDriver(Protocol):
         """Create a disk that is backed by an object, in constant time."""
 
 
+@runtime_checkable
+class EncryptingDriver(Protocol):
+    """A driver that can encrypt disks. Every shared driver must be one."""
+
+    def encrypting(self) -> Driver:
+        """Return a driver of the same disks whose new disks are encrypted."""
+
+    async def is_encrypted(self, disk_id: str) -> bool:
+        """Return whether a disk is encrypted."""
+
+    async def rewrite(self, disk_id: str) -> None:
+        """Write a disk's data again, which encrypts what it shares with a plain source."""
+
+
+def creator(driver: Driver, *, encrypts: bool) -> Driver:
+    """Return the driver with which to create a plain or an encrypted disk; raises DriverError."""
+    if not encrypts:
+        return driver
+    if not isinstance(driver, EncryptingDriver):
+        raise DriverError(f"The back end {driver.name} cannot encrypt.")
+    return driver.encrypting()
+
+
 def check_fit(source_bytes: int, size_bytes: int) -> None:
     """Raise DriverError if a source, which can only be an image, is larger than its clone."""
     if source_bytes > size_bytes:

@@ -12,6 +12,7 @@ import trio
 from atoll.world import World
 from storage.volume.client import VolumeClient
 from storage.volume.errors import (
+    ERRORS,
     DamagedError,
     ExistsError,
     FailedError,
@@ -68,10 +69,25 @@ class StoreDriver:
     name = "store"
     is_shared = True
 
-    def __init__(self, node: Path, world: World) -> None:
+    def __init__(self, node: Path, world: World, *, encrypts: bool = False) -> None:
         """Use the storage node whose data folder is `node`."""
         self._client = VolumeClient(world.network, node, POOL)
-        self._world = world
+        self._node, self._world, self._encrypts = node, world, encrypts
+
+    def encrypting(self) -> StoreDriver:
+        """Return a driver of the same disks whose new disks are encrypted."""
+        return StoreDriver(self._node, self._world, encrypts=True)
+
+    async def is_encrypted(self, disk_id: str) -> bool:
+        """Return whether a disk is encrypted."""
+        return (await _call(self._client.get, disk_id)).is_encrypted
+
+    async def rewrite(self, disk_id: str) -> None:
+        """Write a disk's data again. That may take longer than `DEADLINE_S`."""
+        try:
+            await self._client.flatten(disk_id)
+        except ERRORS as error:
+            raise DriverError(str(error)) from error
 
     async def capacity(self) -> Capacity:
         """Return the total and the free capacity."""
@@ -88,18 +104,24 @@ class StoreDriver:
     async def create(self, disk_id: str, size_bytes: int) -> None:
         """Create an empty disk."""
         with suppress(_ExistsError):
-            await _call(self._client.create, disk_id, size_bytes)
+            await _call(self._client.create, disk_id, size_bytes, is_encrypted=self._encrypts)
 
     async def adopt(self, disk_id: str, size_bytes: int, origin: Origin) -> None:
         """Create a disk that reads an object in place."""
         with suppress(_ExistsError):
-            await _call(self._client.create, disk_id, size_bytes, origin=origin)
+            await _call(self._client.create, disk_id, size_bytes, origin=origin, is_encrypted=False)
 
     async def clone(self, disk_id: str, size_bytes: int, source_id: str) -> None:
         """Create a copy-on-write clone."""
         check_fit((await _call(self._client.get, source_id)).size_bytes, size_bytes)
         with suppress(_ExistsError):
-            await _call(self._client.clone, source_id, disk_id, size_bytes=size_bytes)
+            await _call(
+                self._client.clone,
+                source_id,
+                disk_id,
+                size_bytes=size_bytes,
+                encrypts=self._encrypts,
+            )
 
     async def clone_together(self, sources: Mapping[str, str]) -> None:
         """Clone several disks at the same instant."""

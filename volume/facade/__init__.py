@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Protocol
 
 import trio
@@ -19,6 +20,7 @@ import trio
 from atoll import failures
 from atoll.agent import liveness
 from atoll.failures import ConflictError, Failure, InvalidError, UnavailableError
+from atoll.feature_record import LocalRecord
 from atoll.reconciler import Report as DutyReport
 from atoll.sql import DatabaseError
 from atoll.sql.transaction import SYSTEM, Caller
@@ -26,6 +28,8 @@ from atoll.usage import Usage
 from atoll.web import ServiceContext
 from atoll.world import wall_ms
 from identity.facade import Identity
+from storage.model.features import VOLUME_ENCRYPTION
+from storage.settings import StorageSettings
 from volume import model
 from volume.clients.images import Images
 from volume.errors import MissingBackendError, NoCapacityError, NoHostError, NotFoundError
@@ -122,6 +126,7 @@ class Volume:
     image_metadata: Mapping[str, str]
     is_multiattach: bool
     is_read_only: bool
+    is_encrypted: bool = False
 
 
 class Volumes(VolumeRunner):
@@ -139,6 +144,9 @@ class Volumes(VolumeRunner):
         """`cloud` is the cloud's id. Uploads of volumes to images run in `nursery`."""
         settings = context.config[VolumeSettings]
         super().__init__(context.database, context.world, settings, context.excused_ms)
+        self.encrypts_by_default = context.config[StorageSettings].volume_encryption
+        features = LocalRecord(context.world, context.data)
+        self.can_encrypt = partial(features.is_active, VOLUME_ENCRYPTION)
         self.identity = context.service(Identity)
         self.images = Images(context)
         self.bus = context.bus
@@ -261,7 +269,8 @@ class Volumes(VolumeRunner):
 
     async def check_type(self, project_id: str, volume_type: str) -> None:
         """Raise a Failure unless a project can create volumes of a type, by name or id."""
-        types.usable(await self.read(Caller(project_id=project_id), types.named, volume_type))
+        caller = Caller(project_id=project_id)
+        await self.read(caller, lambda tx: types.usable(tx, types.named(tx, volume_type)))
 
     async def list_usage(self) -> list[Usage]:
         """Return the usage of all volumes, for metering."""
@@ -531,4 +540,5 @@ def _volume(tx: Transaction, volume_id: str) -> Volume:
         host=backend.host if backend and not backend.cluster else "",
         is_multiattach=types.is_multiattach(types.of(tx, row)),
         is_read_only=bool(row["is_read_only"]),
+        is_encrypted=types.is_encrypted(tx, row),
     )

@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from typing import TypeVar
 
 from atoll.sql.transaction import Caller
+from volume import model
 from volume.facade import Volumes
 from volume.model import SnapshotRow, VolumeRow
 from volume.service import attachments, backends, snapshots, types, usage, volumes
@@ -18,6 +19,7 @@ from volume.service.transaction import Transaction
 from volume.service.volumes import NewVolume
 
 T = TypeVar("T")
+_BUILT_IN = (types.DEFAULT, types.ENCRYPTED)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -42,7 +44,7 @@ class ProjectVolume:
     """A volume that its project can see.
 
     Attributes:
-        type_name: None for the built-in default type.
+        type_name: None for the built-in types.
     """
 
     id: str
@@ -54,6 +56,7 @@ class ProjectVolume:
     type_name: str | None
     created_at: str
     attachments: Sequence[Attachment]
+    is_encrypted: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -67,6 +70,7 @@ class Snapshot:
     status: str
     size_gib: int
     created_at: str
+    is_encrypted: bool = False
 
 
 class ProjectVolumes:
@@ -97,7 +101,11 @@ class ProjectVolumes:
     async def type_names(self) -> list[str]:
         """Return the names of the volume types that the operator created for the project's use."""
         rows = await self._read(types.list_types)
-        return [row["name"] for row in rows if row["name"] != types.DEFAULT]
+        return [row["name"] for row in rows if row["name"] not in _BUILT_IN]
+
+    async def encrypted_type(self, name: str | None) -> str:
+        """Return the type for an encrypted volume, by default a built-in; raises InvalidError."""
+        return (await self._write(lambda tx: types.usable(tx, types.encrypted(tx, name))))["name"]
 
     async def zones(self) -> set[str]:
         """Return the availability zones that have a back end."""
@@ -145,11 +153,11 @@ class ProjectVolumes:
 
     async def snapshots(self) -> list[Snapshot]:
         """Return the project's snapshots, oldest first."""
-        return [_snapshot(row) for row in await self._read(snapshots.of_project)]
+        return await self._read(lambda tx: _snapshots(tx, *snapshots.of_project(tx)))
 
     async def snapshot(self, snapshot_id: str) -> Snapshot:
         """Return a snapshot; raises NotFoundError."""
-        return _snapshot(await self._read(lambda tx: snapshots.get(tx, snapshot_id)))
+        return await self._read(lambda tx: _snapshots(tx, snapshots.get(tx, snapshot_id))[0])
 
     async def create_snapshot(
         self, volume_id: str, name: str | None, description: str | None
@@ -158,7 +166,7 @@ class ProjectVolumes:
         row = await self._write(
             lambda tx: snapshots.create(tx, volume_id, name, description, is_forced=True)
         )
-        return _snapshot(row)
+        return await self._read(lambda tx: _snapshots(tx, row)[0])
 
     async def delete_snapshot(self, snapshot_id: str) -> None:
         """Delete a snapshot. Volumes that were created from it are not affected."""
@@ -179,9 +187,9 @@ def _volumes(tx: Transaction, *rows: VolumeRow) -> list[ProjectVolume]:
             )
         )
     names = {
-        row["id"]: None if row["name"] == types.DEFAULT else row["name"]
-        for row in types.list_types(tx)
+        row["id"]: None if row["name"] in _BUILT_IN else row["name"] for row in types.list_types(tx)
     }
+    encrypted = _encrypted_types(tx)
     return [
         ProjectVolume(
             id=row["id"],
@@ -193,13 +201,26 @@ def _volumes(tx: Transaction, *rows: VolumeRow) -> list[ProjectVolume]:
             type_name=names.get(row["type_id"] or "", ""),
             created_at=row["created_at"],
             attachments=by_volume[row["id"]],
+            is_encrypted=row["type_id"] in encrypted,
         )
         for row in rows
     ]
 
 
-def _snapshot(row: SnapshotRow) -> Snapshot:
+def _encrypted_types(tx: Transaction) -> set[str]:
+    return {row["id"] for row in tx.where(types.TABLE) if row["encryption"]}
+
+
+def _snapshots(tx: Transaction, *rows: SnapshotRow) -> list[Snapshot]:
+    columns, projects = model.volumes.c, {row["project_id"] for row in rows}
+    conditions = columns.project_id.in_(projects), columns.type_id.in_(_encrypted_types(tx))
+    encrypted = {volume["id"] for volume in tx.where(model.volumes, *conditions)}
+    return [_snapshot(row, is_encrypted=row["volume_id"] in encrypted) for row in rows]
+
+
+def _snapshot(row: SnapshotRow, *, is_encrypted: bool) -> Snapshot:
     return Snapshot(
+        is_encrypted=is_encrypted,
         id=row["id"],
         volume_id=row["volume_id"],
         name=row["name"],

@@ -15,8 +15,8 @@ from atoll.json_types import Json
 from volume.errors import NoHostError, StateError
 from volume.model import BackupRow, DiskRow, backups
 from volume.protocol import GIB, BackUp, Delete, DeleteBackup, Restore
-from volume.service import backends, metered, snapshots, tasks, usage, volumes
-from volume.service.scheduler import Request
+from volume.service import backends, metered, snapshots, tasks, types, usage, volumes
+from volume.service.scheduler import ENCRYPTING, Request
 from volume.service.tasks import Purpose
 from volume.service.transaction import Transaction
 from volume.service.volumes import COMPLETE, RESTORING, archive_of, data_bytes, require
@@ -62,6 +62,7 @@ def create(
         raise StateError("backup", "No backups available to do an incremental backup.")
     usage.check(tx, backups=1, backup_gigabytes=source["size_gib"])
     id_, host = tx.new_id(), backends.live_member(tx, source["host"])
+    mark = {volumes.ENCRYPTED_BACKUP: "true"} if types.is_encrypted(tx, volume) else {}
     backup = tx.create(
         backups,
         id=id_,
@@ -73,7 +74,7 @@ def create(
         data_at=source["created_at"] if snapshot_id else tx.now(),
         archive_project_id=tx.caller.project_id,
         archive_id=id_,
-        volume_metadata=volume["metadata"],
+        volume_metadata=volumes.unmarked(volume["metadata"]) | mark,
         is_bootable=volume["is_bootable"],
         image_metadata=volume["image_metadata"],
         zone=volume["zone"],
@@ -86,6 +87,7 @@ def create(
         size_bytes=source["size_gib"] * GIB,
         archive=archive_of(backup),
         is_full=not is_incremental,
+        encrypts=bool(mark),
         volume_id=volume_id,
     )
     tasks.enqueue(tx, host, task, id_, Purpose.BACKUP)
@@ -184,8 +186,16 @@ def end_rehearsal(tx: Transaction, backup: BackupRow, problem: str) -> None:
 def _rehearse(tx: Transaction, backup: BackupRow) -> None:
     id_, disk_id, archive = backup["id"], tx.new_id(), archive_of(backup)
     size_bytes = backup["size_gib"] * GIB
-    host = backends.schedule(tx, Request(size_bytes=data_bytes(backup))).name
-    task = Restore(disk_id=disk_id, size_bytes=size_bytes, archive=archive, is_rehearsal=True)
+    encrypts = volumes.is_encrypted(backup)
+    request = Request(size_bytes=data_bytes(backup), specs=ENCRYPTING if encrypts else {})
+    host = backends.schedule(tx, request).name
+    task = Restore(
+        disk_id=disk_id,
+        size_bytes=size_bytes,
+        archive=archive,
+        is_rehearsal=True,
+        encrypts=encrypts,
+    )
     tasks.enqueue(tx, host, task, id_, Purpose.REHEARSAL)
     tasks.enqueue(tx, host, Delete(disk_id=disk_id))
     tx.change(backups, id_, rehearsal="running")

@@ -90,13 +90,15 @@ def restore(tx: Transaction, volume_id: str, backup: BackupRow) -> VolumeRow:
             f"volume size {volume['size_gib']} is too small to restore backup of size "
             f"{backup['size_gib']}.",
         )
+    if volumes.is_encrypted(backup) and not types.is_encrypted(tx, volume):
+        raise InvalidError(f"Backup {backup['id']} is encrypted, and volume {volume_id} is not.")
     backends.check_capacity(tx, volume["host"], volumes.data_bytes(backup))
     _begin(
         tx,
         volume,
         Purpose.RESTORE,
         Restore(**_disk(tx, volume), archive=volumes.archive_of(backup)),
-        metadata={**volume["metadata"], **backup["volume_metadata"]},
+        metadata={**volume["metadata"], **volumes.unmarked(backup["volume_metadata"])},
         is_bootable=backup["is_bootable"],
         image_metadata=backup["image_metadata"],
     )
@@ -122,7 +124,9 @@ def retype(
 ) -> LiveMigration | None:
     """Change a volume's type, and migrate it if the type requires that; see `migrate`."""
     volume = require("volume", volumes.get(tx, volume_id), "retype", "available", "in-use")
-    old, new = types.of(tx, volume), types.usable(types.named(tx, new_type))
+    old, new = types.of(tx, volume), types.usable(tx, types.named(tx, new_type))
+    if old["encryption"]:
+        types.encrypted(tx, new_type)
     if new["id"] == old["id"]:
         raise InvalidError(f"New volume type must be different from original: {new_type}.")
     if volume["group_id"]:
@@ -130,7 +134,10 @@ def retype(
     if types.is_multiattach(old) != types.is_multiattach(new):
         require("volume", volume, "change multiattach", "available")
     usage.check_type(tx, new["id"], usage.of_volume(tx, volume))
-    if not (reason := mismatch(backends.get(tx, volume["host"]), new["extra_specs"])):
+    reason = mismatch(backends.get(tx, volume["host"]), types.specs(new))
+    if new["encryption"] and not old["encryption"]:
+        reason = reason or "must copy it to encrypt it"
+    if not reason:
         tx.change(model.volumes, volume_id, type_id=new["id"])
         qos.enforce(tx, {**volume, "type_id": new["id"]})
         return None
@@ -161,13 +168,16 @@ def _move(
     if attachments.of_volumes(tx, volume["id"]):
         return live_migration.start(tx, volume, volume_type, *pools)
     size_bytes = volume["size_gib"] * GIB
-    request = Request(size_bytes=size_bytes, specs=volume_type["extra_specs"], within=pools)
+    request = Request(size_bytes=size_bytes, specs=types.specs(volume_type), within=pools)
     source, target = backends.live_member(tx, volume["host"]), backends.schedule(tx, request)
     archive = Archive(project_id=volume["project_id"], id=tx.new_id())
-    storing = BackUp(disk_id=volume["disk_id"], size_bytes=size_bytes, archive=archive)
+    disk = _disk(tx, volume | {"type_id": volume_type["id"]})
+    storing = BackUp(
+        disk_id=volume["disk_id"], size_bytes=size_bytes, archive=archive, encrypts=disk["encrypts"]
+    )
     tasks.enqueue(tx, source, storing, volume["id"])
     changes = {"type_id": volume_type["id"], "zone": target.zone, "migration_status": "success"}
-    restoring = Restore(**_disk(tx, volume), archive=archive)
+    restoring = Restore(**disk, archive=archive)
     _begin(tx, {**volume, "host": target.name}, Purpose.MIGRATE, restoring, **changes)
     tasks.enqueue(tx, target.name, DeleteBackup(archive=archive))
     tx.change(model.volumes, volume["id"], migration_status="migrating")
@@ -189,7 +199,11 @@ def _idle(tx: Transaction, volume_id: str, action: str, *states: str) -> VolumeR
 
 
 def _disk(tx: Transaction, volume: VolumeRow) -> Json:
-    return {"disk_id": tx.new_id(), "size_bytes": volume["size_gib"] * GIB}
+    return {
+        "disk_id": tx.new_id(),
+        "size_bytes": volume["size_gib"] * GIB,
+        "encrypts": types.is_encrypted(tx, volume),
+    }
 
 
 def _begin(

@@ -72,7 +72,7 @@ def create(
         backend = backends.schedule(tx, Request(specs=specs, zone=zone))
     except UnmatchedTypeError as error:
         raise InvalidError(str(error)) from error
-    if any(mismatch(backend, one["extra_specs"]) for one in allowed):
+    if any(mismatch(backend, types.specs(one)) for one in allowed):
         raise InvalidError("The volume types of a group must fit the same back end.")
     return tx.create(
         groups,

@@ -13,7 +13,7 @@ from volume import model
 from volume.errors import StateError
 from volume.model import AttachmentRow, VolumeRow, VolumeTypeRow
 from volume.protocol import GIB, Create, Delete
-from volume.service import attachments, backends, messages, tasks, volumes
+from volume.service import attachments, backends, messages, tasks, types, volumes
 from volume.service.scheduler import Request
 from volume.service.tasks import Purpose
 from volume.service.transaction import Transaction
@@ -50,7 +50,7 @@ def start(
     attachment, size_bytes = _only_attachment(tx, volume), volume["size_gib"] * GIB
     request = Request(
         size_bytes=size_bytes,
-        specs=volume_type["extra_specs"],
+        specs=types.specs(volume_type),
         host=attachment["host"],
         within=pools,
     )
@@ -70,7 +70,8 @@ def start(
         zone=backend.zone,
         deadline_ms=tx.now_ms + ATTACH_MS_MAX,
     )
-    tasks.enqueue(tx, backend.name, Create(disk_id=id_, size_bytes=size_bytes), id_, Purpose.VOLUME)
+    task = Create(disk_id=id_, size_bytes=size_bytes, encrypts=bool(volume_type["encryption"]))
+    tasks.enqueue(tx, backend.name, task, id_, Purpose.VOLUME)
     tx.change(model.volumes, volume["id"], status="maintenance", migration_status="migrating")
     return LiveMigration(
         server_id=attachment["server_id"],

@@ -35,11 +35,21 @@ def unowned(tx: Transaction, backend: Backend, sizes: Mapping[str, int], disk_id
     return {"disk_id": disk_id, "host": backend.name, "size_gib": size_gib, "status": "available"}
 
 
+def type_for(tx: Transaction, name: str | None, *, is_encrypted: bool) -> VolumeTypeRow:
+    """Return the type of an adopted disk; raises InvalidError if only one of them is encrypted."""
+    kind = types.encrypted(tx, name) if is_encrypted else types.named(tx, name)
+    if kind["encryption"] and not is_encrypted:
+        if name or types.first(tx)["encryption"]:
+            raise InvalidError(f"Volume type {kind['name']} is encrypted, and the disk is not.")
+        return types.first(tx)
+    return kind
+
+
 def adopt_volume(
     tx: Transaction, backend: Backend, disk: Json, volume_type: VolumeTypeRow, **columns: Any
 ) -> VolumeRow:
     """Create a volume from a disk, rounded up to whole GiB; raises as `volumes.create`."""
-    if reason := mismatch(backend, types.usable(volume_type)["extra_specs"]):
+    if reason := mismatch(backend, types.specs(types.usable(tx, volume_type))):
         raise InvalidError(f"The back end {backend.name} {reason}.")
     size_gib = disk["size_gib"]
     usage.check_size(tx, size_gib)

@@ -17,6 +17,9 @@ FREE_FRACTION_MIN = 0.2
 """A pool with less free space than this is at risk, if its volumes are larger than it is."""
 BACKEND_NAME, ZONES = "volume_backend_name", "RESKEY:availability_zones"
 CONSISTENT = "consistent_group_snapshot_enabled"
+ENCRYPTION = "encryption_support"
+ENCRYPTING: Mapping[str, str] = {ENCRYPTION: "<is> True"}
+"""The extra specs that an encrypted disk implies."""
 _COMPARISONS: Mapping[str, Callable[..., bool]] = {
     "=": operator.ge,
     "==": operator.eq,
@@ -95,6 +98,7 @@ class Backend:
             "online_extend_support": True,
             "QoS_support": True,
             "multiattach": bool(self.cluster),
+            ENCRYPTION: bool(self.cluster),
             "replication_enabled": False,
             CONSISTENT: self.shares_blocks,
         }
@@ -150,7 +154,9 @@ def choose(backends: Collection[Backend], request: Request) -> Backend:
 
 def _rejection(backend: Backend, request: Request) -> str:
     """Return why a back end cannot take a disk, or "" if it can."""
-    is_named = request.within or any(key.endswith(BACKEND_NAME) for key in request.specs)
+    is_named = request.within or any(
+        key.endswith((BACKEND_NAME, ENCRYPTION)) for key in request.specs
+    )
     promised_bytes = backend.provisioned_bytes + request.size_bytes
     needed_bytes, ratio = request.size_bytes, backend.over_subscription_ratio
     size_gib = backend.size_bytes // GIB

@@ -38,6 +38,8 @@ class VolumeRunner(TransactionRunner[Transaction]):
         super().__init__(database)
         self._settings = settings
         self._world = world
+        self.encrypts_by_default = False
+        self.can_encrypt: Callable[[], bool] = bool
         self._excused_ms = excused_ms
         self._starting_until_s = trio.current_time() + START_S
 
@@ -73,6 +75,8 @@ class VolumeRunner(TransactionRunner[Transaction]):
             over_subscription_ratio=self._settings.over_subscription_ratio,
             caller=caller,
             excused_ms=self._excused_ms(),
+            encrypts_by_default=self.encrypts_by_default,
+            can_encrypt=self.can_encrypt,
         )
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -25,6 +26,7 @@ class Transaction(transaction.Transaction):
         client_deadline_ms: the deadline, since 1970, of a state that starts to wait for a client.
         woken: names of the back ends whose tasks changed.
         excused_ms: how much of a back end's silence does not count; see `atoll.agent.contact`.
+        can_encrypt: returns whether the feature `VOLUME_ENCRYPTION` is active.
     """
 
     TIME_FORMAT = TimeFormat.MICROSECONDS_NO_ZONE
@@ -33,6 +35,8 @@ class Transaction(transaction.Transaction):
     over_subscription_ratio: float = OVER_SUBSCRIPTION_RATIO
     woken: set[str] = field(default_factory=set)
     excused_ms: int = 0
+    encrypts_by_default: bool = False
+    can_encrypt: Callable[[], bool] = bool
 
     def not_found(self, kind: str, id_: str) -> NotFoundError:
         """Return the error in Cinder's wording."""

@@ -9,16 +9,21 @@ from typing import Any, Generic, TypeVar
 from sqlalchemy import Table, select
 
 from atoll.failures import ConflictError, InvalidError
+from atoll.features import unfinished
 from atoll.json_types import Json
 from atoll.sql.typed_table import TypedTable
+from storage.model.features import VOLUME_ENCRYPTION
 from volume import model
 from volume.errors import NotFoundError
 from volume.model import TypeRow, VolumeRow, VolumeTypeRow
 from volume.service import tasks
-from volume.service.scheduler import matches
+from volume.service.scheduler import ENCRYPTING, matches
 from volume.service.transaction import Transaction
 
 DEFAULT = "__DEFAULT__"
+ENCRYPTED = "__ENCRYPTED__"
+"""The type of volumes that must be encrypted and name no type. It is created on first use."""
+CIPHER, KEY_BITS = "aes-xts-plain64", 512
 TABLE = model.types
 
 TypeT = TypeVar("TypeT", bound=TypeRow)
@@ -73,6 +78,8 @@ class Types(Generic[TypeT]):
         """Change a type; raises ConflictError if its new name is taken."""
         old = self.get(tx, type_id)
         if values.get("name", old["name"]) != old["name"]:
+            if ENCRYPTED in (old["name"], values["name"]):
+                raise InvalidError(f"The name {ENCRYPTED} is reserved.")
             self._check_free(tx, values["name"])
         tx.change(self.table, type_id, **values)
         return tx.get(self.table, type_id)
@@ -92,7 +99,8 @@ class Types(Generic[TypeT]):
     def delete(self, tx: Transaction, type_id: str) -> None:
         """Delete a type; raises InvalidError if it is in use or a default."""
         self.check_unused(tx, type_id)
-        if type_id == _first(tx)["id"] or tx.where(model.default_types, type_id=type_id):
+        defaults = first(tx)["id"], _default(tx)["id"]
+        if type_id in defaults or tx.where(model.default_types, type_id=type_id):
             raise InvalidError(
                 f"The volume type {type_id} is a default volume type and cannot be deleted."
             )
@@ -112,6 +120,29 @@ def prepare(tx: Transaction) -> None:
     """Create the default volume type if no type exists."""
     if tx.row(select(TABLE.c.id)) is None:
         OF_VOLUMES.create(tx, {"name": DEFAULT, "description": "Default Volume Type"})
+    if tx.encrypts_by_default:
+        _provide_encrypted(tx)
+
+
+def _provide_encrypted(tx: Transaction) -> VolumeTypeRow:
+    if not tx.where(TABLE, name=ENCRYPTED):
+        row = OF_VOLUMES.create(tx, {"name": ENCRYPTED, "description": "Encrypted Volume Type"})
+        ids = {"volume_type_id": row["id"], "encryption_id": tx.new_id()}
+        method = {"provider": "atoll", "control_location": "back-end", "cipher": CIPHER}
+        tx.change(TABLE, row["id"], encryption={**method, "key_size": KEY_BITS, **ids})
+    return tx.where(TABLE, name=ENCRYPTED)[0]
+
+
+def encrypted(tx: Transaction, name: str | None = None) -> VolumeTypeRow:
+    """Return the type for a volume that must be encrypted; raises InvalidError if it is plain."""
+    kind = named(tx, name)
+    return _check_encrypted(kind if name or kind["encryption"] else _provide_encrypted(tx))
+
+
+def _check_encrypted(kind: VolumeTypeRow) -> VolumeTypeRow:
+    if not kind["encryption"]:
+        raise InvalidError(f"The volume must be encrypted, and volume type {kind['name']} is not.")
+    return kind
 
 
 def named(tx: Transaction, name: str | None) -> VolumeTypeRow:
@@ -119,7 +150,7 @@ def named(tx: Transaction, name: str | None) -> VolumeTypeRow:
     if name:
         return OF_VOLUMES.named(tx, name)
     own = tx.find(model.default_types, tx.caller.project_id)
-    return tx.get(TABLE, own["type_id"], OF_VOLUMES.kind) if own else _first(tx)
+    return tx.get(TABLE, own["type_id"], OF_VOLUMES.kind) if own else _default(tx)
 
 
 def for_image(tx: Transaction, name: str) -> VolumeTypeRow:
@@ -135,11 +166,28 @@ def of(tx: Transaction, volume: VolumeRow) -> VolumeTypeRow:
     return tx.get(TABLE, volume["type_id"] or "", OF_VOLUMES.kind)
 
 
-def usable(kind: VolumeTypeRow) -> VolumeTypeRow:
-    """Return the type; raises InvalidError if it requires encryption, which no back end has."""
-    if kind["encryption"]:
-        raise InvalidError(f"Volume type {kind['name']} is encrypted, and no back end encrypts.")
+def usable(tx: Transaction, kind: VolumeTypeRow) -> VolumeTypeRow:
+    """Return the type; raises InvalidError if it asks for encryption that the cloud lacks."""
+    if encryption := kind["encryption"]:
+        if not tx.can_encrypt():
+            raise InvalidError(str(unfinished(VOLUME_ENCRYPTION)))
+        cipher, key_bits = encryption["cipher"] or CIPHER, int(encryption["key_size"] or 0)
+        if cipher != CIPHER or key_bits > KEY_BITS:
+            raise InvalidError(
+                f"Volume type {kind['name']} asks for unsupported encryption. Use the cipher "
+                f"{CIPHER}, and a key size of at most {KEY_BITS}."
+            )
     return kind
+
+
+def is_encrypted(tx: Transaction, volume: VolumeRow) -> bool:
+    """Return whether a volume and its snapshots are encrypted, which only its type records."""
+    return bool(of(tx, volume)["encryption"])
+
+
+def specs(kind: VolumeTypeRow) -> dict[str, str | None]:
+    """Return what a type requires of a back end."""
+    return {**kind["extra_specs"], **(ENCRYPTING if kind["encryption"] else {})}
 
 
 def is_multiattach(kind: VolumeTypeRow) -> bool:
@@ -147,8 +195,14 @@ def is_multiattach(kind: VolumeTypeRow) -> bool:
     return matches(True, kind["extra_specs"].get("multiattach") or "")
 
 
-def _first(tx: Transaction) -> VolumeTypeRow:
-    return tx.rows(select(TABLE).order_by(TABLE.c.created_at).limit(1), VolumeTypeRow)[0]
+def first(tx: Transaction) -> VolumeTypeRow:
+    """Return the type that the cloud started with."""
+    others = select(TABLE).where(TABLE.c.name != ENCRYPTED)
+    return tx.rows(others.order_by(TABLE.c.created_at).limit(1), VolumeTypeRow)[0]
+
+
+def _default(tx: Transaction) -> VolumeTypeRow:
+    return _check_encrypted(named(tx, ENCRYPTED)) if tx.encrypts_by_default else first(tx)
 
 
 def _sees(tx: Transaction, row: Mapping[str, Any]) -> bool:

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from atoll.failures import InvalidError
 from volume import model
 from volume.model import UploadRow, VolumeRow, uploads
 from volume.protocol import GIB, Delete, DeletePacked, DiskFormat, Pack
-from volume.service import attachments, backends, messages, tasks, volumes
+from volume.service import attachments, backends, messages, tasks, types, volumes
 from volume.service.tasks import Purpose
 from volume.service.transaction import Transaction
 
@@ -13,9 +14,11 @@ UPLOADING = "uploading"
 
 
 def check(tx: Transaction, volume_id: str, *, is_forced: bool) -> VolumeRow:
-    """Return a volume; raises StateError if its status does not allow an upload."""
+    """Return a volume; raises InvalidError if its status or encryption forbids an upload."""
     states = ("available", "in-use") if is_forced else ("available",)
-    return volumes.require("volume", volumes.get(tx, volume_id), "be uploaded", *states)
+    if types.is_encrypted(tx, volume := volumes.get(tx, volume_id)):
+        raise InvalidError(volumes.NO_IMAGE.format(volume_id))
+    return volumes.require("volume", volume, "be uploaded", *states)
 
 
 def begin(tx: Transaction, volume_id: str, image_id: str, disk_format: DiskFormat) -> UploadRow:

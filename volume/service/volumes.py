@@ -13,6 +13,7 @@ from typing import TypeVar
 from sqlalchemy import select
 
 from atoll.failures import InvalidError
+from atoll.json_types import Json
 from atoll.sql.transaction import SYSTEM
 from storage.volume.backups import CHUNK_BYTES
 from volume.clients.images import Image
@@ -42,6 +43,10 @@ FAILED = ("error", "error_restoring", "error_extending", "error_deleting")
 RESTORING = "restoring"
 COMPLETE = ("available", RESTORING)
 """The statuses of a backup that has all its data. Several restores can read it at once."""
+
+ENCRYPTED_BACKUP = "atoll:encrypted"
+"""Marks an encrypted backup in its `volume_metadata`, which exported records include."""
+NO_IMAGE = "Volume {} is encrypted, and an image of it would not be. Use a snapshot or a backup."
 
 OwnedT = TypeVar("OwnedT", bound=OwnedRow)
 
@@ -93,6 +98,7 @@ class _Origin:
     metadata: Mapping[str, str] = field(default_factory=dict)
     disk: DiskRow | None = None
     archive: Archive | None = None
+    is_encrypted: bool = False
 
 
 def get(tx: Transaction, volume_id: str) -> VolumeRow:
@@ -140,7 +146,7 @@ def create(tx: Transaction, new: NewVolume) -> VolumeRow:
         UnmatchedTypeError: its type matches no back end, and its host is still starting.
     """
     origin = _origin(tx, new)
-    kind = types.usable(_type(tx, new, origin))
+    kind = types.usable(tx, _type(tx, new, origin))
     size_gib = _size(new, origin)
     usage.check_size(tx, size_gib)
     if not new.is_hidden:
@@ -180,11 +186,21 @@ def create(tx: Transaction, new: NewVolume) -> VolumeRow:
 
 
 def _type(tx: Transaction, new: NewVolume, origin: _Origin) -> VolumeTypeRow:
+    inherited = tx.find(types.TABLE, origin.type_id)
+    if origin.is_encrypted:
+        if new.is_hidden:  # the compute service copies a disk only for an image
+            raise InvalidError(NO_IMAGE.format(new.source_id))
+        return inherited if inherited and not new.type else types.encrypted(tx, new.type)
     if new.type:
         return types.named(tx, new.type)
-    if new.image and not new.is_hidden:
+    if new.is_hidden:  # stays plain, or its server could be neither shelved nor snapshotted
+        kind = inherited or types.named(tx, None)
+        return types.first(tx) if kind["encryption"] else kind
+    if new.image:
         return types.for_image(tx, new.image.metadata.get("cinder_img_volume_type", ""))
-    return tx.find(types.TABLE, origin.type_id) or types.named(tx, None)
+    if tx.encrypts_by_default and not new.group_id and inherited == types.first(tx):
+        return types.encrypted(tx)
+    return inherited or types.named(tx, None)
 
 
 def _origin(tx: Transaction, new: NewVolume) -> _Origin:
@@ -193,30 +209,33 @@ def _origin(tx: Transaction, new: NewVolume) -> _Origin:
     if new.snapshot_id:
         snapshot = tx.get(snapshots, new.snapshot_id, "Snapshot")
         require("snapshot", snapshot, "create a volume", "available")
-        return _clone_origin(tx.where(volumes, id=snapshot["volume_id"])[0], snapshot)
+        return _clone_origin(tx, tx.where(volumes, id=snapshot["volume_id"])[0], snapshot)
     if new.source_id:
         hidden_too = new.is_hidden  # the compute service is copying a server's own disk
         source = tx.get(volumes, new.source_id, KIND) if hidden_too else get(tx, new.source_id)
-        return _clone_origin(require("volume", source, "be cloned", "available", "in-use"), source)
+        require("volume", source, "be cloned", "available", "in-use")
+        return _clone_origin(tx, source, source)
     if new.backup_id:
         backup = require("backup", tx.get(backups, new.backup_id, "Backup"), "restore", *COMPLETE)
         return _Origin(
             size_gib=backup["size_gib"],
             is_bootable=backup["is_bootable"],
             image_metadata=backup["image_metadata"],
-            metadata=backup["volume_metadata"],
+            metadata=unmarked(backup["volume_metadata"]),
+            is_encrypted=is_encrypted(backup),
             archive=archive_of(backup),
         )
     return _Origin()
 
 
-def _clone_origin(volume: VolumeRow, disk: DiskRow) -> _Origin:
+def _clone_origin(tx: Transaction, volume: VolumeRow, disk: DiskRow) -> _Origin:
     return _Origin(
         size_gib=disk["size_gib"],
         type_id=volume["type_id"] or "",
         is_bootable=volume["is_bootable"],
         image_metadata=volume["image_metadata"],
         disk=disk,
+        is_encrypted=types.is_encrypted(tx, volume),
     )
 
 
@@ -256,7 +275,7 @@ def _request(
     return Request(
         size_bytes=size_gib * GIB,
         data_bytes=None if is_copy else data_bytes,
-        specs=kind["extra_specs"],
+        specs=types.specs(kind),
         zone=new.zone,
         host=new.host,
         within={known[host].pool for host in near if host},
@@ -267,16 +286,31 @@ def _request(
 def _creation_task(
     tx: Transaction, new: NewVolume, origin: _Origin, volume: VolumeRow, backend: Backend
 ) -> Task:
-    disk_id, size_bytes = volume["id"], volume["size_gib"] * GIB
+    encrypts = types.is_encrypted(tx, volume)
+    disk: Json = {
+        "disk_id": volume["id"],
+        "size_bytes": volume["size_gib"] * GIB,
+        "encrypts": encrypts,
+    }
     if new.image:
         base = image_cache.ensure(tx, backend, new.image, volume["size_gib"])
-        return Clone(disk_id=disk_id, size_bytes=size_bytes, source_id=base["id"])
+        return Clone(**disk, source_id=base["id"])
     if origin.archive:
-        return Restore(disk_id=disk_id, size_bytes=size_bytes, archive=origin.archive)
+        return Restore(**disk, archive=origin.archive)
     if origin.disk:
         source_id = new.frozen_id or origin.disk["disk_id"]
-        return Clone(disk_id=disk_id, size_bytes=size_bytes, source_id=source_id)
-    return Create(disk_id=disk_id, size_bytes=size_bytes)
+        return Clone(**disk, source_id=source_id, rewrites=encrypts and not origin.is_encrypted)
+    return Create(**disk)
+
+
+def is_encrypted(backup: BackupRow) -> bool:
+    """Return whether a backup is of an encrypted volume."""
+    return ENCRYPTED_BACKUP in backup["volume_metadata"]
+
+
+def unmarked(metadata: Mapping[str, str]) -> dict[str, str]:
+    """Return a volume's metadata without `ENCRYPTED_BACKUP`."""
+    return {key: value for key, value in metadata.items() if key != ENCRYPTED_BACKUP}
 
 
 def archive_of(backup: BackupRow) -> Archive:

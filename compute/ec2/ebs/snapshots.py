@@ -34,7 +34,7 @@ def _show(account: Account, snapshot: Snapshot) -> View:
         "ownerId": account.id,
         "volumeSize": snapshot.size_gib,
         "description": snapshot.description or "",
-        "encrypted": False,
+        "encrypted": snapshot.is_encrypted,
         "storageTier": "standard",
         "tagSet": named(snapshot.name),
     }

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final, Protocol
 
+from atoll.failures import InvalidError
 from compute.ec2.account import Account
 from compute.ec2.errors import Ec2Error, invalid_value
 from compute.ec2.options import VolumeOptions
@@ -16,7 +17,9 @@ from compute.ec2.options import VolumeOptions
 STANDARD: Final = "standard"
 """EC2's name for the default volume type."""
 GP2, GP3 = "gp2", "gp3"
-UNENCRYPTED_TAG: Final = {"aws:atoll:encryption": "recorded only; Atoll does not encrypt volumes"}
+UNENCRYPTED_TAG: Final = {
+    "aws:atoll:encryption": "recorded only; Atoll does not encrypt this volume"
+}
 _RANGES: Final[Mapping[str, Mapping[str, tuple[int, int]]]] = {
     GP2: {},
     # Below the baseline too, because Terraform may repeat a gp2 volume's IOPS for gp3.
@@ -52,12 +55,6 @@ async def choose_type(
     if name not in (*_RANGES, *natives):
         valid = ", ".join(dict.fromkeys((*_RANGES, *natives)))
         raise invalid_value(name, "VolumeType", f"Valid types: {valid}.")
-    if is_encrypted and not account.ec2.settings.accepts_encrypted:
-        raise Ec2Error(
-            "UnsupportedOperation",
-            "This cloud does not encrypt volumes. The operator of a cloud for tests can accept "
-            "Encrypted=true without effect, with the setting ec2.accepts_encrypted.",
-        )
     if name in _PROVISIONED and not params.iops and name not in (default, *natives):
         message = f"The parameter Iops must be specified for {name} volumes."
         raise Ec2Error("InvalidParameterCombination", message)
@@ -71,9 +68,15 @@ async def choose_type(
     options = VolumeOptions(
         type="" if name in natives else name, iops=params.iops, throughput=params.throughput
     )
+    native = name if name in natives else None
     if is_encrypted:
         options["encrypted"] = True
-    return (name if name in natives else None), options
+        if not account.ec2.settings.accepts_encrypted:
+            try:
+                native = await account.volumes.encrypted_type(native)
+            except InvalidError as error:
+                raise Ec2Error("UnsupportedOperation", str(error)) from error
+    return native, options
 
 
 def show_type(native: str | None, size_gib: int, options: VolumeOptions) -> Mapping[str, Any]:

@@ -90,7 +90,7 @@ def _show(
     disk: DiskRow | None,
     devices: Mapping[str, str],
 ) -> View:
-    letter, is_encrypted = options.get("zone"), options.get("encrypted", False)
+    letter, is_encrypted = options.get("zone"), options.get("encrypted") or volume.is_encrypted
     status = _STATES.get(volume.status, _IN_USE)
     return {
         "volumeId": Id(VOLUME, volume.id),
@@ -105,7 +105,7 @@ def _show(
         "multiAttachEnabled": False,
         "tagSet": {
             **named(None if options.get("hides_name") else volume.name),
-            **(UNENCRYPTED_TAG if is_encrypted else {}),
+            **(UNENCRYPTED_TAG if is_encrypted and not volume.is_encrypted else {}),
         },
         "_modification": options.get("modification"),
     }
@@ -207,6 +207,8 @@ async def create_volume(account: Account, params: CreateVolume) -> Result:
         snapshot_id=snapshot_id,
     )
     is_same = params.size in (None, volume.size_gib) and snapshot_id == volume.snapshot_id
+    if params.encrypted and not account.ec2.settings.accepts_encrypted:
+        is_same &= volume.is_encrypted
     if not is_new and not is_same:
         raise Ec2Error(
             "IdempotentParameterMismatch",

@@ -141,6 +141,14 @@ async def start_with_image(
     action = saga.name.partition(" ")[0]
     server, (root, *_) = await compute.read(caller, find_with_disks, server_id, action)
     images, project_id = compute.clients.images, server["project_id"]
+    copies_volume = saga is not BY_REFERENCE and not root["is_hidden"]
+    if (
+        copies_volume
+        and (await compute.clients.volumes.get(project_id, root["volume_id"])).is_encrypted
+    ):
+        raise InvalidError(
+            "The root volume is encrypted, and an image of it would not be. Use a volume snapshot."
+        )
     image = await _describe(compute, server, root, name, properties)
     image_id = await images.create(project_id, replace(image, has_bytes=saga is not BY_REFERENCE))
 

@@ -14,10 +14,11 @@ from atoll.failures import NotFoundError
 from atoll.object_store import BINARY, Account, OpenObject, StoredObject, once
 from storage.simulation.checker import ViolationError
 from storage.simulation.volumes.guests import Server, Stage
-from storage.simulation.volumes.machine import Fleet, Process
+from storage.simulation.volumes.machine import SECRET, Fleet, Process
 from storage.volume.backups import CHUNK_BYTES, Backups
 from storage.volume.errors import ERRORS, UnreachableError
 from storage.volume.export import Export, Extent
+from storage.volume.keys import DataKeys
 from storage.volume.model import SCRATCH_POOL
 
 REST_S_MAX = 0.2
@@ -93,7 +94,8 @@ class BackupOperator:
     @property
     def _backups(self) -> Backups:
         account, world = cast("Account", self._container), self._stage.fleet.world
-        return Backups(account, world, is_alone=True, uses_patches=self._uses_patches)
+        keys = DataKeys(world.random, lambda: [SECRET])
+        return Backups(account, world, is_alone=True, uses_patches=self._uses_patches, keys=keys)
 
     async def run(self, steps: int) -> None:
         """Create this many backups, and forget some."""
@@ -108,13 +110,21 @@ class BackupOperator:
 
     async def _back_up(self, process: Process) -> None:
         name, volumes = f"b{next(self._stage.numbers)}", process.volumes
-        clone = (await volumes.clone(self._key, None, f"{SCRATCH_POOL}/{name}")).key
+        register = await volumes.clone(self._key, None, f"{SCRATCH_POOL}/{name}")
+        clone = register.key
         attachment = await volumes.attach(clone, "backup", is_read_only=True)
         stamps = await volumes.stamps(clone, CHUNK_BYTES, range(1))
         async with process.exports.open(f"{clone}:{attachment.token}") as export:
             size_bytes = export.size_bytes
             self._contents[name] = bytes(await export.read(0, size_bytes))
-            await self._backups.make(name, _Source(export), size_bytes, volume="v", stamps=stamps)
+            await self._backups.make(
+                name,
+                _Source(export),
+                size_bytes,
+                volume="v",
+                stamps=stamps,
+                is_encrypted=bool(register.encryption),
+            )
         self._acknowledged.add(name)
         await volumes.detach(clone, "backup")
         await volumes.delete(clone)

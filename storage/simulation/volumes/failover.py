@@ -47,7 +47,7 @@ class OutsideGuest:
     async def attach(self) -> None:
         """Create and attach its volume, before the faults."""
         volumes = (await self._stage.fleet.alive[0].started()).volumes
-        await volumes.create(KEY, SECTORS * SECTOR_BYTES)
+        await volumes.create(KEY, SECTORS * SECTOR_BYTES, is_encrypted=True)
         self._export = f"{KEY}:{(await volumes.attach(KEY, 'guest', has_failover=True)).token}"
 
     async def run(self, steps: int) -> None:
@@ -64,6 +64,17 @@ class OutsideGuest:
         data = await self._request("read", lambda export: export.read(0, export.size_bytes))
         for sector, value in zip(self._sectors, values_in(data), strict=True):
             sector.read(value)
+
+    def search_devices(self) -> None:
+        """Check that no device has anything that it wrote, because its volume is encrypted."""
+        fleet = self._stage.fleet
+        files = (file.written for one in fleet.machines for file in one.disk.files.values())
+        values = {value for sector in self._sectors for value in sector.values if value}
+        written = {bytes(filled(value, 1)) for value in values}
+        for data in map(bytes, (*files, *fleet.segments.values())):
+            starts = range(0, len(data), SECTOR_BYTES)
+            if not written.isdisjoint(data[at : at + SECTOR_BYTES] for at in starts):
+                raise ViolationError("a device has the plaintext of an encrypted volume")
 
     async def _write(self, value: int) -> None:
         first = self._random.randrange(SECTORS)

@@ -20,6 +20,7 @@ from storage.simulation.volumes.objects import ModelLender, ModelObjects
 from storage.volume import channels
 from storage.volume.cluster import NO_DEVICE, Lender, Memory, Method, Objects, Site
 from storage.volume.errors import ERRORS, EndedError, UnreachableError
+from storage.volume.keys import DataKeys
 from storage.volume.maintenance import Upkeep
 from storage.volume.nbd.exports import Exports
 from storage.volume.segments.layout import Layout
@@ -29,6 +30,7 @@ from storage.volume.waiting import Signal
 LAYOUT = Layout(blocks=16, log_segments=4)
 COPIES = 3
 RESTART_S = 0.5
+SECRET = bytes(range(32))
 T = TypeVar("T")
 
 
@@ -121,6 +123,7 @@ class Machine:
         self.disk = MemoryDisk(size_bytes)
         self.memory = ModelMemory()
         self.boots = 0
+        self.secrets = [SECRET]
         self.is_paused = self.is_leaving = self.is_hanging = self.is_dead = False
         self.real: tuple[World, Path] | None = None
         self.process: Process | None = None
@@ -204,6 +207,7 @@ class Process:
         simulated = replace(fleet.world, disk=machine.disk.seen_by(self._use_disk))
         world, self._root = machine.real or (simulated, Path("/"))
         self.volumes = Volumes(world, self, nursery, fleet.layout)
+        self.volumes.readers.keys = DataKeys(world.random, lambda: machine.secrets)
         self.exports = Exports(self.volumes)
         self.upkeep = Upkeep(self.volumes, borrow_s=0)
 

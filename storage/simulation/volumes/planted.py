@@ -19,6 +19,7 @@ from storage.volume.catalog.register import Register
 from storage.volume.front.failover import FailoverConnection
 from storage.volume.front.owner import Owner
 from storage.volume.increments.index import BackupIndex
+from storage.volume.keys import DataKeys
 from storage.volume.maintenance import Upkeep
 from storage.volume.segments.cleaning import Cleaner
 from storage.volume.segments.difference import Difference
@@ -184,6 +185,10 @@ BUGS = {
             _suffering(pause=0.002),
         ),
         nodes=3,
+    ),
+    "no-cipher": Bug(
+        "an encrypted volume is served like a plain one",
+        (Patch(DataKeys, "cipher", _do_nothing), _suffering()),
     ),
     "idle-steward": Bug(
         "nobody repairs the open segments of a volume whose owner has died",

@@ -132,6 +132,7 @@ async def _run(report: VolumesReport, steps: int, nodes: int, nursery: trio.Nurs
     for guest in guests:
         await guest.look()
     await outsider.look()
+    outsider.search_devices()
     await copier.look()
     await archivist.verify()
     if not stage.faults.may_lose_data:
@@ -149,7 +150,13 @@ async def _create(stage: Stage, server: Server) -> None:
         origin = Origin("", "", server.key)
     process = await fleet.alive[0].started()
     size_bytes = len(server.sectors) * SECTOR_BYTES
-    await process.volumes.create(server.key, size_bytes, origin, reserves=origin is None)
+    await process.volumes.create(
+        server.key,
+        size_bytes,
+        origin,
+        reserves=origin is None,
+        is_encrypted=stage.pick((True, False)),
+    )
 
 
 async def _compact_all(fleet: Fleet) -> None:

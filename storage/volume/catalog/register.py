@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
-from typing import Final, NamedTuple
+from typing import Final, Literal, NamedTuple
 
 from native.volume import Place
 from storage.volume.cluster import NO_DEVICE, Site
@@ -130,6 +130,26 @@ class Attachment:
 
 
 @dataclass(frozen=True, slots=True)
+class Encryption:
+    """How a volume is encrypted. Volumes with equal ones can read each other's blocks.
+
+    Attributes:
+        first_segment: lower numbers belong to the image or plain volume that it began with.
+        wrapped_key: see `storage.volume.keys`.
+    """
+
+    key_id: str
+    first_segment: int
+    wrapped_key: str = field(compare=False)
+    cipher: Literal["aes-256-xts"] = "aes-256-xts"
+
+    @property
+    def purpose(self) -> str:
+        """What the wrapped key is bound to."""
+        return f"volume {self.cipher} {self.key_id} {self.first_segment}"
+
+
+@dataclass(frozen=True, slots=True)
 class Register:
     """What a volume is.
 
@@ -178,6 +198,7 @@ class Register:
     closed: int = -1
     shared: tuple[int, ...] = ()
     snapshots: tuple[Snapshot, ...] = ()
+    encryption: Encryption | None = None
 
     @property
     def ref(self) -> Ref:

@@ -74,7 +74,7 @@ class FailoverConnection(Attached):
             return None
         front.sync_writes()
         finish = volume.begin(front, self.size_bytes, writes=self._has_session)
-        return partial(self._finish, finish, volume.log, volume.log.end)
+        return finish and partial(self._finish, finish, volume.log, volume.log.end)
 
     def _finish(self, finish: Callable[[], Outcome], log: Log, start: int) -> Outcome:
         outcome = finish()

@@ -117,6 +117,8 @@ class Lease:
         members = await self._catalog.members(family)  # first: segments go from there to objects
         listed = {one.number for each in members.values() if each for one in each.log}
         listed.update(segments_of(now.base.size_bytes) if now.base else ())
+        if encryption := self.register.encryption:
+            listed.update(n for n in map(layout.number, serials) if n < encryption.first_segment)
         find = self._copies.cluster.segments.find
         numbers = {one: layout.number(one) for one in serials if layout.number(one) not in listed}
         return [one for one in numbers if not await find(object_name(family, numbers[one]))]

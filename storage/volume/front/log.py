@@ -18,6 +18,7 @@ import trio
 from typing_extensions import Buffer
 
 from native.volume import BLOCK_BYTES, Kind, PageMap, Place, Syncs, Tail, write_blocks, write_mark
+from native.volume_cipher import VolumeCipher
 from storage.volume.catalog.register import Listing
 from storage.volume.errors import FailedError, NoRoomError
 from storage.volume.front.gauge import SpaceGauge
@@ -118,7 +119,9 @@ class Log:
             self.spans[done.name.serial] = done.start, done.start + done.count
         return self._unsynced[0].start + self._unsynced[0].synced if self._unsynced else self.end
 
-    async def write(self, address: int, data: memoryview, guard: Guard) -> None:
+    async def write(
+        self, address: int, data: memoryview, guard: Guard, cipher: VolumeCipher | None
+    ) -> None:
         """Append blocks. They are in the system's cache then, and in the map."""
         while data:
             segment = await self._with_room(is_urgent=False)
@@ -126,6 +129,8 @@ class Log:
             await prepare_change(self._reader, self.map, address, count)
             guard()
             some, at = data[: count * BLOCK_BYTES], Place(segment.number, segment.block)
+            if cipher:
+                some = cipher.encrypt(at, some)
             entries, places = write_blocks(
                 segment.key, at, segment.count, Kind.DATA, address, self._lag(), some
             )

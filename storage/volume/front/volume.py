@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from functools import partial
+from functools import cached_property, partial
 from itertools import groupby
 from typing import Final
 
@@ -15,7 +16,7 @@ from atoll.ticking import rest
 from atoll.world import wall_s
 from native.volume import BLOCK_BYTES, Front, Outcome, PageMap
 from storage.volume.catalog.register import Change, Listing, Register, Snapshot
-from storage.volume.errors import ERRORS, EndedError, FailedError, FullError
+from storage.volume.errors import ERRORS, EndedError, FailedError, FullError, MissingKeyError
 from storage.volume.export import Extent, MappedBytes
 from storage.volume.front.gauge import SpaceGauge
 from storage.volume.front.lease import LEASE_S, Lease
@@ -88,7 +89,7 @@ class Volume:
         self._gauge = gauge
         self._pacer = Pacer()
         self._copies.budget.track(found.map)
-        self._bytes = MappedBytes(self._reader)
+        self._keys = readers.keys
         self.log = Log(
             self._copies,
             self._reader,
@@ -133,6 +134,11 @@ class Volume:
         self._throttle.set_limits(self.register.limits)
         return self._throttle
 
+    @cached_property
+    def _bytes(self) -> MappedBytes:
+        """Raises MissingKeyError on use only, since recovery and cleaning need no key."""
+        return MappedBytes(self._reader, self._keys.cipher(self.register))
+
     # clients
 
     def admits(self, token: str) -> bool:
@@ -159,8 +165,13 @@ class Volume:
         if not self._has(token):
             raise EndedError(f"the attachment of {self.register.name} has ended")
 
-    def begin(self, front: Front, size_bytes: int, *, writes: bool) -> Callable[[], Outcome]:
+    def begin(self, front: Front, size_bytes: int, *, writes: bool) -> Callable[[], Outcome] | None:
         """See `storage.volume.export.Export.begin`."""
+        try:
+            if cipher := self._bytes.cipher:
+                front.use_cipher(cipher)
+        except MissingKeyError:
+            return None  # Python answers each request with the error
         tail = self.log.tail() if writes and self._may_write_now() else None
         front.limit(None if self.throttle.is_idle else self._throttle, trio.current_time())
         front.begin(self.log.map, size_bytes, self._reader.files, tail)
@@ -181,7 +192,9 @@ class Volume:
 
     def read_now(self, offset: int, size_bytes: int) -> memoryview | None:
         """Return some bytes if memory has them."""
-        return self._bytes.read_now(self.log.map, offset, size_bytes)
+        with suppress(MissingKeyError):
+            return self._bytes.read_now(self.log.map, offset, size_bytes)
+        return None
 
     async def extents(self, offset: int, size_bytes: int, count_max: int) -> list[Extent]:
         """Tell which bytes are holes."""
@@ -230,7 +243,7 @@ class Volume:
                 blocks[at : at + BLOCK_BYTES] = await self.read(offset - skip + at, BLOCK_BYTES)
             blocks[skip:stop] = data
             data = blocks
-        await self.log.write(address, data, guard)
+        await self.log.write(address, data, guard, self._bytes.cipher)
         self._charge(len(data))
 
     async def clear(self, offset: int, size_bytes: int, guard: Guard) -> None:
@@ -239,6 +252,7 @@ class Volume:
         await self._changed.until(self._is_free)
         start = min(offset + -offset % BLOCK_BYTES, offset + size_bytes)
         stop = max(start, (offset + size_bytes) // BLOCK_BYTES * BLOCK_BYTES)
+        _ = self._bytes  # without the key, fail before anything has changed
         async with self.log.lock:
             await self.log.clear(start // BLOCK_BYTES, (stop - start) // BLOCK_BYTES, guard)
             await self._write(offset, memoryview(bytes(start - offset)), guard)

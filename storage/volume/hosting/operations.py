@@ -79,13 +79,29 @@ class Operations:
         return view
 
     async def _do_create(
-        self, name: str, size_bytes: int, origin: list[str] | None, reserves: bool = False
+        self,
+        name: str,
+        size_bytes: int,
+        origin: list[str] | None,
+        reserves: bool = False,
+        is_encrypted: bool | None = None,
     ) -> Json:
         image = Origin(*origin) if origin else None
         key = self._key(name)
         return await self._create_once(
-            key, partial(self._volumes.create, key, size_bytes, image, reserves=reserves)
+            key,
+            partial(
+                self._volumes.create,
+                key,
+                size_bytes,
+                image,
+                reserves=reserves,
+                is_encrypted=self._or_default(is_encrypted),
+            ),
         )
+
+    def _or_default(self, encrypts: bool | None) -> bool:
+        return self._volumes.readers.keys.is_default if encrypts is None else encrypts
 
     async def _create_once(self, key: str, create: Callable[..., Awaitable[Register]]) -> Json:
         """Create a volume, or return the one that an earlier attempt of this request created."""
@@ -120,11 +136,25 @@ class Operations:
         return asdict(await SnapshotDiff(self._volumes, register, base, snapshot).read(offset))
 
     async def _do_clone(
-        self, name: str, new: str, snapshot: str | None, size_bytes: int, into: str = ""
+        self,
+        name: str,
+        new: str,
+        snapshot: str | None,
+        size_bytes: int,
+        into: str = "",
+        encrypts: bool | None = None,
     ) -> Json:
         key, new_key = self._key(name), self._key(new, into)
         return await self._create_once(
-            new_key, partial(self._volumes.clone, key, snapshot, new_key, size_bytes)
+            new_key,
+            partial(
+                self._volumes.clone,
+                key,
+                snapshot,
+                new_key,
+                size_bytes,
+                encrypts=self._or_default(encrypts),
+            ),
         )
 
     async def _do_clone_together(self, sources: Mapping[str, str]) -> None:
@@ -242,5 +272,13 @@ class Operations:
         attachments = tuple(self._attachment(key, one) for one in register.attachments)
         name, clients = register.name, sum(one.clients for one in attachments)
         return asdict(
-            VolumeInfo(name, register.size_bytes, clients, attachments, snapshots, register.limits)
+            VolumeInfo(
+                name,
+                register.size_bytes,
+                clients,
+                attachments,
+                snapshots,
+                register.limits,
+                bool(register.encryption),
+            )
         )

@@ -37,6 +37,7 @@ from storage.volume.hosting.node_cluster import NodeCluster
 from storage.volume.hosting.rehearsals import rehearse_backups
 from storage.volume.hosting.scratch import drop_scratch
 from storage.volume.hosting.tcp import listen
+from storage.volume.keys import DataKeys
 from storage.volume.maintenance import Upkeep
 from storage.volume.nbd.exports import Exports
 from storage.volume.segments.layout import Layout
@@ -69,6 +70,8 @@ async def serve(context: RoleContext, task_status: trio.TaskStatus[Answering]) -
         volumes.copies.budget.size_bytes = settings.volume_memory_bytes
         volumes.accounting.is_active = partial(node.store.features.is_active, VOLUME_RESERVATIONS)
         volumes.features = node.store.features
+        volumes.readers.keys = DataKeys.of_node(world, data)
+        volumes.readers.keys.is_default = settings.volume_encryption
         exports, is_ready = Exports(volumes), trio.Event()
         upkeep = Upkeep(volumes, repair_delay_s=settings.handoff_delay_s)
         busiest: list[Json] = []

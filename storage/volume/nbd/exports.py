@@ -176,13 +176,18 @@ class Exports:
             snapshot = await volumes.stored(register, rest)
             reader, uses = volumes.readers.of(register.family), snapshot.id
             export = FrozenExport(
-                reader, PageMap(snapshot.root or 0), snapshot.size_bytes, volumes.copies.budget
+                reader,
+                PageMap(snapshot.root or 0),
+                snapshot.size_bytes,
+                volumes.copies.budget,
+                volumes.readers.keys.cipher(register),
             )
         elif (
             register
             and (attachment := self._attachment(register, rest, trust))
             and (trust != Trust.LOCAL or is_granted(name))
         ):
+            volumes.readers.keys.cipher(register)  # refuses without the key
             uses = attachment.token
             route, counters = volumes.route(register.ref), self.counters.setdefault(key, Counters())
             if attachment.has_failover:

@@ -65,7 +65,7 @@ class QuickPath:
         try:
             while answers := self._front.answer_reads():
                 await self._stream.send(answers)
-            return reads.take()
+            return reads.take(self._front.cipher)
         finally:
             sending.release()
 

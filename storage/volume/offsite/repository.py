@@ -62,6 +62,7 @@ class BackupSummary:
         parent: the name of the newest backup of the series when this one started.
         data_bytes: the size of its chunks, before compression.
         new_bytes: the size of the chunks and patches that its parent did not have.
+        is_encrypted: whether the volume was, so that its restores must be.
     """
 
     series: str
@@ -71,6 +72,7 @@ class BackupSummary:
     size_bytes: int
     data_bytes: int
     new_bytes: int
+    is_encrypted: bool = False
 
     @property
     def id(self) -> str:
@@ -110,6 +112,7 @@ class FrozenVolume(NamedTuple):
     source: Source
     size_bytes: int
     stamps: Mapping[int, str]
+    is_encrypted: bool = False
 
 
 _SUMMARY: Final = TypeAdapter(BackupSummary)
@@ -260,6 +263,7 @@ class OffsiteRepository:
             size_bytes=volume.size_bytes,
             data_bytes=CHUNK_BYTES * len(chunks),
             new_bytes=sum(layer.blocks * BLOCK_BYTES or CHUNK_BYTES for layer in new),
+            is_encrypted=volume.is_encrypted,
         )
         if self._uses_patches:
             root = msgpack.packb(index.encode())

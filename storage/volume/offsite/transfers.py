@@ -51,7 +51,7 @@ class OffsiteTransfers:
                 raise MissingError(f"the volume was deleted{moved}; unschedule it") from error
             export = await stack.enter_async_context(open_export(self._world.network, clone.uri))
             stamps = await scratch.client.stamps(clone.name, CHUNK_BYTES)
-            yield FrozenVolume(subject, export, clone.size_bytes, stamps)
+            yield FrozenVolume(subject, export, clone.size_bytes, stamps, clone.is_encrypted)
 
     async def restore(
         self,
@@ -65,7 +65,9 @@ class OffsiteTransfers:
         """Create a volume from a backup. On cancel, and on failure: there is no such volume."""
         scratch = Scratch(self._world, self._data, pool)
         async with (
-            scratch.filling(name, backup.size_bytes, backup.data_bytes) as uri,
+            scratch.filling(
+                name, backup.size_bytes, backup.data_bytes, encrypts=backup.is_encrypted
+            ) as uri,
             open_export(self._world.network, uri) as export,
         ):
             return await repository.restore(backup, export, is_partial=is_partial)
@@ -75,7 +77,9 @@ class OffsiteTransfers:
         free_bytes_min = 2 * backup.data_bytes  # guests come first
         scratch = Scratch(self._world, self._data)
         async with (
-            scratch.filling(None, backup.size_bytes, free_bytes_min) as uri,
+            scratch.filling(
+                None, backup.size_bytes, free_bytes_min, encrypts=backup.is_encrypted
+            ) as uri,
             open_export(self._world.network, uri) as export,
         ):
             await repository.restore(backup, export)

@@ -21,10 +21,12 @@ from typing_extensions import Buffer
 from atoll.locks import Locks
 from native.blocks import LocationTable
 from native.volume import BLOCK_BYTES, PAGE_WORDS, SEGMENT_SHIFT, PageMap, Place, count_intact
+from native.volume_cipher import VolumeCipher
 from native.volume_map import Skip
 from storage.volume.catalog.catalog import Catalog
 from storage.volume.catalog.register import Listing
 from storage.volume.errors import DamagedError, MissingError, UnreachableError
+from storage.volume.keys import DataKeys
 from storage.volume.segments.base import is_implied, leaf_place, segments_of, upper_page
 from storage.volume.segments.block_client import RETRY_S, Devices
 from storage.volume.segments.copies import Copies
@@ -50,6 +52,7 @@ class Readers:
     def __init__(self, copies: Copies, catalog: Catalog, nursery: trio.Nursery) -> None:
         self.copies = copies
         self.catalog = catalog
+        self.keys = DataKeys(copies.world.random)
         self.devices = Devices(copies, nursery)
         self.opened: OrderedDict[tuple[Reader, int], float] = OrderedDict()
         self._readers: WeakValueDictionary[str, Reader] = WeakValueDictionary()
@@ -132,7 +135,9 @@ class Reader:
             if lost and gap and gap == gaps[intact].item():  # else the map went on
                 raise DamagedError(f"a page of the map is damaged: {_name(gap.place)}")
 
-    async def read(self, page_map: PageMap, address: int, count: int) -> bytearray:
+    async def read(
+        self, page_map: PageMap, address: int, count: int, cipher: VolumeCipher | None = None
+    ) -> bytearray:
         """Return blocks of a volume."""
         if self._devices.is_native and page_map.gap(address, 1):
             await self._fill_around(page_map, address)
@@ -141,7 +146,7 @@ class Reader:
             places = page_map.read(address, count)
             data, lost = await self.fetch(places)
             if not lost:
-                return data
+                return _decrypted(places, data, cipher)
             await self.fill(page_map, address, count)
             block, place = address + lost[0], places[lost[0]]
             if page_map.read(block, 1)[0] == place:  # else it was overwritten, and cleaned away
@@ -167,14 +172,17 @@ class Reader:
                 if index not in missing:
                     page_map.load(gap, _block(data, index))
 
-    def read_now(self, page_map: PageMap, address: int, count: int) -> bytearray | None:
+    def read_now(
+        self, page_map: PageMap, address: int, count: int, cipher: VolumeCipher | None = None
+    ) -> bytearray | None:
         """Return blocks if memory has them, and they are what they should be; else None."""
         if page_map.gap(address, count):
             return None
         places = page_map.read(address, count)
         data = bytearray(count * BLOCK_BYTES)
         is_cached = self.files.read_cached(places, data)
-        return data if is_cached and count_intact(data, places) == count else None
+        is_intact = is_cached and count_intact(data, places) == count
+        return _decrypted(places, data, cipher) if is_intact else None
 
     async def blocks(self, places: Sequence[int]) -> bytearray:
         """Return the blocks at some places."""
@@ -318,6 +326,12 @@ class Reader:
 
 def _block(data: Buffer, index: int) -> memoryview:
     return memoryview(data)[index * BLOCK_BYTES : (index + 1) * BLOCK_BYTES]
+
+
+def _decrypted(places: array[int], data: bytearray, cipher: VolumeCipher | None) -> bytearray:
+    if cipher:
+        cipher.decrypt(places, data)
+    return data
 
 
 def _whole(places: Sequence[int], data: bytearray, lost: Sequence[int]) -> bytearray:

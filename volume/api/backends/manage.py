@@ -63,6 +63,18 @@ async def _disks(
     return backend, await state.bus.call(address, {"ask": "disks"}, deadline_s=AGENT_DEADLINE_S)
 
 
+async def _is_encrypted(
+    state: Volumes, backend: Backend, sizes: Mapping[str, int], ref: Reference
+) -> bool:
+    if ref.disk_id not in sizes or not state.can_encrypt():  # older agents lack the request
+        return False
+    address, request = (
+        protocol.address_of(backend.name),
+        {"ask": "encrypted", "disk_id": ref.disk_id},
+    )
+    return bool((await state.bus.call(address, request, deadline_s=AGENT_DEADLINE_S))["is_so"])
+
+
 async def list_manageable(state: Volumes, call: Call[None]) -> ResponseBody:
     """List a back end's disks, and whether each can be adopted as a volume or snapshot."""
     caller, params = caller_of(call), call.query
@@ -96,11 +108,12 @@ async def manage_volume(state: Volumes, call: Call[Any]) -> ResponseBody:
     backend, sizes = await _disks(state, caller, params.host or params.cluster)
     if params.availability_zone not in (None, "", backend.zone):
         raise InvalidError(f"The back end {backend.name} is in the zone {backend.zone}.")
+    is_encrypted = await _is_encrypted(state, backend, sizes, params.ref)
 
     def adopt(tx: Transaction) -> ResponseBody:
         disk = manage.unowned(tx, backend, sizes, params.ref.disk_id)
         columns = params.values() | {"is_bootable": bool(params.bootable)}
-        volume_type = types.named(tx, params.volume_type)
+        volume_type = manage.type_for(tx, params.volume_type, is_encrypted=is_encrypted)
         row = manage.adopt_volume(tx, backend, disk, volume_type, **columns)
         return volume_api.show_changed(tx, call, row)
 
@@ -113,9 +126,12 @@ async def manage_snapshot(state: Volumes, call: Call[Any]) -> ResponseBody:
     volume = await state.read(caller := caller_of(call), volumes.get, params.volume_id)
     caller = await with_quotas(state, replace(caller, project_id=volume["project_id"]))
     backend, sizes = await _disks(state, caller, volume["host"])
+    is_encrypted = await _is_encrypted(state, backend, sizes, params.ref)
 
     def adopt(tx: Transaction) -> SnapshotRow:
         disk = manage.unowned(tx, backend, sizes, params.ref.disk_id)
+        if is_encrypted != types.is_encrypted(tx, volume):
+            raise InvalidError("The disk and the volume must both be encrypted, or neither.")
         return manage.adopt_snapshot(tx, params.volume_id, disk, **params.values())
 
     return {"snapshot": snapshot_api.show(call, await state.write(caller, adopt))}

@@ -1,4 +1,4 @@
-"""The encryption of volume types. No back end encrypts, so volumes of such a type are rejected."""
+"""The encryption of volume types. It cannot change while volumes have the type."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def get_item(tx: Transaction, call: Call[None]) -> ResponseBody:
 
 @transaction
 def create_encryption(tx: Transaction, call: Call[Any]) -> ResponseBody:
-    """Set the encryption of a type. New volumes of that type are then rejected."""
+    """Set the encryption of a type."""
     type_id = call.path["type_id"]
     types.OF_VOLUMES.check_unused(tx, type_id)
     if _of(tx, call):
@@ -80,6 +80,7 @@ def create_encryption(tx: Transaction, call: Call[Any]) -> ResponseBody:
 @transaction
 def update_encryption(tx: Transaction, call: Call[Any]) -> ResponseBody:
     """Change the encryption of a type."""
+    types.OF_VOLUMES.check_unused(tx, call.path["type_id"])
     changes = body_of(call).model_dump(exclude_unset=True)
     tx.change(model.types, call.path["type_id"], encryption=_existing(tx, call) | changes)
     return {"encryption": changes}
@@ -88,6 +89,7 @@ def update_encryption(tx: Transaction, call: Call[Any]) -> ResponseBody:
 @transaction
 def delete_encryption(tx: Transaction, call: Call[None]) -> None:
     """Delete the encryption of a type."""
+    types.OF_VOLUMES.check_unused(tx, call.path["type_id"])
     tx.change(model.types, _existing(tx, call)["volume_type_id"], encryption=None)
 
 
