@@ -29,6 +29,7 @@ _KNOWN: Final = {
     *(name + end for names in _ALIASES.values() for name in names for end in ("", "_FILE")),
     *_REGIONS,
     *("MINIO_ADDRESS", "MINIO_CONSOLE_ADDRESS", "MINIO_BROWSER", "MINIO_DOMAIN"),
+    "MINIO_SERVER_URL",
 }
 _SECRETS: Final = Path("/run/secrets")
 """MinIO looks here for a file that is named without a folder."""
@@ -106,6 +107,8 @@ def _settings(environment: Mapping[str, str], console_address: str) -> dict[str,
         settings["s3.minio_compatibility"] = True
     if region := next(filter(None, map(environment.get, _REGIONS)), None):
         settings["s3.region"] = region
+    if url := environment.get("MINIO_SERVER_URL"):
+        settings["swift.storage_url"] = url.rstrip("/")
     if domains := environment.get("MINIO_DOMAIN"):
         settings["s3.domains"] = [one.strip() for one in domains.lower().split(",")]
     return settings
