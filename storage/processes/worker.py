@@ -17,7 +17,7 @@ from atoll.config import (
     ProcessSettings,
     ServerSettings,
 )
-from atoll.control.addresses import enabled_services
+from atoll.control.addresses import enabled_services, url_of_dashboard
 from atoll.control.location import has_home
 from atoll.data_folder import DataFolder
 from atoll.hosting import host
@@ -90,7 +90,8 @@ async def main(context: RoleContext) -> None:
     async with open_node(replace(world, disk=disk), context.data, config, context.index) as node:
         trail = AuditTrail(node.store, node.epochs, world)
         site, usage = _site(context, node), None
-        if ADMIN in enabled_services(config, SERVICES) or has_home(config):
+        has_admin = ADMIN in enabled_services(config, SERVICES) or has_home(config)
+        if has_admin or url_of_dashboard(config):  # the nodes of `--nodes N` know only the latter
             usage = KeyUsage(site.store.service(KEY_USAGE), world.clock)
         doors = Doors(context, node, usage)
         front = _Counted(doors, node.epochs, trail)
@@ -106,8 +107,9 @@ async def main(context: RoleContext) -> None:
             nursery.start_soon(node.store.quotas.run)
             if METERING in enabled_services(config, SERVICES) or has_home(config):
                 nursery.start_soon(served.run)
-            if usage is not None:
+            if has_admin:
                 nursery.start_soon(trail.run)
+            if usage is not None:
                 nursery.start_soon(usage.run)
             for listener in node_listeners:
                 nursery.start_soon(_serve_nodes, context, node, listener)
@@ -133,7 +135,7 @@ async def main(context: RoleContext) -> None:
 METERING: Final = "metering"
 """The service that wants to know how many requests each account was served."""
 ADMIN: Final = "admin"
-"""The service that collects audit records. The keys' last use is also recorded only with it."""
+"""The service that collects audit records."""
 LAST_AUDIT_S: Final = 1.0
 _READING: Final = frozenset(("GET", "HEAD"))
 

@@ -165,6 +165,7 @@ def test_objects(walk: Walk, tmp_path: Path) -> None:
     walk.sees("temp_url_sig")
     walk.examine()
     walk.go("photos", "Settings")
+    walk.unfold("New expiration rule")
     walk.press("Add rule", "Add this rule", "Remove rule 1", "Revoke temporary URLs")
     walk.press("Publish bucket", "Publish photos", "Make bucket private")
 
