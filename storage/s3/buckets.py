@@ -187,7 +187,8 @@ class Buckets:
                 await self._purge(identity.account, name)
             await self._names.take(name, identity.account, identity.user)
         except S3Error:
-            if created:
+            # A concurrent request of the same account may have acknowledged this bucket.
+            if created and await self._names.claim_of(name, identity.account) is None:
                 await self._take_back(identity.account, name)
             raise
         return True

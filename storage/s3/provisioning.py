@@ -11,7 +11,7 @@ import trio
 from atoll.errors import RefusedError
 from atoll.log import get_logger
 from storage.auth.authenticator import Identity
-from storage.model.errors import OUTAGES, StoreError, UnavailableError
+from storage.model.errors import OUTAGES, ContainerMissingError, StoreError, UnavailableError
 from storage.s3.access.gate import POLICY
 from storage.s3.access.granting import block_of
 from storage.s3.buckets import Buckets
@@ -49,7 +49,7 @@ async def provide_buckets(services: Services, owner: Identity, buckets: Sequence
                 break
             except (S3Error, StoreError) as error:
                 is_race = isinstance(error, S3Error) and error.code == "OperationAborted"
-                if not (is_race or isinstance(error, OUTAGES)):
+                if not (is_race or isinstance(error, (*OUTAGES, ContainerMissingError))):
                     raise RefusedError(f"cannot create the bucket {name}: {error}") from error
                 log.warning("cannot create a bucket; will retry", bucket=name, reason=str(error))
             await trio.sleep(services.world.random.random() * RETRY_PAUSE_S_MAX)

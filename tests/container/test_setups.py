@@ -132,7 +132,7 @@ def test_default_buckets(server):
             mc watch --json store/uploads > events &
             trap "kill $!" EXIT
             until grep 'uploads/a b.*s3:ObjectCreated' events; do
-                mc cp data/.password 'store/uploads/a b'; sleep 1; [ $SECONDS -lt 60 ]
+                mc cp data/.password 'store/uploads/a b'; sleep 1; kill -0 $!; [ $SECONDS -lt 60 ]
             done
         """)
 

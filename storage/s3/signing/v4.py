@@ -6,6 +6,7 @@ Source: "Authenticating Requests (AWS Signature Version 4)" in the Amazon S3 API
 
 from __future__ import annotations
 
+from operator import itemgetter
 from typing import Final, NamedTuple
 
 from atoll.aws.sigv4 import (
@@ -149,18 +150,30 @@ class ClaimV4:
             S3Error: SignatureDoesNotMatch.
         """
         content_sha256 = body_sha256 or self.content_sha256 or EMPTY_SHA256
-        pairs = self.pairs
+        pairs = sorted(self.pairs) if self.pairs else self.pairs
+        text, canonical = self._signed_text(request, pairs, content_sha256)
+        if verify(secret, self.credential, text, self.signature):
+            return
+        # MinIO's Go SDK does not sort the values of a repeated parameter.
+        by_name, _ = self._signed_text(
+            request, sorted(self.pairs, key=itemgetter(0)), content_sha256
+        )
+        if by_name == text or not verify(secret, self.credential, by_name, self.signature):
+            raise mismatch(self.access_key, self.signature, text, canonical)
+
+    def _signed_text(
+        self, request: SignedRequest, pairs: list[tuple[bytes, bytes]], content_sha256: bytes
+    ) -> tuple[bytes, bytes]:
+        """Return the string to sign, and the canonical request."""
         canonical = canonical_request(
             request.method,
             encode_path(request.raw_path),
-            b"&".join([name + b"=" + value for name, value in sorted(pairs)]) if pairs else b"",
+            b"&".join([name + b"=" + value for name, value in pairs]) if pairs else b"",
             request.values,
             self.signed_headers,
             content_sha256,
         )
-        text = string_to_sign(self.timestamp, self.credential, canonical)
-        if not verify(secret, self.credential, text, self.signature):
-            raise mismatch(self.access_key, self.signature, text, canonical)
+        return string_to_sign(self.timestamp, self.credential, canonical), canonical
 
     def hoisted(self) -> dict[bytes, bytes]:
         """Return the headers that a presigned query contains: name in lower case → value.

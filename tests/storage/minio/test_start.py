@@ -15,6 +15,7 @@ from identity.service import provisioned_login
 from storage.auth.static_users import identity_of
 from storage.auth.users_file import create_users_file, read_users_file, replace_first_key
 from storage.minio.command import server
+from storage.s3.errors import S3Error
 from storage.s3.provisioning import provide_buckets
 from tests.identity.identity_cloud import open_cloud
 from tests.storage.s3.s3_harness import USERS, s3_api
@@ -90,6 +91,20 @@ async def test_buckets():
         assert [(await s3.anonymous.request(*one)).status for one in requests] == [403, 200, 403]
         with pytest.raises(RefusedError, match="BucketAlreadyExists"):
             await provide_buckets(s3.app.services, identity_of(USERS[2]), ["own"])
+
+
+async def test_the_loser_of_a_race_keeps_the_winners_bucket(monkeypatch):
+    async with s3_api() as s3:
+        root = s3.clients["test:tester"]
+
+        async def lose(*_):
+            monkeypatch.undo()
+            await provide_buckets(s3.app.services, identity_of(USERS[0]), ["own"])
+            raise S3Error("OperationAborted")
+
+        monkeypatch.setattr(s3.app.services.names, "take", lose)
+        assert (await root.request("PUT", "/own")).code == "OperationAborted"
+        await root.call("HeadBucket", Bucket="own")
 
 
 @pytest.mark.slow

@@ -4,12 +4,15 @@ import json
 
 import pytest
 import trio
+from botocore.auth import SigV4Auth
 
 from atoll.features import FixedFeatures
 from storage.model.event import has_listeners
 from storage.model.features import WATCHES
+from storage.model.listing import Query
+from storage.model.reserved import EVENT_FEED, SYSTEM_ACCOUNT
 from storage.s3.events.delivery import Delivery
-from storage.s3.events.feed import LEASE_S, Feed
+from storage.s3.events.feed import LEASE_S, RETENTION_S, Feed
 from tests.storage.s3.iam.iam_harness import advance, iam_of, make_user, policy
 from tests.storage.s3.s3_harness import s3_api
 
@@ -55,6 +58,10 @@ async def test_watchers_get_each_event_once_and_leave_no_cost(s3, autojump_clock
     advance(s3, LEASE_S)
     await root.request("PUT", "/photos/later")
     await trio.sleep(2)
+    feed = await s3.memory.store.container(SYSTEM_ACCOUNT, EVENT_FEED)
+    entry, *_ = await s3.memory.store.list_objects(feed, Query(1))
+    advance(s3, RETENTION_S)
+    assert await s3.memory.store.object(feed, entry.name) is None
     assert not has_listeners(await s3.memory.store.container("AUTH_test", "photos"))
 
 
@@ -75,3 +82,10 @@ async def test_refusals(s3):
     assert (await root.request("GET", "/photos", "events=s3%3AObjectAccessed%3AGet")).status == 400
     s3.memory.store.features = FixedFeatures([WATCHES])
     assert b"atoll upgrade finish" in (await root.request("GET", "/photos", EVENTS)).body
+
+
+async def test_repeated_parameters_may_be_signed_in_their_order(s3, monkeypatch):
+    monkeypatch.setattr(SigV4Auth, "_canonical_query_string_url", lambda _, parts: parts.query)
+    root = s3.clients["test:tester"]
+    assert (await root.request("GET", "/photos", "a=2&a=1")).status == 200
+    assert (await root.request("GET", "/photos", "b=2&a=1")).status == 403
