@@ -20,11 +20,16 @@ ARG PIP_CERT
 COPY . /source
 RUN sh /source/container/install.sh
 
-FROM runtime
+FROM runtime AS trimmed
 COPY --from=build /opt/atoll /opt/atoll
 COPY container/bin/ /usr/local/bin/
-RUN ln -s /opt/atoll/bin/atoll /usr/local/bin/ && mkdir -m 1777 /data
-ENV ATOLL_DATA=/data/.atoll
+COPY container/trim.sh /
+RUN sh /trim.sh && rm /trim.sh && ln -s /opt/atoll/bin/atoll /usr/local/bin/ && mkdir -m 1777 /data
+
+# One layer, so that the removed files take no space.
+FROM scratch
+COPY --from=trimmed / /
+ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin ATOLL_DATA=/data/.atoll
 VOLUME /data
 EXPOSE 9000 9001
 HEALTHCHECK --interval=5s --timeout=10s --start-period=60s CMD ["healthcheck"]

@@ -8,10 +8,12 @@ pip=/opt/pip/bin/pip python=/opt/atoll/bin/python
 [ -n "${WHEEL-}" ] || $pip wheel --no-deps --wheel-dir /wheels .
 python3 -m venv --without-pip /opt/atoll
 $pip --python $python install --quiet --no-compile ${WHEEL:-/wheels/*.whl}
+# PostgreSQL, networks, servers and syntax highlighting are not part of the image.
+$pip --python $python uninstall --quiet --yes psycopg psycopg-binary pyroute2 pycdlib pygments
 
 cd /opt/atoll/lib/python3*/site-packages
-find . -type d \( -name tests -o -name _tests \) -prune -exec rm -r {} +
-find . -name '*.pyi' -delete
-find atoll native storage -name '*.so' -exec strip --strip-unneeded {} +
-# A read-only root cannot cache bytecode, and image layers do not keep exact modification times.
-$python -m compileall -q -j 0 --invalidation-mode unchecked-hash .
+find . -type d \( -name tests -o -name _tests -o -name f2py \) -prune -exec rm -r {} +
+rm -r sqlalchemy/testing
+find . \( -name '*.pyi' -o -name '*.pyx' -o -name '*.[ach]' -o -name '_simd.*.so' \) -delete
+# strip can damage libraries whose paths were patched for a wheel, as NumPy's were.
+find . -name '*.so' ! -path './numpy*' -exec strip --strip-unneeded {} +

@@ -13,6 +13,7 @@ export ENGINE="unshare --mount buildah --root $folder/storage --runroot $folder/
 if ! $ENGINE inspect --type image $BASE >/dev/null 2>&1; then
     . /etc/os-release
     unshare --mount mmdebstrap --quiet --mode=root --variant=minbase --dpkgopt=force-unsafe-io \
+        --hook-dir=/usr/share/mmdebstrap/hooks/merged-usr \
         --dpkgopt='path-exclude=/usr/share/doc/*' --dpkgopt='path-exclude=/usr/share/man/*' \
         --dpkgopt='path-exclude=/usr/share/locale/*' "$VERSION_CODENAME" "$folder/base.tar"
     container=$($ENGINE from scratch)
