@@ -134,6 +134,11 @@ class Front:
         """Whether `take_syncs` would return any."""
         return bool(self._front.sync_count)
 
+    @property
+    def missed_bytes(self) -> int:
+        """The size of the read that `take_largest_miss` would return."""
+        return int(self._front.missed_count * BLOCK_BYTES)
+
     def defer_flushes(self) -> None:
         """After `begin`: leave this turn's flushes to the caller, who can combine them."""
         self._front.may_sync = False
@@ -155,7 +160,7 @@ class Front:
         self._front.reads = reads.pointer if reads else ffi.NULL
 
     def answer_reads(self) -> bytes:
-        """Return the answers to small reads that have finished since `serve`."""
+        """Answer the reads that have finished since `serve`; return what is left to send."""
         lib.volume_answer_reads(self._front)
         return self.take_answers()
 

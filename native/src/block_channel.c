@@ -142,6 +142,12 @@ static int parse(struct block_channel *channel, const uint8_t *data, size_t leng
     return 0;
 }
 
+/* Whether the next response is long, and TLS can supply some of it without a system call. */
+static int is_buffered(const struct block_channel *channel)
+{
+    return channel->first && channel->first->length >= DIRECT_BYTES / 2 && connection_has_input(channel->connection);
+}
+
 /* Takes a limited amount, so that large reads do not hold up the caller. */
 static void receive_responses(struct block_channel *channel)
 {
@@ -150,7 +156,7 @@ static void receive_responses(struct block_channel *channel)
     do {
         uint8_t *into;
         size_t room = channel->first ? destination(channel->first, &into) : 0;
-        if (room < DIRECT_BYTES) {
+        if (room < DIRECT_BYTES && !is_buffered(channel)) {
             into = buffer;
             room = sizeof buffer;
         }

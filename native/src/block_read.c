@@ -12,6 +12,7 @@ enum {
     BLOCK = VOLUME_BLOCK_BYTES,
     LARGE_BLOCKS = 32, /* a read of so many is scattered where its extents have at most SHORT_BYTES */
     SHORT_BYTES = 4 * BLOCK,
+    DEEP_BLOCKS = 512, /* a client with so many in flight needs no read-ahead */
     SCAN_MISSES = 128, /* of one segment, by such reads */
     SCAN_US = 250000,
     AROUND_MISSES = 512,
@@ -147,7 +148,7 @@ static int is_scanned(const struct block_read *read, struct block_extent extent)
 static int hint(const struct block_read *read, struct block_extent extent)
 {
     if (read->count >= LARGE_BLOCKS && !extent.file->path && extent.length >= SHORT_BYTES &&
-        extent.length < LARGE_BLOCKS * BLOCK)
+        (extent.length < LARGE_BLOCKS * BLOCK || read->queue->blocks >= DEEP_BLOCKS))
         return BLOCK_ONCE;
     return is_scanned(read, extent) ? BLOCK_AROUND : BLOCK_PLAIN;
 }

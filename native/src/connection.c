@@ -16,6 +16,7 @@
 
 enum {
     SEND_BYTES = 128 * 1024, /* encrypted at once */
+    LAST_BYTES = SEND_BYTES + SEND_BYTES / 8, /* or this, so that no short rest needs its own packet */
     BUFFER_BYTES = SEND_BYTES + SEND_BYTES / 2 /* enough even if the peer wants the smallest records */
 };
 
@@ -94,18 +95,18 @@ static int64_t transferred(struct connection *connection, ssize_t result)
     return -1;
 }
 
-static int64_t send_raw(struct connection *connection, const void *data, size_t length)
+static int64_t send_raw(struct connection *connection, const void *data, size_t length, int flags)
 {
-    return transferred(connection, send(connection->socket, data, length, MSG_DONTWAIT | MSG_NOSIGNAL));
+    return transferred(connection, send(connection->socket, data, length, MSG_DONTWAIT | MSG_NOSIGNAL | flags));
 }
 
 /* Returns 1 once all records are sent; otherwise as connection_send. */
-static int send_records(struct connection *connection)
+static int send_records(struct connection *connection, int flags)
 {
     while (BIO_ctrl_pending(connection->records)) {
         char *data;
         int length = BIO_nread0(connection->records, &data);
-        int64_t sent = send_raw(connection, data, (size_t)length);
+        int64_t sent = send_raw(connection, data, (size_t)length, flags);
         if (sent <= 0)
             return (int)sent;
         BIO_nread(connection->records, &data, (int)sent);
@@ -132,7 +133,7 @@ static int check_tls(struct connection *connection, int result)
         return 0;
     if (error == SSL_ERROR_ZERO_RETURN)
         return -1;
-    send_records(connection); /* the alert */
+    send_records(connection, 0); /* the alert */
     const char *reason = tls_take_error();
     long verdict = SSL_get_verify_result(connection->tls);
     return fail(connection, verdict == X509_V_OK ? reason : X509_verify_cert_error_string(verdict));
@@ -158,7 +159,7 @@ int connection_handshake(struct connection *connection, SSL_CTX *context, int is
         int result = SSL_do_handshake(connection->tls), moved;
         if (result != 1 && check_tls(connection, result))
             return -1;
-        if ((moved = send_records(connection)) <= 0)
+        if ((moved = send_records(connection, 0)) <= 0)
             return moved ? -1 : HANDSHAKE_WRITES;
         if (result == 1)
             return HANDSHAKE_DONE;
@@ -172,16 +173,16 @@ int64_t connection_send(struct connection *connection, const void *data, size_t 
     if (connection->has_failed || !length)
         return -connection->has_failed;
     if (!connection->tls)
-        return send_raw(connection, data, length);
+        return send_raw(connection, data, length, 0);
     if (length < connection->encrypted)
         return fail(connection, "an earlier send was abandoned");
     size_t sent = 0;
     while (sent < length) {
-        size_t piece = length - sent < SEND_BYTES ? length - sent : SEND_BYTES;
+        size_t piece = length - sent <= LAST_BYTES ? length - sent : SEND_BYTES;
         if (!connection->encrypted &&
             !SSL_write_ex(connection->tls, (const char *)data + sent, piece, &connection->encrypted))
             return fail(connection, tls_take_error());
-        int result = send_records(connection);
+        int result = send_records(connection, sent + connection->encrypted < length ? MSG_MORE : 0);
         if (result <= 0)
             return result ? -1 : (int64_t)sent;
         sent += connection->encrypted;

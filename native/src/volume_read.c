@@ -5,13 +5,13 @@
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
 
+#include "clock.h"
 #include "volume_read.h"
 #include "volume_round.h"
 
 enum {
     BLOCK = VOLUME_BLOCK_BYTES,
     BLOCKS_MAX = 4096,  /* of one client that are not answered yet */
-    COPIED_BLOCKS = 32, /* the caller sends a larger read from its own buffer */
     WAIT_US = 300       /* enough for an SSD, also that of another node */
 };
 
@@ -96,7 +96,7 @@ struct block_read *volume_reads_take(struct volume_front *front)
     if (!volume_has_reads(front))
         return NULL;
     pthread_mutex_lock(&lock);
-    while ((read = queue->first) && read->is_intact && read->count <= COPIED_BLOCKS &&
+    while ((read = queue->first) && read->is_intact &&
            (length += (read->count + 1) * BLOCK) <= VOLUME_SERVE_BYTES) { /* a block for the header */
         *end = block_queue_take(queue);
         end = &read->next;
@@ -106,7 +106,7 @@ struct block_read *volume_reads_take(struct volume_front *front)
     return taken;
 }
 
-int volume_reads_wait(struct volume_front *front)
+int volume_reads_wait(struct volume_front *front, int64_t stop_us)
 {
     const struct block_client *client = front->files->client;
     pthread_mutex_lock(&lock);
@@ -115,7 +115,8 @@ int volume_reads_wait(struct volume_front *front)
     pthread_mutex_unlock(&lock);
     struct pollfd ready[] = {{connection_socket(front->client), POLLIN, 0}, {client->epoll, POLLIN, 0},
                              {volume_interrupt(), POLLIN, 0}};
-    struct timespec wait = {0, is_alone ? WAIT_US * 1000 : 0};
+    int64_t left_us = volume_interrupt() < 0 ? 0 : (stop_us - now_us()) / 3;
+    struct timespec wait = {0, is_alone ? (left_us > WAIT_US ? left_us : WAIT_US) * 1000 : 0};
     return !has_finished && ppoll(ready, 3, &wait, NULL) > 0 && (ready[0].revents || ready[1].revents);
 }
 

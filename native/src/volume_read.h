@@ -26,14 +26,17 @@ int read_group_add(const struct volume_front *front, struct read_group *group, u
 /* Starts a group, and receives what devices have sent. Returns 0, or -1 if there is no memory. */
 int volume_reads_exchange(struct volume_front *front, const struct read_group *group);
 
-/* Returns a list of finished reads that fit in `out`. Large and failed ones are left to the caller. */
+/* Returns a list of finished reads that fit in `out`. Others, and failed ones, are left to the caller. */
 struct block_read *volume_reads_take(struct volume_front *front);
 
 /* Whether the client waits for reads that have missed the cache. */
 int volume_has_reads(const struct volume_front *front);
 
-/* Waits a moment for the client or a device. Returns 0 if the caller should go on instead. */
-int volume_reads_wait(struct volume_front *front);
+/*
+ * Waits for the client or a device: a moment, or a third of the turn's rest if it can be interrupted.
+ * Returns 0 if the caller should go on instead.
+ */
+int volume_reads_wait(struct volume_front *front, int64_t stop_us);
 
 /* Signals the caller now or later for the reads that volume_serve leaves behind. */
 void volume_reads_leave(struct volume_front *front);

@@ -26,6 +26,7 @@ enum {
     FUA = 1,
     THROTTLE_US = 2000, /* a longer delay is left to the caller, where other requests can overtake */
     BURST_BYTES = 1 << 18, /* of answers; with more, others would wait and buffers grow */
+    COPIED_BYTES = 1 << 17,
     WAIT_US = 100,
     SPIN_US = 60,
     SYNC_BUDGETS = 4 /* a client whose flushes are answered here has the disk to itself */
@@ -50,6 +51,30 @@ static void put(struct volume_front *front, const void *data, size_t length)
 {
     memcpy(front->out + front->out_length, data, length);
     front->out_length += length;
+}
+
+static int send_answers(struct volume_front *front)
+{
+    size_t sent = 0;
+    int64_t done = 0;
+    while (sent < front->out_length &&
+           (done = connection_send(front->client, front->out + sent, front->out_length - sent)) > 0)
+        sent += (size_t)done;
+    front->out_length -= sent;
+    memmove(front->out, front->out + sent, front->out_length);
+    if (!front->out_length)
+        return VOLUME_IDLE;
+    return done < 0 ? VOLUME_GONE : VOLUME_BLOCKED;
+}
+
+/* Like put, but much data is sent from where it is. The next send reports an error. */
+static void put_or_send(struct volume_front *front, const uint8_t *data, size_t length)
+{
+    int64_t sent = 0;
+    if (length > COPIED_BYTES && send_answers(front) == VOLUME_IDLE)
+        sent = connection_send(front->client, data, length);
+    size_t skipped = sent < 0 ? 0 : (size_t)sent;
+    put(front, data + skipped, length - skipped);
 }
 
 static void acknowledge(struct volume_front *front, uint64_t cookie)
@@ -109,7 +134,7 @@ void volume_answer_reads(struct volume_front *front)
                                   .offset = htobe64(read->tag.offset), .length = htobe32(length)};
         put_data_head(front, &request);
         volume_decrypt(front->cipher, read->places, read->count, read->data);
-        put(front, read->data, length);
+        put_or_send(front, read->data, length);
         volume_count(front->counters, VOLUME_OP_READ, 1, length, now_us() - read->tag.start_us);
         next = read->next;
         block_read_free(read);
@@ -242,20 +267,6 @@ static int burst(int level, struct volume_front *front)
     return outcome;
 }
 
-static int send_answers(struct volume_front *front)
-{
-    size_t sent = 0;
-    int64_t done = 0;
-    while (sent < front->out_length &&
-           (done = connection_send(front->client, front->out + sent, front->out_length - sent)) > 0)
-        sent += (size_t)done;
-    front->out_length -= sent;
-    memmove(front->out, front->out + sent, front->out_length);
-    if (!front->out_length)
-        return VOLUME_IDLE;
-    return done < 0 ? VOLUME_GONE : VOLUME_BLOCKED;
-}
-
 /* Waits a moment for more bytes. Waking this process would cost a busy client more than its request. */
 static int receive(struct volume_front *front, int64_t stop_us)
 {
@@ -273,7 +284,7 @@ static int receive(struct volume_front *front, int64_t stop_us)
         if (!volume_has_time(stop_us))
             return 0;
         if (volume_has_reads(front))
-            return volume_reads_wait(front);
+            return volume_reads_wait(front, stop_us);
         int is_ready = 0;
         while (front->is_brisk && !is_ready && volume_has_time(sleep_us))
             is_ready = connection_wait(front->client, 0, 0);

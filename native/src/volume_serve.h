@@ -88,7 +88,7 @@ struct volume_front {
 
 int volume_serve(int level, struct volume_front *front, int budget_us);
 
-/* Puts the answers to finished reads into `out`, up to the first that is large or has failed. */
+/* Answers finished reads, up to the first that has failed or does not fit. The caller sends `out`. */
 void volume_answer_reads(struct volume_front *front);
 
 #endif

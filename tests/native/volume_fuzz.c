@@ -113,7 +113,7 @@ static void add_batch(struct session *s, uint16_t command)
     size_t count = 1 + draw(draw(6) ? 8 : BATCH_MAX), budget = VOLUME_SERVE_BYTES / BLOCK * 2;
     s->stream_length = s->answers_length = 0;
     for (size_t i = 0; i < count; i++) {
-        uint64_t blocks = draw(60) ? 1 + draw(3) : VOLUME_SERVE_BYTES / BLOCK - draw(2);
+        uint64_t blocks = draw(60) ? 1 + draw(draw(20) ? 3 : 100) : VOLUME_SERVE_BYTES / BLOCK - draw(2);
         int is_flush = blocks > budget || !draw(5);
         budget -= is_flush ? 0 : blocks;
         add_request(s, i, is_flush ? 3 : command, is_flush ? 0 : draw(BLOCKS - blocks + 1),

@@ -45,7 +45,7 @@ class QuickPath:
         async def deliver() -> None:
             while is_open or not reads.is_empty:
                 await trio.lowlevel.wait_readable(reads.descriptor())
-                while read := await self._send_small_reads(reads, sending):
+                while read := await self._send_reads(reads, sending):
                     await answer(read)
 
         with closing(ReadQueue()) as reads:
@@ -59,8 +59,8 @@ class QuickPath:
                 is_open = False
                 reads.wake()
 
-    async def _send_small_reads(self, reads: ReadQueue, sending: trio.Lock) -> FinishedRead | None:
-        """Answer finished reads in batches; return the first that is large or has failed."""
+    async def _send_reads(self, reads: ReadQueue, sending: trio.Lock) -> FinishedRead | None:
+        """Answer finished reads in batches; return the next one that native code has left."""
         await acquire(sending)
         try:
             while answers := self._front.answer_reads():

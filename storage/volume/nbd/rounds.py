@@ -27,6 +27,9 @@ from storage.volume.export import Export
 from storage.volume.waiting import Signal
 
 BUDGET_US: Final = 1000
+SCAN_BUDGET_US: Final = 20_000
+SCAN_BYTES_MIN: Final = 256 * 1024
+"""The only connection gets that budget after so large a cache miss, while the loop is idle."""
 SHORT_BUDGET_US: Final = 50
 SHORT_S: Final = 0.002
 """Rounds are short for this long after Python took over a quiet connection's request, because that
@@ -50,6 +53,7 @@ class Member:
     is_busy: bool = False
     outcome: Outcome | None = None
     served: Signal = field(default_factory=Signal)
+    is_scanning: bool = False
 
     @property
     def volume(self) -> int:
@@ -114,7 +118,7 @@ class Rounds:
             finally:
                 self._queue.pop(member, None)
         else:
-            self._serve([member], BUDGET_US)
+            self._serve([member], self._budget_us(member))
             if not member.is_busy and (member.outcome != Outcome.IDLE or member.front.has_flushes):
                 self._short_until_s = trio.current_time() + SHORT_S
         return Outcome.OTHER if member.outcome is None else member.outcome
@@ -132,6 +136,13 @@ class Rounds:
                     await trio.lowlevel.checkpoint()
             finally:
                 self._interrupt = None
+
+    def _budget_us(self, member: Member) -> int:
+        if self._count > 1 or not member.is_scanning:
+            return BUDGET_US
+        loop = trio.lowlevel.current_statistics()
+        idle_us = 0 if loop.tasks_runnable else loop.seconds_to_next_deadline * 1e6
+        return int(max(BUDGET_US, min(SCAN_BUDGET_US, idle_us)))
 
     def _next_round(self) -> list[Member]:
         by_volume: dict[int, Member] = {}
@@ -155,11 +166,13 @@ class Rounds:
                 member.front.slice_writes(SLICE_BLOCKS if is_sliced else 0)
                 if len(set(self._flushers)) >= GROUP_COMMIT_CONNECTIONS:
                     member.front.defer_flushes()
-        interrupt = self._interrupt.fileno() if self._interrupt and self._count > 1 else -1
+        yields = self._count > 1 or budget_us > BUDGET_US
+        interrupt = self._interrupt.fileno() if self._interrupt and yields else -1
         served = run_round([member.front for member in begun], self.threads, budget_us, interrupt)
         for (member, finish), size_bytes in zip(begun.items(), served, strict=True):
             if member.front.has_flushes or member.front.has_synced:
                 self._flushers.append(id(member))
+            member.is_scanning = member.front.missed_bytes >= SCAN_BYTES_MIN
             member.outcome = finish()
             if size_bytes:  # or it has only received a part of a write
                 if size_bytes < BUSY_BYTES_MIN and not member.is_busy:

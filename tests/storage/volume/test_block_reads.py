@@ -117,7 +117,9 @@ async def read_all(client):
 
 
 @pytest.mark.slow
-async def test_only_the_first_read_of_a_segment_needs_python(tmp_path, monkeypatch):
+@pytest.mark.parametrize("buffer_bytes", [BLOCK_BYTES, 2 * SIZE_BYTES])
+async def test_only_the_first_read_of_a_segment_needs_python(tmp_path, monkeypatch, buffer_bytes):
+    monkeypatch.setattr("storage.volume.nbd.server.SEND_BUFFER_BYTES", buffer_bytes)
     async with striped(tmp_path, monkeypatch) as rig, await connect(rig, tmp_path) as client:
         for _ in range(2):
             await read_all(client)
