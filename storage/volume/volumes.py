@@ -94,6 +94,7 @@ class Volumes:
         self.cluster = cluster
         self.catalog = Catalog(cluster.registers, world.random)
         self.copies = Copies(world, cluster, layout, reserve_bytes)
+        self.copies.channels.nursery = nursery
         self.readers = Readers(self.copies, self.catalog, nursery)
         self.cleaner = Cleaner(self.readers)
         self.owner = Owner(self.readers, self.cleaner, nursery)

@@ -32,6 +32,7 @@ from storage.volume.segments.replication import OpenSegment
 from storage.volume.waiting import Signal
 
 UNSYNCED_SEGMENTS_MAX: Final = 8
+PREPARED_SEGMENTS_MAX: Final = 2
 _ZEROES_MAX: Final = (1 << 32) - 1
 
 Guard = Callable[[], None]
@@ -98,7 +99,8 @@ class Log:
         self._naming = naming
         self._announce = announce
         self._current: OpenSegment | None = None
-        self._next: OpenSegment | None = None
+        self._prepared: list[OpenSegment] = []
+        self._is_fast = False  # the writer has filled a segment before the next one was open
         self._borrowed: list[OpenSegment] = []  # lie in room that data may not take
         self._unsynced: list[OpenSegment] = []
 
@@ -220,7 +222,8 @@ class Log:
 
     async def cut(self) -> None:
         """End all segments; the next write opens a new one. It needs the lock."""
-        if self._next:
+        self._is_fast = False
+        while self._prepared:
             with suppress(NoRoomError):
                 await self._turn()  # without a first entry it would be the end of the log
         if self._current:
@@ -254,8 +257,24 @@ class Log:
         self.end = segment.start + segment.count
         self.grown.notify()
         is_due = segment.count * 8 > self._layout.blocks or segment.count * 2 > segment.capacity
-        if self._next is None and is_due:
-            self._next = self._open(is_urgent=False)  # before anybody waits for it
+        if is_due and self._may_prepare():
+            self._prepared.append(self._open(is_urgent=False))  # before anybody waits for it
+
+    def _may_prepare(self) -> bool:
+        """Opening takes several syncs, which on a busy disk last longer than filling a segment."""
+        if not self._prepared:
+            return True
+        has_serial = self._prepared[-1].number > 0  # serials must ascend
+        is_wanted = self._is_fast and len(self._prepared) < PREPARED_SEGMENTS_MAX
+        return is_wanted and has_serial and not self._gauge.pressure.is_low
+
+    async def _announce_in_order(self, listing: Listing) -> None:
+        """List a segment after those before it: the register's order is that of the log."""
+        for segment in list(self._prepared):
+            if segment.number and segment.name.serial < listing.serial:
+                with suppress(NoRoomError):
+                    await segment.opened()
+        await self._announce(listing)
 
     def _open(self, *, is_urgent: bool) -> OpenSegment:
         self.check()
@@ -265,7 +284,7 @@ class Log:
         blocks_max = max(layout.short_blocks, pressure.log_blocks_max // 2)
         blocks = min(blocks_max, layout.blocks_for(0 if is_urgent else self.end - self._cuts[0]))
         segment = OpenSegment(
-            self._copies, self._announce, URGENT_MARGIN if is_urgent else margin, blocks
+            self._copies, self._announce_in_order, URGENT_MARGIN if is_urgent else margin, blocks
         )
         if is_urgent:
             self._borrowed = [*self._borrowed[-1:], segment]
@@ -286,7 +305,9 @@ class Log:
             is_allowed = is_urgent or segment not in self._borrowed
             if segment and is_allowed and segment.count < segment.capacity:
                 return segment
-            was_prepared = self._next is not None  # when there may have been less room
+            was_prepared = bool(self._prepared)  # when there may have been less room
+            if segment and segment.count == self._layout.blocks and was_prepared:
+                self._is_fast |= not self._prepared[0].is_open
             try:
                 await self._turn()
             except NoRoomError:
@@ -299,14 +320,17 @@ class Log:
         """Go on in the next segment, which begins with the entry that tells its position."""
         for old in self._unsynced[:-UNSYNCED_SEGMENTS_MAX]:
             await old.wait_synced(old.count)
-        segment = self._next = self._next or self._open(is_urgent=is_urgent)
+        if not self._prepared:
+            self._prepared.append(self._open(is_urgent=is_urgent))
+        segment = self._prepared[0]
         try:
             await segment.opened()
         except NoRoomError:
-            self._next = None
+            self._prepared.remove(segment)
             raise
         if self._current:
             self._current.end()
-        self._current, self._next, segment.start = segment, None, self.end
+        self._prepared.remove(segment)
+        self._current, segment.start = segment, self.end
         self._unsynced.append(segment)
         self._mark(segment, Kind.START, self.end)

@@ -209,9 +209,9 @@ class Copies:
         await (copy.sync(is_urgent=True) if syncs else trio.lowlevel.checkpoint())
         return Reply(None)
 
-    async def _line(self, stream: NativeStream, device: int, name: str) -> None:
+    async def _line(self, stream: NativeStream, device: int, name: str) -> bool:
         direct_writes = isinstance(self.world.disk, DirectDisk)
-        await serve_line(stream, self._files(device, name).writable(name), direct_writes)
+        return await serve_line(stream, self._files(device, name).writable(name), direct_writes)
 
     async def _fence(self, _: Buffer, device: int, name: str) -> Reply:
         self._files(device, name).fence(name)

@@ -4,14 +4,14 @@ A call between two event loops takes longer than a fast disk's sync. On a line, 
 the append, syncs the home copy meanwhile, and answers the client (`native/src/volume_flush.c`).
 Appends that need no sync are not acknowledged, so large writes wait for no round trip.
 
-An append is a `struct volume_append`, its entries, and their blocks.
+An append is a `struct volume_append`, its entries, and their blocks. `END` follows the last one.
 """
 
 from __future__ import annotations
 
 import struct
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -32,6 +32,7 @@ LIFE_S_MAX: Final = 3600.0
 PATIENCE_S: Final = 0.005
 """For so long native code waits for a mirror, and with it the event loop."""
 HEAD: Final = struct.Struct("<IIHHII")
+END: Final = b"\xff" * HEAD.size
 JOINED_BYTES_MAX: Final = 64 * 1024
 _CHECK: Final = struct.Struct("<I")
 
@@ -88,6 +89,14 @@ class Line:
             await self._expect(self.state.check)
         self.state.synced = self.state.sent
 
+    async def end(self) -> bool:
+        """End the mirror's service if it is between appends; return whether that succeeded."""
+        if not (self.is_pending or self.state.is_broken):
+            with suppress(UnreachableError), _deadline():
+                await self.stream.send(END)
+                return True
+        return False
+
     async def _expect(self, check: int) -> None:
         answer = await self.stream.receive(200)
         answer += await self.stream.receive_exactly(_CHECK.size - len(answer))
@@ -104,19 +113,26 @@ def _deadline() -> Iterator[None]:
         raise UnreachableError(f"a mirror does not answer: {error!r}") from error
 
 
-async def serve_line(stream: NativeStream, copy: Writable, direct_writes: bool = True) -> None:
-    """Serve the mirror's end; raises OSError when it is closed. A refusal is sent as text."""
+async def serve_line(stream: NativeStream, copy: Writable, direct_writes: bool = True) -> bool:
+    """Serve the mirror's end; return whether `END` came. A refusal is sent as text.
+
+    Raises:
+        OSError: the line is closed.
+    """
     head = memoryview(bytearray(HEAD.size))
     with trio.move_on_after(LIFE_S_MAX):
         try:
             while True:
                 await stream.readable()
                 await stream.fill(head)
+                if head == END:
+                    return True
                 if await _append(stream, copy, head, direct_writes):
                     await copy.sync(is_urgent=True)
                     await stream.send(head[: _CHECK.size])
         except FailedError as error:
             await stream.send(str(error).encode())
+    return False
 
 
 async def _append(

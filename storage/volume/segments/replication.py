@@ -9,6 +9,7 @@ lists it, which a writer who was fenced cannot bring about.
 
 from __future__ import annotations
 
+from array import array
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass
@@ -119,6 +120,11 @@ class OpenSegment:
     def count(self) -> int:
         """How many entries it has."""
         return self.home.index
+
+    @property
+    def is_open(self) -> bool:
+        """Whether the register lists it."""
+        return bool(self._listed)
 
     @property
     def is_done(self) -> bool:
@@ -313,6 +319,9 @@ class OpenSegment:
         try:
             while not self.is_ended or mirror.synced < self.count:
                 await self._send(mirror)
+            if (line := mirror.line) and await line.end():
+                mirror.line = None
+                await self._copies.channels.release(site.node, line.stream)
         except ERRORS as error:
             log.info("a segment's replica failed", device=site.device, reason=str(error))
             self._followers.remove(mirror)
@@ -377,7 +386,7 @@ class OpenSegment:
         layout = self._copies.layout
         table = self.home.read(layout.entry_offset(first), (last - first) * ENTRY_BYTES)
         entries = read_entries(table, self.key, self.number, first)
-        places = [one for one in entries["place"].tolist() if one]
+        places = array("Q", entries["place"][entries["place"] != 0].tobytes())
         block = Place.of(places[0]).block if places else 0
         data = self.home.read(layout.block_offset(block), len(places) * BLOCK_BYTES)
         if not entries["kind"].all() or count_intact(data, places) < len(places):

@@ -14,6 +14,7 @@ from trio.testing import wait_all_tasks_blocked
 from atoll.world import real_world
 from atoll.world.direct import DirectDisk
 from atoll.world.real import RealBlockFile, SocketStream
+from native._kernels import lib
 from native.connection import NativeStream
 from native.volume import BLOCK_BYTES, ENTRY_BYTES, Files, Front, LineState, PageMap, Place, Tail
 from storage.volume import channels
@@ -42,7 +43,7 @@ class Tap:
         await self.stream.fill(data)
         if len(data) == line.HEAD.size:
             check, _, _, skips_sync, _, _ = line.HEAD.unpack(data)
-            self.is_target = bool(skips_sync or self.seen["native", check])
+            self.is_target = bool(skips_sync == 1 or self.seen["native", check])
             return
         self.seen["appends"] += self.is_target
         self.is_hit = self.is_target and self.seen["appends"] == 1
@@ -116,6 +117,35 @@ async def test_a_flush_waits_for_a_second_copy(tmp_path, monkeypatch, fault, blo
             await client.flush()
             assert len({one.parent for one in tmp_path.glob("*/open/*") if has(one)}) >= 2
     assert seen[b"an append failed its check"] == (fault == "flip")
+
+
+@pytest.mark.parametrize("is_cut", [False, True])
+async def test_later_segments_reuse_the_lines_that_still_work(tmp_path, monkeypatch, is_cut):
+    def take_idle(self, node, real=channels.Channels._take_idle):
+        if (stream := real(self, node)) and is_cut:
+            lib.connection_shutdown(stream.pointer)
+        reused.append(stream)
+        return stream
+
+    async def open_channel(self, *request, real=channels.Channels.open):
+        streams.append(stream := await real(self, *request))
+        return stream
+
+    reused, streams = [], []
+    monkeypatch.setattr(channels, "HANDSHAKE_S", 60)
+    monkeypatch.setattr(channels, "IDLE_S", 60)
+    monkeypatch.setattr(channels.Channels, "_take_idle", take_idle)
+    monkeypatch.setattr(channels.Channels, "open", open_channel)
+    async with (
+        three_copies(tmp_path, "none", Counter()) as uri,
+        open_export(WORLD.network, uri) as client,
+    ):
+        with trio.fail_after(60):
+            while not any(reused) or len(streams) < len(reused):
+                await client.write(0, block(1, 500))
+                await client.flush()
+        assert all(streams)
+        assert (len(set(streams)) == len(streams)) == is_cut
 
 
 @pytest.mark.parametrize("reason", ["fenced", "a sync failed"])

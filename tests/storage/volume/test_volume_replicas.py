@@ -27,6 +27,7 @@ from storage.volume.groups import clone_together
 from storage.volume.maintenance import ABANDONED_S, AUDIT_S, Upkeep
 from storage.volume.model import Mode, Usage
 from storage.volume.segments.audit import Audit
+from storage.volume.segments.copies import Copies
 from tests.storage.volume.volume_rig import SIZE_BYTES, A, B, Node, block, nodes
 
 
@@ -269,3 +270,27 @@ async def test_usage_is_told_while_the_node_of_a_clone_is_silent(autojump_clock:
         await other.write(B, 9, 3)
         other.machine.is_paused = True
         assert await node.volumes.usage(A) == {"": Usage(3 * BLOCK_BYTES, BLOCK_BYTES)}
+
+
+@pytest.mark.parametrize("outcome", ["late", "full"])
+async def test_segments_that_are_opened_together_keep_their_order(
+    autojump_clock, monkeypatch, outcome
+):
+    async def create(copies, site, name, *more, real=Copies.create):
+        is_slow = name.serial % 4 == 3
+        await trio.sleep(0.5 if is_slow else 0.1)
+        created.append(name.serial)
+        if is_slow and outcome == "full":
+            raise NoRoomError("no space left")
+        return await real(copies, site, name, *more)
+
+    created, numbers = [], list(range(1, 129))
+    monkeypatch.setattr(Copies, "create", create)
+    async with nodes(3, layout=replace(LAYOUT, log_segments=32)) as (node, *_):
+        await node.volumes.resize(A, len(numbers) * BLOCK_BYTES)
+        export = await node.attach()
+        for number in numbers:
+            await node.write(export, number - 1, number, flushes=number == numbers[-1])
+        assert created != sorted(created)
+        await node.restart()
+        assert await node.read(export) == numbers
