@@ -27,7 +27,7 @@ from storage.model.fragments import (
     map_of,
 )
 from storage.model.mutation import DropFragments, Mutation
-from storage.model.object import TIER, ObjectRecord, describe_payload, object_prefix
+from storage.model.object import TIER, ObjectRecord, describe_payload, object_prefix, outranks
 from storage.model.policies import Policy
 from storage.model.timestamp import milliseconds
 from storage.placement.epochs import Epochs
@@ -117,7 +117,10 @@ class Repairs:
         policy = self._placement.erasure(debt.policy)
         if policy is None:
             return Finding.UNSETTLED  # its ring has not arrived here yet
-        if debt.is_of_replaced and not self._is_older(debt.created, self._resend_ms_max):
+        # Both ages are taken first: the voters' answers are final only if the writer had ended.
+        may_resend = bool(debt.created) and not self._is_older(debt.created, self._resend_ms_max)
+        has_ended = self._is_older(debt.write_id, self._age_ms_min)
+        if debt.is_of_replaced and may_resend:
             return Finding.UNSETTLED  # its writer may send the record again, with a new timestamp
         try:
             with self._epochs.request():
@@ -136,12 +139,9 @@ class Repairs:
         needed = majority(len(voters))
         if len(holders) >= needed:
             return await self.repair(debt.prefix, holders[0], also=debt.devices)
-        is_past = sum(_is_past(records, debt) for records in found.values()) >= needed
-        is_unknown = (
-            not holders
-            and len(found) == len(voters)
-            and self._is_older(debt.write_id, self._age_ms_min)
-        )
+        successors = sum(_is_past(records, debt, holders) for records in found.values())
+        is_past = successors >= needed and not may_resend
+        is_unknown = not holders and len(found) == len(voters) and has_ended
         if not is_past and not is_unknown:
             return Finding.UNSETTLED
         await self._drop(debt, policy)
@@ -338,10 +338,15 @@ def debt_of(fragment: Fragment, device: int) -> FragmentDebt:
     return FragmentDebt(prefix + fragment.write_id, b"", b"", is_null=False, devices=(device,))
 
 
-def _is_past(records: Iterable[ObjectRecord], debt: FragmentDebt) -> bool:
+def _is_past(
+    records: Iterable[ObjectRecord], debt: FragmentDebt, holders: Sequence[ObjectRecord]
+) -> bool:
     """Tell whether a voter holds what came after a write.
 
     That is its deletion, a newer null version, or its transition to another storage policy.
+
+    Args:
+        holders: the write's own records. If it was sent again, they are newer than the debt.
     """
     if not debt.created:
         return False
@@ -350,6 +355,7 @@ def _is_past(records: Iterable[ObjectRecord], debt: FragmentDebt) -> bool:
         or (record.payload_id == debt.write_id and not record.is_visible)
         or (record.created == debt.created and TIER in record.system)
         for record in records
+        if all(outranks(record, holder) for holder in holders)
     )
 
 

@@ -1,0 +1,74 @@
+"""A writer that loses a race sends its record again, so its fragments must still be there."""
+
+from functools import partial
+
+import pytest
+import trio
+
+from storage.model.mutation import Authority, PutObject
+from storage.proxy.erasure.repair import debt_of
+from storage.replica import reads
+from tests.storage.erasure.erasure_env import coded, some_bytes
+from tests.storage.erasure.reconstruction import AGE_S, RESENT_S_MAX, Keeper
+from tests.storage.erasure.test_reconstructor import bring_back, later, pull
+from tests.storage.pauses import paused
+
+DATA = some_bytes(5000)
+
+
+@pytest.fixture
+async def store():
+    async with coded() as store:
+        yield store
+
+
+async def put(store, data):
+    """Return the record as its first voter has it."""
+    await store.put("o", data)
+    await trio.sleep(1)
+    replica = store.memory.devices[store.devices("o")[0]].replica
+    return (await replica.read(reads.RECORDS, store.prefix("o")))[0]
+
+
+async def resend(store, record, devices):
+    now = store.memory.clock.now()
+    record = record._replace(created=now, changed=now)
+    request = PutObject(0, store.prefix("o")[2:], record, authority=Authority.PEER)
+    for device in devices:
+        await store.memory.devices[device].replica.commit([request], 5)
+
+
+async def test_a_record_does_not_count_as_its_own_successor(autojump_clock, store):
+    holder, silent, _lagging = store.devices("o")[:3]
+    record = await put(store, DATA)
+    await put(store, b"rival")
+    await resend(store, record, (holder, silent))
+    pull(store, silent)
+    later(store, RESENT_S_MAX)
+    await Keeper(store).settle()
+    bring_back(store)
+    assert await store.get("o") == DATA
+
+
+async def test_a_write_that_lacks_a_fragment_gets_time_to_be_resent(autojump_clock, store):
+    devices = store.devices("o")
+    pull(store, devices[5])
+    record = await put(store, DATA)
+    bring_back(store)
+    pull(store, devices[2])
+    await put(store, b"rival")
+    bring_back(store)
+    await Keeper(store).settle()
+    await resend(store, record, devices[:3])
+    assert await store.get("o") == DATA
+
+
+async def test_a_write_must_be_old_before_its_voters_are_asked(autojump_clock, store):
+    record = await put(store, DATA)
+    await put(store, b"rival")
+    device, (fragment,) = store.held("o", record.write_id).popitem()
+    settle = partial(Keeper(store).repairs.settle, debt_of(fragment, device))
+    async with paused(settle, store.memory.voters, "read", after=True):
+        await resend(store, record, store.devices("o")[:3])
+        later(store, AGE_S + 1)
+    assert await store.get("o") == DATA
