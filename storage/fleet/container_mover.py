@@ -15,7 +15,7 @@ from atoll.log import get_logger
 from storage.duties.failures import isolate, isolate_object
 from storage.duties.leader import is_leader
 from storage.duties.worker_pool import work_off
-from storage.fleet.move_orders import Order, end_order, open_orders, tell_state
+from storage.fleet.move_orders import Order, end_order, find_order, open_orders, tell_state
 from storage.model.container import ContainerRecord, Move, Stage
 from storage.model.errors import StoreError, UnavailableError
 from storage.model.fragments import map_of
@@ -25,7 +25,7 @@ from storage.model.reserved import parts_of, uploads_of
 from storage.placement.epochs import Epochs
 from storage.placement.voters import Placement
 from storage.proxy.agreement.leases import run_out
-from storage.proxy.agreement.quorum import blocking
+from storage.proxy.agreement.quorum import blocking, majority
 from storage.proxy.store import Store
 from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError
@@ -129,6 +129,9 @@ class ContainerMover:
         """
         with self._epochs.request():
             containers = await self._left(order)
+            current = await find_order(self._store, order.account, order.container)
+            if current is None or current.policy != order.policy:
+                return False  # another keeper has finished it
             if not containers:
                 await end_order(self._store, order)
                 log.info("container moved", container=order.place)
@@ -188,6 +191,7 @@ class ContainerMover:
         async def carry(name: str) -> None:
             with isolate_object(container, name) as attempt:
                 with self._epochs.request():
+                    await self._store.migration.confirm_stage(container)
                     await self._store.migration.carry(container, name, self._spend)
                 self.carried += 1
                 self._note(f"{self.carried} names carried over")
@@ -195,27 +199,38 @@ class ContainerMover:
                 failures.append(attempt.error)
 
         async def carry_page(names: Mapping[str, bool]) -> None:
+            with self._epochs.request():  # so that an overtaken keeper does not fail name by name
+                await self._store.migration.confirm_stage(container)
             await work_off([one for one, has_gone in names.items() if not has_gone], carry, HANDS)
 
-        silent = set()
-        for number, replica in self._each_device():
+        silent, ranges = set(), self._placement.voters_of_objects(container.policy)
+        # A voter that has just joined may still lack names.
+        needed = majority if self._placement.is_changing else blocking
+        name_hash = self._store.hasher(container.account, container.name)
+        for number, replica in self._each_device(container.policy):
             try:
+                await replica.read(reads.CONTAINER, name_hash)  # an unfilled device refuses this
                 await self._visit(container, container.policy, replica, carry_page)
             except ReplicaFailedError:
                 silent.add(number)
-        for voters in set(self._placement.voters_of_objects(container.policy)):
-            if len(set(voters) - silent) < blocking(len(voters)):
+        for voters in set(ranges):
+            if len(set(voters) - silent) < needed(len(voters)):
                 raise UnavailableError(f"device {min(silent)} is silent")
         if failures:
             raise UnavailableError(f"{len(failures)} names were not carried: {failures[0]}")
 
-    def _each_device(self) -> Iterator[tuple[int, Replica]]:
-        """Yield all devices; raises UnavailableError if they change, so the pass is repeated."""
-        replicas = dict(self._replicas)
+    def _each_device(self, policy: int) -> Iterator[tuple[int, Replica]]:
+        """Yield all devices; raises UnavailableError if they change, so the pass is repeated.
+
+        The same goes for a policy's voters: names may have moved to a device that was yielded.
+        """
+        replicas, voters = dict(self._replicas), self._placement.voters_of_objects(policy)
         for item in replicas.items():
             yield item
             if replicas.keys() != self._replicas.keys():
                 raise UnavailableError("a device was added or removed")
+            if voters != self._placement.voters_of_objects(policy):
+                raise UnavailableError("the rings have changed")
 
     async def _visit(
         self,
@@ -254,7 +269,7 @@ class ContainerMover:
 
         async def remove(name: str) -> None:
             with self._epochs.request():
-                await self._remove(policy, (container.account, container.name, name), number)
+                await self._remove(container, policy, name, number)
             self.removed += 1
             self._note(f"{self.removed} names removed where they were")
 
@@ -264,24 +279,28 @@ class ContainerMover:
         before = -1
         while before < self.removed:
             before = self.removed
-            for number, replica in self._each_device():
+            for number, replica in self._each_device(policy):
                 if not replica.is_reachable:
                     raise ReplicaFailedError(number, "is silent, and may hold old copies")
                 await self._visit(container, policy, replica, remove_page)
 
-    async def _remove(self, policy: int, names: tuple[str, str, str], holder: int) -> None:
+    async def _remove(
+        self, container: ContainerRecord, policy: int, name: str, holder: int
+    ) -> None:
         """Remove all records of a name in a policy, from its voters and from one other device."""
-        name_hash = self._store.hasher(*names)
+        name_hash = self._store.hasher(container.account, container.name, name)
         prefix = object_prefix(policy, name_hash)
         held: dict[int, list[ObjectRecord]] = {}
         for number in {holder, *self._placement.object(policy, name_hash)}:
             held[number] = await self._replicas[number].read(reads.RECORDS, prefix)
+        await self._store.migration.confirm_stage(container)  # or the records may be in use again
         for record in {one.payload_id: one for some in held.values() for one in some}.values():
             fragments = map_of(record)
             if fragments is not None:
                 own = self._placement.fragments(policy, name_hash)
                 drop = DropFragments(policy, name_hash, record.payload_id)
-                for number in {*own, *(one for one in fragments.devices if one is not None)}:
+                # The record may name devices that have left the cluster.
+                for number in self._replicas.keys() & {*own, *fragments.devices}:
                     await self._replicas[number].take([drop], COMMIT_DEADLINE_S)
         for number, records in held.items():
             asks: list[Mutation] = [

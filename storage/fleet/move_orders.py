@@ -6,6 +6,7 @@ Whoever gives an order need not wait for it. Any keeper can continue what anothe
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator
+from functools import partial
 from typing import NamedTuple
 
 from storage.model.container import ContainerRecord
@@ -83,9 +84,13 @@ async def open_orders(engine: Engine) -> AsyncGenerator[Order, None]:
 async def tell_state(engine: Engine, order: Order, state: str) -> None:
     """Store the progress of an order, for whoever gave it."""
     moves = await ensure_container(engine, SYSTEM_ACCOUNT, MOVES)
-    attributes = Attributes("", {}, {_POLICY: str(order.policy), _STATE: state})
+
+    def change(record: ObjectRecord) -> Attributes:
+        _check_same(order, record)
+        return Attributes("", {}, {_POLICY: str(order.policy), _STATE: state})
+
     try:
-        await engine.amend_object(moves, order.place, lambda _: attributes)
+        await engine.amend_object(moves, order.place, change)
     except ObjectMissingError:
         return  # another keeper has carried it out
 
@@ -94,9 +99,15 @@ async def end_order(engine: Engine, order: Order) -> None:
     """Delete an order that has been carried out."""
     moves = await ensure_container(engine, SYSTEM_ACCOUNT, MOVES)
     try:
-        await engine.delete_object(moves, order.place)
+        await engine.delete_object(moves, order.place, partial(_check_same, order))
     except ObjectMissingError:
         return  # another keeper has deleted it
+
+
+def _check_same(order: Order, record: ObjectRecord | None, /) -> None:
+    """Raise ObjectMissingError if an order has been replaced by one for another policy."""
+    if record is not None and int(record.system[_POLICY]) != order.policy:
+        raise ObjectMissingError(order.place)
 
 
 async def _read(engine: Engine, moves: ContainerRecord, place: str) -> Order | None:

@@ -165,6 +165,14 @@ def newer_container(one: ContainerRecord, other: ContainerRecord) -> ContainerRe
     return max(one, other, key=lambda record: (record.generation, record.latest))
 
 
+def is_same_stage(one: ContainerRecord, other: ContainerRecord) -> bool:
+    """Return whether two records are of one container, and no step of a move came between them.
+
+    The stage's timestamp counts, because a later move passes through the same stages.
+    """
+    return one.id == other.id and one.metadata.get(MOVE) == other.metadata.get(MOVE)
+
+
 def dated_container(record: ContainerRecord, changed: bytes) -> ContainerRecord:
     """Return a record with its real times in the metadata, if its timestamps are ahead of them.
 

@@ -336,6 +336,8 @@ def amend(txn: Transaction, ask: AmendObject) -> Decision:
         return Decision(Outcome(Status.LOCKED))
     if not is_same_payload(held, record):
         return Decision(ACCEPTED, lambda: replace_payload(txn, prefix, held, record))
+    if held.payload_id != record.payload_id:  # a policy move has stored another copy meanwhile
+        return Decision(Outcome(Status.CONFLICT, held.changed))
     changed = record._replace(location=held.location)
     return Decision(ACCEPTED, lambda: rewrite(txn, prefix, held, changed))
 

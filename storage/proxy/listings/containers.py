@@ -8,7 +8,15 @@ from functools import partial
 
 import trio
 
-from storage.model.container import MOVE, RECORD_VERSION, VERSIONING, ContainerRecord, Move, Stage
+from storage.model.container import (
+    MOVE,
+    RECORD_VERSION,
+    VERSIONING,
+    ContainerRecord,
+    Move,
+    Stage,
+    is_same_stage,
+)
 from storage.model.errors import (
     ContainerMissingError,
     ContainerMovingError,
@@ -257,7 +265,7 @@ class Containers:
         async def change(
             found: ContainerRecord | None, now: Timestamp, _: Sequence[int]
         ) -> ContainerRecord:
-            if found is None or (found.id, found.move) != (held.id, held.move) or not found.alive:
+            if found is None or not is_same_stage(found, held) or not found.alive:
                 raise ContainerMissingError(held.name)
             told = stamp({MOVE: "" if move is None else move.text()}, now)
             return found._replace(changed=now, policy=policy, metadata=merge(found.metadata, told))

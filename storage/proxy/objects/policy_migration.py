@@ -17,7 +17,7 @@ import trio
 
 from atoll.branch import Branch
 from atoll.log import get_logger
-from storage.model.container import ContainerRecord
+from storage.model.container import ContainerRecord, is_same_stage
 from storage.model.errors import (
     MovedError,
     ObjectMissingError,
@@ -117,7 +117,7 @@ class NameMigration:
                 await self._ballots.pause(attempt, began)
                 continue
             if stale:
-                await self._see_moving(container)
+                await self.confirm_stage(container)
                 _STALE.reached()
                 await self._voters.write(stale, list(stale))
             is_listed = len(here) > 1 or container.versioned_since != ZERO
@@ -129,14 +129,14 @@ class NameMigration:
                 continue  # the object was replaced while it was copied
         raise UnavailableError(f"{object_name}: too many writers at once")
 
-    async def _see_moving(self, container: ContainerRecord) -> None:
-        """Check that the other policy still holds only copies, before any of them are deleted.
+    async def confirm_stage(self, container: ContainerRecord) -> None:
+        """Check that no keeper has advanced a move, which may turn copies into the only data.
 
         Raises:
             UnavailableError: the container's move went on meanwhile.
         """
         newest = await self._containers.newest(self._hasher(container.account, container.name))
-        if newest is None or (newest.id, newest.move) != (container.id, container.move):
+        if newest is None or not is_same_stage(newest, container):
             raise UnavailableError(f"{container.name}: it has moved on meanwhile")
 
     async def _held(self, name: Name) -> Held:
