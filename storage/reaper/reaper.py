@@ -18,6 +18,7 @@ from storage.model.errors import (
 )
 from storage.model.index import Index, IndexFailedError
 from storage.model.listing import Query
+from storage.model.object import ObjectRecord
 from storage.model.seal import DamagedError
 from storage.model.version_rows import VersionQuery
 from storage.proxy.store import Store
@@ -38,30 +39,47 @@ async def reap(store: Store, indexes: Iterable[Index]) -> int:
                     container = await store.container(account.name, entry.name)
                     if container is None:
                         continue  # gone already; only its report to the account is missing
-                    reaped += await _reap_container(store, container)
+                    reaped += await _reap_container(store, account, container)
     return reaped
 
 
-async def _reap_container(store: Store, container: ContainerRecord) -> int:
+async def _reap_container(store: Store, account: AccountRecord, container: ContainerRecord) -> int:
     """Remove a page of what a container holds, and the container itself once it is empty."""
-    reaped = 0
-    for row in await store.list_objects(container, Query(limit=PAGE)):
+    reaped, started = 0, store.records.context.clock.now()
+
+    def must_be_older(record: ObjectRecord | None, /) -> None:
+        if record is not None and record.created > started:  # the account may exist again
+            raise VersionMissingError(record.name)
+
+    rows = await store.list_objects(container, Query(limit=PAGE))
+    if not await _is_deleted(store, account):
+        return 0
+    for row in rows:
         # It may have expired, or not be the null version.
         with isolate_object(container, row.name), suppress(ObjectMissingError, LockedError):
-            await store.delete_object(container, row.name)
+            await store.delete_object(container, row.name, must_be_older)
             reaped += 1
-    for version in await store.list_versions(container, VersionQuery(limit=PAGE)):
+    versions = await store.list_versions(container, VersionQuery(limit=PAGE))
+    if not await _is_deleted(store, account):
+        return reaped
+    for version in versions:
         # Locks outlive the account.
         with (
             isolate_object(container, version.name, version.version),
             suppress(VersionMissingError, LockedError),
         ):
-            await store.delete_version(container, version.name, version.version)
+            await store.delete_version(container, version.name, version.version, must_be_older)
             reaped += 1
     with suppress(ContainerMissingError, ContainerNotEmptyError, ContainerMovingError):
         await store.delete_container(container.account, container.name)
         reaped += 1
     return reaped
+
+
+async def _is_deleted(store: Store, account: AccountRecord) -> bool:
+    """Ask a majority, because one device may have missed that the account was created again."""
+    current = await store.accounts.newest(store.hasher(account.name))
+    return current is not None and not current.alive
 
 
 def _dead_accounts(indexes: Iterable[Index]) -> list[AccountRecord]:

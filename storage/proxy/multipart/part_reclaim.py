@@ -75,7 +75,10 @@ class PartReclaimer:
         Raises:
             UnavailableError: versions were deleted during the listing.
         """
-        found: list[ObjectRecord] = []
+        # A completion that failed may have stored its record, but not its listing rows.
+        current = await self._engine.object(bucket.local, key)
+        found = [current] if current is not None and current.manifest_size_bytes else []
+        known = {one.write_id for one in found}
         query = VersionQuery(_PAGE, prefix=key)
         while True:
             entries = await self._engine.list_versions(bucket, query)
@@ -85,7 +88,11 @@ class PartReclaimer:
             entries = [entry for entry in entries if entry.name == key]
             for entry in entries:
                 record = await self._engine.object(bucket, key, entry.version)
-                if record is not None and record.manifest_size_bytes:
+                if (
+                    record is not None
+                    and record.manifest_size_bytes
+                    and record.write_id not in known
+                ):
                     found.append(record)
             if len(entries) < _PAGE:
                 return found

@@ -241,6 +241,9 @@ class Uploads:
         record = await self._engine.object(container, name)
         if record is None or _from_record(record).bucket_id == bucket.id:
             return False
+        current = await self._engine.container(bucket.account, bucket.name)
+        if current is not None and current.id != bucket.id:
+            return False  # the upload may belong to a later bucket
         with suppress(ObjectMissingError):
             await self._engine.delete_object(container, name)
         return True

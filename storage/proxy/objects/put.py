@@ -165,7 +165,7 @@ class Puts:
             trailer = {key: one for key, one in of_new_write(stored.system).items() if key != TIMES}
             system = {**owner.system, **trailer}
             owner = owner._replace(size_bytes=stored.size_bytes, etag=stored.etag, system=system)
-            async with self._tiers.committing(account, place):
+            async with self._tiers.committing(account, place, stored.changed):
                 await charge.confirm(0)
                 record = pointing_to(owner, place)
                 if new.graft is not None:

@@ -12,6 +12,7 @@ from contextlib import asynccontextmanager, suppress
 import trio
 
 from atoll.branch import Branch
+from atoll.world import wall_ms
 from storage.model.container import ContainerRecord
 from storage.model.errors import (
     ContainerMissingError,
@@ -21,6 +22,7 @@ from storage.model.errors import (
     UnavailableError,
 )
 from storage.model.tiers import COMMIT_S_MAX, TierObject
+from storage.model.timestamp import Timestamp, milliseconds
 from storage.proxy.listings.containers import Containers
 from storage.proxy.objects.deletions import Deletions
 from storage.proxy.registers.records import Records
@@ -33,6 +35,7 @@ class TierObjects:
     """The tier objects of a store."""
 
     def __init__(self, records: Records, containers: Containers, deletions: Deletions) -> None:
+        self._clock = records.context.world.clock
         self._hasher = records.context.hasher
         self._voters = records.context.voters
         self._container_registers = records.containers
@@ -56,12 +59,20 @@ class TierObjects:
         return container
 
     @asynccontextmanager
-    async def committing(self, account: str, target: TierObject) -> AsyncIterator[None]:
+    async def committing(
+        self, account: str, target: TierObject, stored: Timestamp | None = None
+    ) -> AsyncIterator[None]:
         """Limit the time to store a record that points to a new tier object; clean up if it fails.
 
+        Args:
+            stored: when the tier object was stored; by default just now.
+
         Raises:
+            UnavailableError: that was so long ago that the sweeper may delete it.
             OutcomeUnknownError: the time has passed.
         """
+        if stored is not None and wall_ms(self._clock) - milliseconds(stored) > 1000 * COMMIT_S_MAX:
+            raise UnavailableError(f"{target.owner_name}: storing its payload took too long")
         with trio.move_on_after(COMMIT_S_MAX):
             try:
                 yield

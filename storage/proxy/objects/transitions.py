@@ -84,7 +84,7 @@ class Transitions:
         target = TierObject(policy, tier_id, record.container, record.name, record.version_id)
         source, stored = await self._reader.resolve(*found)
         copy = await self._copy(source, stored, target, spend)
-        async with self._tiers.committing(record.account, target):
+        async with self._tiers.committing(record.account, target, copy.changed):
             if copy.payload_digest != source.payload_digest:
                 raise UnavailableError(f"{record.name}: the copy differs from the stored payload")
             await self._commit(container, record, storage_class, target)
