@@ -17,6 +17,7 @@ import trio
 from atoll.world import DiskError, DiskFullError, Random
 from storage.data_folder import StorageFolder
 from storage.device.index_home import LINK_SUFFIX
+from storage.device.journal import Change
 from storage.model.index import IndexFailedError, IndexFullError
 from storage.simulation.process import Process, ProcessDiedError
 
@@ -105,6 +106,7 @@ class FaultInjector:
         is_quiet: whether no faults may happen now.
         cut_power: cuts the power of a process's machine; set by the simulation.
         writer_step: may cause further faults in disk processes; set by the simulation.
+        check_commit: checks the changes of a device before their commit; set by the simulation.
     """
 
     def __init__(self, random: Random, devices: int, note: Callable[[str, str], None]) -> None:
@@ -115,6 +117,7 @@ class FaultInjector:
         self.kinds |= {kind for kind, general in special.items() if general in self.kinds}
         self.counts = Counter(dict.fromkeys((*KINDS, *special), 0))
         self.writer_step: Callable[[Process, str, Path], None] = lambda *_: None
+        self.check_commit: Callable[[int, list[Change]], None] = lambda *_: None
         self.is_quiet = True
         self._troubles = dict.fromkeys(range(devices), "")
         self.cut_power: Callable[[Process], None] = _nobody

@@ -31,6 +31,7 @@ _SLOTS = range(2, 6)
 """Enough for the states of both meta pages, a checkpoint, and the next commit."""
 _META = struct.Struct("=16xII16xI84xQQQ")
 _TOKEN = struct.Struct("=Q")
+_Check = Callable[[list[Change]], None]
 
 
 class _Meta(NamedTuple):
@@ -101,7 +102,8 @@ def open_index(
             with closing(world.disk.open(folder / JOURNAL_FILE)) as journal:
                 clean_journal(world, folder, journal, open_environment if is_alone else None)
         if writable:
-            return _Writer(cached, process, world, folder, open_environment())
+            check = partial(faults.check_commit, device)
+            return _Writer(cached, process, world, folder, open_environment(), check)
         if is_alone:
             open_environment().close()
     except DiskError as error:
@@ -236,10 +238,11 @@ class _Transaction:
 class _Batch(MemorySnapshot):
     """Collects the changes of a transaction for the journal, as `LmdbBatch` does."""
 
-    def __init__(self, transaction: _Transaction, checkpoints: Checkpoints) -> None:
+    def __init__(self, transaction: _Transaction, checkpoints: Checkpoints, check: _Check) -> None:
         super().__init__(transaction.tables)
         self._transaction = transaction
         self._checkpoints = checkpoints
+        self._check_commit = check
         self._changes: list[Change] = []
 
     def __enter__(self) -> Self:
@@ -247,6 +250,7 @@ class _Batch(MemorySnapshot):
 
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         if error is None and self._changes:
+            self._check_commit(self._changes)
             self._checkpoints.commit(self._transaction, self._changes)
 
     def put(self, table: str, key: bytes, value: bytes) -> None:
@@ -288,14 +292,16 @@ class _Writer(_Opened):
         world: World,
         folder: Path,
         environment: _Environment,
+        check: _Check,
     ) -> None:
         super().__init__(cached, process)
         self._environment = environment
         self._checkpoints = Checkpoints(world, folder, environment)
+        self._check_commit = check
 
     def batch(self) -> _Batch:  # type: ignore[override]
         self._checkpoints.prepare()
-        return _Batch(_Transaction(self._environment), self._checkpoints)
+        return _Batch(_Transaction(self._environment), self._checkpoints, self._check_commit)
 
     def close(self) -> None:
         self._checkpoints.close()

@@ -28,7 +28,6 @@ import storage.writer.conversion
 from atoll.errors import OperatorError
 from atoll.world import DiskError, Random
 from atoll.world.memory_disk import MemoryBlockFile, MemoryDisk, MemoryFile
-from ring import Device
 from storage.auditor.auditor import Auditor
 from storage.auditor.pack_audit import PackAudit
 from storage.device.checkpoints import Checkpoints
@@ -41,13 +40,14 @@ from storage.ledger.copy_count import Shape as CodedShape
 from storage.model.mutation import Outcome, PutRow, Status
 from storage.model.row import Counters
 from storage.model.shards import ShardMap
-from storage.placement.out_marks import unmark
 from storage.placement.rollback import CommitHistory
 from storage.proxy.agreement.quorum import Tally
+from storage.proxy.erasure.repair import Repairs
 from storage.proxy.listings.shards import ShardReader
 from storage.proxy.registers.recorder import Recorder
 from storage.replicator.obsolete import ObsoleteRecords
 from storage.sharder.copier import ShardCopier
+from storage.simulation import repair_bugs
 from storage.simulation.cluster import Shape
 from storage.simulation.deaths import DEVICE_DIES, RETURNS
 from storage.simulation.faults import (
@@ -249,21 +249,6 @@ def _one(real: Real, voters: int) -> int:
     return 1
 
 
-# Bugs in automatic repair
-
-
-async def _find_nothing(real: Real, *arguments: Any) -> list[Any]:
-    return []
-
-
-def _forget_weight(real: Real, device: Device) -> Device:
-    return unmark(device)
-
-
-def _wait_for_all(real: Real, rings: Any, placement: Any, nodes: Any, gone: Any = ()) -> Any:
-    return real(rings, placement, nodes)
-
-
 # Bugs in sharding
 
 
@@ -343,6 +328,7 @@ _WITH_SPARE = _shaped(Shape(1, 4, 3, 1))
 _SHARDED = _shaped(Shape(1, 4, 3, 2, has_shards=True))
 _SHARDED_NODES = _shaped(Shape(4, 1, 3, 1, has_shards=True))
 _RETURNS = _suffering(DEVICE_DIES, RETURNS)
+_CHANGES = _suffering("an operator changes the devices")
 _EMPTIED = _suffering("a device is emptied")
 _POWER_CUTS = _suffering("power goes out at a step", rate=0.002)
 _FREQUENT_CHECKPOINTS = Patch(Checkpoints, "prepare", lambda _, checkpoints: checkpoints.make())
@@ -498,21 +484,41 @@ BUGS = {
     ),
     "resurrection": Bug(
         "a device that was marked out brings deleted objects back",
-        (Patch(ObsoleteRecords, "find", _find_nothing), _WITH_SPARE, _DELETIONS, _RETURNS),
+        (
+            Patch(ObsoleteRecords, "find", repair_bugs.find_nothing),
+            _WITH_SPARE,
+            _DELETIONS,
+            _RETURNS,
+        ),
         seed=7,
     ),
     "forgotten-weight": Bug(
         "a device that is taken back does not get its weight again",
-        (Patch(storage.fleet.healer, "take_back", _forget_weight), _WITH_SPARE, _RETURNS),
+        (
+            Patch(storage.fleet.healer, "take_back", repair_bugs.forget_weight),
+            _WITH_SPARE,
+            _RETURNS,
+        ),
     ),
     "awaited-dead": Bug(
         "a change of the rings waits for a device that died during it",
         (
-            Patch(storage.fleet.mover, "next_step", _wait_for_all),
+            Patch(storage.fleet.mover, "next_step", repair_bugs.wait_for_all),
             _shaped(Shape(1, 5, 3, 1)),
             _suffering(DEVICE_DIES, "an operator changes the devices"),
         ),
         seed=9,
+        is_rare=True,
+    ),
+    "cleared-target": Bug(
+        "a repair first deletes the fragment on its target, where another may have moved it",
+        (
+            Patch(Repairs, "_make", repair_bugs.clear_targets),
+            Patch(Repairs, "_make", repair_bugs.pause),
+            CHURN,
+            _CHANGES,
+        ),
+        nodes=5,
         is_rare=True,
     ),
     "stale-writer": Bug(

@@ -20,6 +20,7 @@ from storage.simulation.deaths import Deaths
 from storage.simulation.disasters import Disasters
 from storage.simulation.doors.exchange import ACCOUNT
 from storage.simulation.faults import FaultInjector
+from storage.simulation.fragment_watch import FragmentWatch
 from storage.simulation.operators import Operators
 from storage.simulation.pack_faults import PackFaults
 from storage.simulation.quiet import Quiet
@@ -138,6 +139,7 @@ class _Run:
         report.faults = self._faults.counts
         self._cluster = Cluster(shape, random, self._faults)
         self._faults.writer_step = PackFaults(self._cluster, random).step
+        self._faults.check_commit = FragmentWatch(self._cluster).check
         self._deaths = Deaths(self._cluster, random)
         self._disasters = Disasters(self._cluster, self._deaths, random)
         self._operators = Operators(self._cluster, random)

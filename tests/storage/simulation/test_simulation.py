@@ -250,6 +250,13 @@ def test_the_run_that_finds_a_bug_of_packs_passes_without_it(bug: str) -> None:
     assert report.faults.total()
 
 
+@pytest.mark.long
+def test_slow_repairs_keep_every_fragment() -> None:
+    bug = BUGS["cleared-target"]
+    with replace(bug, patches=bug.patches[1:]).planted():
+        assert not simulate(bug.seed, STEPS, bug.nodes).violation
+
+
 def test_a_bug_is_taken_out_again() -> None:
     real = Counters.replace
     with planted("stale-counters"):

@@ -1,0 +1,43 @@
+"""The patches of `storage.simulation.planted` for ring changes and repair."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+import trio
+
+from ring import Device
+from storage.model.mutation import DropFragments
+from storage.placement.out_marks import unmark
+
+Real = Callable[..., Any]
+PAUSE_S = 2.0
+
+
+async def find_nothing(real: Real, *arguments: Any) -> list[Any]:
+    """Find no obsolete record."""
+    return []
+
+
+def forget_weight(real: Real, device: Device) -> Device:
+    """Take a device back without its weight."""
+    return unmark(device)
+
+
+def wait_for_all(real: Real, rings: Any, placement: Any, nodes: Any, gone: Any = ()) -> Any:
+    """Wait for dead devices too."""
+    return real(rings, placement, nodes)
+
+
+async def clear_targets(real: Real, repairs: Any, name: Any, record: Any, *rest: Any) -> Any:
+    """Delete fragments on their target devices before restoring them."""
+    for number, device in rest[-1].items():
+        await repairs._ask(device, DropFragments(name.policy, name.hash, record.payload_id, number))
+    return await real(repairs, name, record, *rest)
+
+
+async def pause(real: Real, *arguments: Any) -> Any:
+    """Delay a step. This is no bug, but without it repairs are too short to overlap."""
+    await trio.sleep(PAUSE_S)
+    return await real(*arguments)
