@@ -140,12 +140,21 @@ class Repairs:
         if len(holders) >= needed:
             return await self.repair(debt.prefix, holders[0], also=debt.devices)
         successors = sum(_is_past(records, debt, holders) for records in found.values())
-        is_past = successors >= needed and not may_resend
+        may_return = len(found) < len(voters) and any(
+            self._may_outrank(debt, record) for records in found.values() for record in records
+        )
+        is_past = successors >= needed and not may_resend and not may_return
         is_unknown = not holders and len(found) == len(voters) and has_ended
         if not is_past and not is_unknown:
             return Finding.UNSETTLED
         await self._drop(debt, policy)
         return Finding.DROPPED
+
+    def _may_outrank(self, debt: FragmentDebt, record: ObjectRecord) -> bool:
+        """Return whether a write, if it was resent to a silent voter, could replace an object."""
+        if not (debt.is_null and record.is_null and record.is_data):
+            return False
+        return milliseconds(record.created) - milliseconds(debt.created) <= self._resend_ms_max
 
     async def repair(
         self,

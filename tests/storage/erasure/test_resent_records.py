@@ -72,3 +72,17 @@ async def test_a_write_must_be_old_before_its_voters_are_asked(autojump_clock, s
         await resend(store, record, store.devices("o")[:3])
         later(store, AGE_S + 1)
     assert await store.get("o") == DATA
+
+
+async def test_a_silent_voter_may_hold_a_resent_record(autojump_clock, store):
+    silent = store.devices("o")[1]
+    record = await put(store, DATA)
+    await put(store, b"rival")
+    await resend(store, record, [silent])
+    pull(store, silent)
+    later(store, RESENT_S_MAX)
+    await Keeper(store).settle()
+    assert len(store.held("o", record.write_id)) == 6
+    await put(store, b"newer than any resent record")
+    await Keeper(store).settle()
+    assert list(store.held("o", record.write_id)) == [silent]
