@@ -33,7 +33,9 @@ async def provide_login(
     holder = await identity.read(_holder)
     if holder and holder.name != name:
         await identity.write(_revoke, holder, first)
-    elif holder and await trio.to_thread.run_sync(is_secret, secret, holder.passwords[-1].hash):
+    elif holder is not None and await trio.to_thread.run_sync(
+        is_secret, secret, holder.passwords[-1].hash
+    ):
         return
     if name:
         password_hash = await trio.to_thread.run_sync(hash_secret, secret, FOR_PEOPLE, random)
