@@ -9,7 +9,6 @@ from atoll.control.agents import runs_agent
 from atoll.roles import Bootstrap, RoleInstance
 from atoll.world import World
 from storage.data_folder import StorageFolder
-from volume.driver.files.export import sockets_folder
 from volume.preflight import check_programs
 
 SERVICE = "volume"
@@ -24,6 +23,8 @@ def exports_folder(data: Path) -> Path:
 
 def sockets_folders(data: Path) -> tuple[Path, ...]:
     """Return the folders in which a host's back ends create their NBD sockets."""
+    from volume.driver.files.export import sockets_folder  # it would delay every start
+
     return StorageFolder(data).volume_socket.parent, sockets_folder(exports_folder(data))
 
 

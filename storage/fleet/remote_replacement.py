@@ -11,9 +11,7 @@ from atoll.errors import OperatorError
 from atoll.features import require
 from atoll.world import DiskError
 from storage.data_folder import StorageFolder
-from storage.fleet.devices import Replacement
 from storage.model.features import REMOTE_REPLACEMENT
-from storage.node.planning import known_device
 from storage.node.running import Running
 from storage.placement.node_file import rpc_address
 from storage.rpc.connection import Reply
@@ -43,6 +41,8 @@ async def start_replacement(running: Running, number: int, *, is_preview: bool) 
         OperatorError: the device is unknown or works, its folder is not empty or not writable, or
             its node does not respond or is too old.
     """
+    from storage.node.planning import known_device  # only now, because it loads numpy
+
     node = running.node
     known_device(node.follower.rings, number)
     device = node.follower.rings.devices[number]
@@ -60,6 +60,8 @@ async def start_replacement(running: Running, number: int, *, is_preview: bool) 
 
 
 async def _start_here(running: Running, number: int, is_preview: bool) -> Slot:
+    from storage.fleet.devices import Replacement  # only now, because it loads numpy
+
     scope = trio.CancelScope()
 
     def on_formatted(_line: str) -> None:

@@ -50,6 +50,11 @@ def test_help_costs_little_more_than_click() -> None:
         ("import atoll.commands", set()),
         ("import atoll.config, atoll.log, atoll.metrics", {"trio"}),
         ("import compute.bootstrap, compute.teardown", {"trio", "storage"}),
+        (
+            "from atoll.registry import *; [load(one) for one in BOOTSTRAP]",
+            {"trio", "storage", "ring", "lmdb"},
+        ),
+        ("import storage.processes.worker", {"trio", "storage", "ring", "lmdb"}),
         ("import atoll.role", {"trio"}),
         ("import atoll.supervisor.start, atoll.control.bootstrap", {"trio"}),
         (

@@ -24,7 +24,7 @@ async def test_an_older_node_is_not_asked_to_replace_a_disk(peer, monkeypatch):
     running = MagicMock()
     running.node.identity.owns.return_value = False
     running.node.peers.known = {"b:1": SimpleNamespace(peer=peer)}
-    monkeypatch.setattr(remote_replacement, "known_device", lambda *_: None)
+    monkeypatch.setattr("storage.node.planning.known_device", lambda *_: None)
     monkeypatch.setattr(remote_replacement, "rpc_address", lambda _: "b:1")
     with pytest.raises(FeatureUnavailableError, match=r"need Atoll 0\.3\.0\. Node b:1 runs 0\.2"):
         await remote_replacement.start_replacement(running, 1, is_preview=False)

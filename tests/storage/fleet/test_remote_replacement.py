@@ -14,7 +14,7 @@ async def test_a_disk_that_cannot_be_formatted_is_refused_with_the_reason(tmp_pa
         raise DiskError("create", tmp_path, "Permission denied")
 
     replacement = SimpleNamespace(carry_out=carry_out)
-    monkeypatch.setattr(remote_replacement, "Replacement", lambda *_: replacement)
+    monkeypatch.setattr("storage.fleet.devices.Replacement", lambda *_: replacement)
     running = SimpleNamespace(world=real_world(), data=tmp_path)
     with pytest.raises(CallRefusedError, match="Permission denied"):
         await remote_replacement._handle(running, None, (1, False), b"")
