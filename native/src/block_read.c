@@ -12,7 +12,7 @@ enum {
     BLOCK = VOLUME_BLOCK_BYTES,
     LARGE_BLOCKS = 32, /* a read of so many is scattered where its extents have at most SHORT_BYTES */
     SHORT_BYTES = 4 * BLOCK,
-    DEEP_BLOCKS = 512, /* a client with so many in flight needs no read-ahead */
+    HUGE_BLOCKS = 256, /* a read of so many needs no read-ahead */
     SCAN_MISSES = 128, /* of one segment, by such reads */
     SCAN_US = 250000,
     AROUND_MISSES = 512,
@@ -96,10 +96,23 @@ void block_read_settle(struct block_read *read)
         eventfd_write(queue->event, 1);
 }
 
-static int read_extent(struct block_client *client, struct block_extent extent, uint8_t *data)
+/* A guest caches its own large reads, and the page cache saves little if they need another node. */
+static int bypasses_cache(size_t count, struct block_extent extent)
+{
+    if (count < LARGE_BLOCKS || extent.length < SHORT_BYTES ||
+        (count < HUGE_BLOCKS && extent.length >= LARGE_BLOCKS * BLOCK))
+        return 0;
+    for (uint32_t i = 0; i < extent.location->file_count; i++)
+        if (!extent.location->files[i].path)
+            return 1;
+    return 0;
+}
+
+/* Reads one extent of `count` blocks from the page cache. A miss starts to fill the cache. */
+static int read_extent(struct block_client *client, size_t count, struct block_extent extent, uint8_t *data)
 {
     const struct block_file *file = extent.file;
-    if (!file || !file->path)
+    if (!file || !file->path || bypasses_cache(count, extent))
         return 0;
     struct block_descriptor *slot = &client->descriptors[file->key % client->descriptor_count];
     struct block_descriptor spare = {0};
@@ -120,7 +133,7 @@ int block_read_cached(const struct block_table *table, const uint64_t *places, s
         extent = block_table_find(table, places, count, at);
         if (!places[at / BLOCK])
             memset(data + at, 0, extent.length);
-        else if (!read_extent(table->client, extent, data + at))
+        else if (!read_extent(table->client, count, extent, data + at))
             return 0;
     }
     return 1;
@@ -144,11 +157,9 @@ static int is_scanned(const struct block_read *read, struct block_extent extent)
     return location->scan_misses >= SCAN_MISSES && location->scan_misses < SCAN_MISSES + AROUND_MISSES;
 }
 
-/* A guest caches its own large reads, so their pieces need not fill the cache of another node. */
 static int hint(const struct block_read *read, struct block_extent extent)
 {
-    if (read->count >= LARGE_BLOCKS && !extent.file->path && extent.length >= SHORT_BYTES &&
-        (extent.length < LARGE_BLOCKS * BLOCK || read->queue->blocks >= DEEP_BLOCKS))
+    if (bypasses_cache(read->count, extent))
         return BLOCK_ONCE;
     return is_scanned(read, extent) ? BLOCK_AROUND : BLOCK_PLAIN;
 }
@@ -164,7 +175,7 @@ static void request_all(const struct block_table *table, struct block_read *read
         uint8_t *data = read->data + at;
         if (!read->places[at / BLOCK])
             memset(data, 0, extent.length);
-        else if (file && file->path && is_cached && (is_cached = read_extent(table->client, extent, data)))
+        else if (file && file->path && is_cached && (is_cached = read_extent(table->client, read->count, extent, data)))
             continue;
         else if (file && !block_channel_request(file->channel, file->name, extent.offset,
                                                 (uint32_t)extent.length, hint(read, extent), data, read))
