@@ -86,6 +86,7 @@ docs: .venv/installed-test .venv-clients/installed
 	$(BIN)/python -m atoll.config > docs/reference/config.md
 	$(BIN)/python -m atoll.metrics > docs/reference/metrics.md
 	$(BIN)/python -m atoll.web docs/reference/api
+	$(BIN)/python -m storage.volume.remote.openapi > docs/reference/volume-api.json
 	$(BIN)/python -m orchestration.resources.manual > docs/reference/resource-types.md
 	$(BIN)/python -m tools.feature_table
 	$(BIN)/python -m tests.clients.client_table

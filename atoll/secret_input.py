@@ -26,8 +26,10 @@ def read_small_file(path: Path) -> str:
         raise OperatorError(f"{path}: {getattr(error, 'strerror', error)}") from error
 
 
-def read_secret(path: Path | None, variable: str, prompt: str) -> str:
-    """Return the secret in `--secret-file` or else in a variable, or ask for it on a terminal."""
+def read_secret(
+    path: Path | None, variable: str, prompt: str, option: str = "--secret-file"
+) -> str:
+    """Return the secret in an option's file or else in a variable, or ask for it on a terminal."""
     if path is not None:
         secret = read_small_file(path).strip()
     elif variable in os.environ or not sys.stdin.isatty():
@@ -35,5 +37,5 @@ def read_secret(path: Path | None, variable: str, prompt: str) -> str:
     else:
         secret = click.prompt(prompt, hide_input=True, err=True)
     if not secret or not secret.isprintable():
-        raise OperatorError(f"give the secret, as one line, in --secret-file or in ${variable}")
+        raise OperatorError(f"give the secret, as one line, in {option} or in ${variable}")
     return secret

@@ -7,8 +7,6 @@ from dataclasses import dataclass
 from http import HTTPStatus
 from typing import TypeAlias
 
-from pydantic import ValidationError
-
 from atoll.failures import (
     ConflictError,
     Failure,
@@ -22,6 +20,9 @@ from atoll.failures import (
     UnsupportedError,
     wire_name_of,
 )
+from atoll.validation import ERRORS_MAX as ERRORS_MAX
+from atoll.validation import VALUE_LENGTH_MAX as VALUE_LENGTH_MAX
+from atoll.validation import explain as explain
 
 STATUSES: Mapping[type[Failure], int] = {
     InvalidError: 400,
@@ -34,8 +35,6 @@ STATUSES: Mapping[type[Failure], int] = {
     UnsupportedError: 501,
     UnavailableError: 503,
 }
-VALUE_LENGTH_MAX = 100
-ERRORS_MAX = 10_000
 
 
 class HttpError(Exception):
@@ -135,15 +134,3 @@ def problem_of(error: Failure | HttpError, request_id: str) -> Problem:
         headers["retry-after"] = str(max(1, round(error.retry_after_s)))
     details = getattr(error, "details", None)
     return Problem(status, str(error), kind, request_id, headers, code, details)
-
-
-def explain(error: ValidationError) -> str:
-    """Return in one sentence what is wrong with a body: the first error and its position."""
-    if error.error_count() > ERRORS_MAX:  # pydantic returns either all errors or none
-        return f"Invalid body: more than {ERRORS_MAX} of its values are wrong."
-    first = error.errors(include_url=False, include_context=False)[0]
-    where = "/".join(map(str, first["loc"]))
-    value = first["input"]
-    shown = f" {value!r:.{VALUE_LENGTH_MAX}}" if isinstance(value, int | float | bool) else ""
-    text = f"{first['msg'][:1].lower()}{first['msg'][1:]}"
-    return f"Invalid input for {where}:{shown} {text}." if where else f"Invalid body: {text}."

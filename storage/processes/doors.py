@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from functools import partial
+from functools import cache, partial
 from typing import Any
 
 import trio
@@ -14,7 +14,7 @@ from atoll.config import Config, MetricsSettings
 from atoll.control.addresses import url_of_dashboard
 from atoll.data_folder import DataFolder
 from atoll.errors import RefusedError
-from atoll.http import App
+from atoll.http import App, Receive, Scope, Send
 from atoll.metrics import exposition
 from atoll.metrics import read as read_metric
 from atoll.metrics.access import read_access
@@ -171,6 +171,7 @@ def _open(
         url_of_dashboard(config),
         s3.control,
         minio=MinioApp(s3, iam, principals.other_keys, cluster, first.account if first else ""),
+        volumes=_volume_api(world, node),
     )
     return _with_aliases(front, swift_settings, world), s3, first
 
@@ -212,6 +213,21 @@ def _open_iam(
         extensions=review.handlers(),
         usage=usage,
     )
+
+
+def _volume_api(world: World, node: Node) -> App:
+    """Return the volume API. It is imported on first use, because most workers never serve it."""
+
+    @cache
+    def load_api() -> App:
+        from storage.volume.remote.app import VolumeApi
+
+        return VolumeApi(world, node)
+
+    async def serve(scope: Scope, receive: Receive, send: Send) -> None:
+        await load_api()(scope, receive, send)
+
+    return serve
 
 
 def _api_settings(config: Config) -> tuple[SwiftSettings, S3Settings]:

@@ -27,8 +27,16 @@ from storage.s3.control import PREFIX as CONTROL_PREFIX
 METRICS_PATH: Final = b"/-/metrics"
 HEALTH_PATH: Final = b"/healthcheck"
 _MONITORING_PATHS: Final = HEALTH_PATHS | {HEALTH_PATH, METRICS_PATH}
-_PREFIXES: Final = (b"/v1/", b"/v1.0/", b"/auth/v1.0/", CONTROL_PREFIX, MINIO_PREFIX)
-"""Those of Swift, S3 Control and MinIO, in one tuple, so that S3's requests are tested once."""
+VOLUMES_PREFIX: Final = b"/-/volumes/"
+_PREFIXES: Final = (
+    b"/v1/",
+    b"/v1.0/",
+    b"/auth/v1.0/",
+    VOLUMES_PREFIX,
+    CONTROL_PREFIX,
+    MINIO_PREFIX,
+)
+"""All but S3's, in one tuple, so that S3's requests are tested once."""
 _SWIFT_PATHS: Final = frozenset((b"/v1", b"/v1.0", b"/auth/v1.0", b"/info", HEALTH_PATH))
 _S3_SCHEMES: Final = (b"AWS ", b"AWS4-")
 _ACTION_TYPES: Final = (b"application/x-www-form-urlencoded", b"application/x-amz-json-")
@@ -55,6 +63,7 @@ class Front:
         dashboard_url: where browsers are sent; empty if there is no dashboard.
         s3_control: S3 Control, if enabled.
         minio: MinIO's APIs, if enabled; it passes other requests on to S3.
+        volumes: the remote API of standalone volumes.
     """
 
     def __init__(
@@ -70,8 +79,10 @@ class Front:
         dashboard_url: str = "",
         s3_control: App | None = None,
         minio: App | None = None,
+        volumes: App | None = None,
     ) -> None:
         self._swift = swift
+        self._volumes = s3 if volumes is None else volumes
         self._s3 = s3
         self._bucket_of_host = bucket_of_host
         self._exposition = exposition
@@ -97,6 +108,8 @@ class Front:
                 door = self._s3
             elif path.startswith(MINIO_PREFIX) and not self._swift_claims(scope):
                 door = self._minio
+            elif path.startswith(VOLUMES_PREFIX) and not self._swift_claims(scope):
+                door = self._s3 if self._is_s3(scope) else self._volumes
             else:
                 door = self._s3 if self._is_s3(scope) else self._swift
             await door(scope, receive, send)

@@ -12,6 +12,7 @@ from atoll.control.addresses import address_of_services
 from atoll.control.location import has_home, settle
 from atoll.http import App, Receive, Scope, Send
 from atoll.http.admission import SHED
+from atoll.http.body import read_body
 from atoll.http.client import HttpAnswer, HttpClient, HttpFailedError
 from atoll.log import get_logger
 from atoll.world import World
@@ -59,7 +60,7 @@ class Relay:
             await send_error(
                 scope, send, 503, "ServiceUnavailable", "Please reduce your request rate."
             )
-        elif (body := await _read_body(receive)) is None:
+        elif (body := await read_body(receive, BODY_BYTES_MAX)) is None:
             message = f"The request must not be longer than {BODY_BYTES_MAX} bytes."
             await send_error(scope, send, 413, "RequestEntityTooLarge", message)
         else:
@@ -98,20 +99,6 @@ class Relay:
             )
         finally:
             await client.aclose()
-
-
-async def _read_body(receive: Receive) -> bytes | None:
-    """Return a request's body, or None if it is too long."""
-    body = bytearray()
-    while True:
-        message = await receive()
-        if message["type"] == "http.disconnect":
-            raise ConnectionError("the client left before the end of its request")
-        body += message.get("body", b"")
-        if len(body) > BODY_BYTES_MAX:
-            return None
-        if not message.get("more_body"):
-            return bytes(body)
 
 
 async def _send_response(send: Send, response: HttpAnswer) -> None:

@@ -7,10 +7,11 @@ import os
 import signal
 import sys
 from contextlib import suppress
-from dataclasses import asdict, astuple
-from functools import partial
+from dataclasses import asdict, astuple, replace
+from functools import cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING
+from urllib.parse import quote
 
 import click
 
@@ -18,11 +19,24 @@ from atoll.commands import data_option, json_option
 from atoll.console import print_table, progress
 from atoll.errors import OperatorError
 from storage.volume import copying_cli
-from storage.volume.cli_context import SIZE, run, show, show_volume, source_argument, split_source
+from storage.volume.cli_context import (
+    SIZE,
+    Target,
+    checked_pool,
+    remote_options,
+    run,
+    show,
+    show_volume,
+    source_argument,
+    split_source,
+    target,
+)
 from storage.volume.errors import InUseError, MissingError
 from storage.volume.model import (
     CINDER_POOL,
     DEFAULT_ATTACHMENT,
+    DEFAULT_POOL,
+    AttachmentInfo,
     ChangedRange,
     Limits,
     Mode,
@@ -37,10 +51,15 @@ from storage.volume.printing import (
     size_text,
     volume_lines,
 )
+from storage.volume.remote.cli import token_group
 
 if TYPE_CHECKING:
     from storage.volume.client import VolumeClient
 
+_NODE_COMMANDS = {"flatten", "offsite", "policy", "token", "top"} | {
+    command.name for command in copying_cli.COMMANDS
+}
+_WITHOUT_POOL = {"backups", "forget", "offsite", "policy", "rehearse", "token", "top"}
 _overcommit_option = click.option(
     "--overcommit", is_flag=True, help="Allow exceeding the free space."
 )
@@ -54,12 +73,40 @@ _encrypted_option = click.option(
 
 
 @click.group("volume")
+@click.option(
+    "--pool",
+    metavar="NAME",
+    callback=checked_pool,
+    help="Group of volumes; by default `default`, or the token's.",
+)
+@remote_options
 @click.pass_context
-def volume_group(context: click.Context) -> None:
+def volume_group(
+    context: click.Context,
+    pool: str | None,
+    endpoint: str | None,
+    token_file: Path | None,
+    ca_file: Path | None,
+) -> None:
     """Manage disks for virtual machines, served over NBD to any hypervisor.
 
     The cloud must be running. A snapshot is named VOLUME@SNAPSHOT.
     """
+    name, remote = context.invoked_subcommand, None
+    if pool and name in _WITHOUT_POOL:
+        raise click.UsageError(f"--pool cannot precede {name}")
+    if endpoint is not None:
+        from atoll.world import real_world
+        from storage.volume.remote.client import RemoteClient, read_token
+
+        if name in _NODE_COMMANDS:
+            raise click.UsageError(f"{name} runs only on a node, without --endpoint")
+        world, token = real_world(), cache(partial(read_token, token_file))
+        request_id = world.random.randbytes(16).hex()
+        remote = RemoteClient(world, endpoint, token, ca_file, pool=pool, request_id=request_id)
+    elif token_file or ca_file:
+        raise click.UsageError("--token-file and --ca-file need --endpoint")
+    context.obj = Target(pool or DEFAULT_POOL, remote)
     # As with Ctrl-C, a command that is ended takes back its scratch volume and its file.
     for number, handler in (
         (signal.SIGINT, signal.default_int_handler),
@@ -68,7 +115,7 @@ def volume_group(context: click.Context) -> None:
         context.call_on_close(partial(signal.signal, number, signal.signal(number, handler)))
 
 
-for command in (offsite_group, *copying_cli.COMMANDS):
+for command in (offsite_group, token_group, *copying_cli.COMMANDS):
     volume_group.add_command(command)
 
 
@@ -108,7 +155,8 @@ def _check_reservation(data: Path, name: str) -> None:
 def list_volumes(data: Path, as_json: bool) -> None:
     """List volumes and their snapshots, except those of Cinder and EC2."""
     _show_volumes(run(data, lambda client: client.volumes()), as_json)
-    if not as_json and run(data, lambda client: client.volumes(), CINDER_POOL):
+    is_plain = not as_json and target() == Target()
+    if is_plain and run(data, lambda client: client.volumes(), CINDER_POOL):
         hint = "Cinder's volumes and servers' disks are not shown; see: openstack volume list"
         click.echo(f"# {hint}", err=True)
 
@@ -198,15 +246,15 @@ def snapshot(data: Path, names: tuple[str, ...], snapshot: str, as_json: bool) -
 @json_option
 def diff(data: Path, old: str, new: str, as_json: bool) -> None:
     """List the byte ranges that changed between two snapshots of a volume."""
-    (name, base), (other, target) = split_source(old), split_source(new)
-    if not base or not target or name != other:
+    (name, base), (other, later) = split_source(old), split_source(new)
+    if not base or not later or name != other:
         raise click.UsageError("name two snapshots of one volume, as in: disk@monday disk@tuesday")
 
     async def read(client: VolumeClient) -> list[ChangedRange]:
         ranges: list[ChangedRange] = []
         offset: int | None = 0
         while offset is not None:
-            page = await client.diff(name, base, target, offset)
+            page = await client.diff(name, base, later, offset)
             for changed in page.ranges:
                 changed.append_to(ranges)
             offset = page.next_offset
@@ -283,12 +331,28 @@ def attach(
     if beside and take_over:
         raise click.UsageError("--beside and --take-over are mutually exclusive")
     mode = Mode.BESIDE if beside else Mode.TAKE_OVER if take_over else Mode.ALONE
+    kind["has_failover"] |= target().remote is not None
     named = attachment or ("read-only" if kind["is_read_only"] else DEFAULT_ATTACHMENT)
     if take_over and kind["has_failover"]:  # repeating the name would keep the old client's export
         run(data, lambda client: client.detach(name, named))
     made = run(data, lambda client: client.attach(name, named, mode, **kind))
+    if target().remote:
+        made = _with_saved_authority(made)
     shown = facts(run(data, lambda client: client.get(name)))
     show({**shown, "uri": made.uri}, attach_lines(name, made), as_json)
+
+
+def _with_saved_authority(attachment: AttachmentInfo) -> AttachmentInfo:
+    """Store the cluster's certificate for NBD clients on this machine, and name it in the URI."""
+    from blake3 import blake3
+
+    from atoll.world.real import RealDisk
+
+    certificate = attachment.authority.encode()
+    folder = Path(click.get_app_dir("atoll"), "authorities", blake3(certificate).hexdigest(8))
+    folder.mkdir(parents=True, exist_ok=True)
+    RealDisk().replace(folder / "ca-cert.pem", certificate)
+    return replace(attachment, uri=f"{attachment.uri}?tls-certificates={quote(str(folder))}")
 
 
 @volume_group.command()

@@ -59,11 +59,11 @@ class VolumeClient:
 
     async def volumes(self) -> list[VolumeInfo]:
         """Return all volumes, by name."""
-        return [_volume(one) for one in await self._ask("volumes")]
+        return [_volume(one) for one in await self.request("volumes")]
 
     async def get(self, name: str) -> VolumeInfo:
         """Return a volume."""
-        return _volume(await self._ask("get", name=name))
+        return _volume(await self.request("get", name=name))
 
     async def create(
         self,
@@ -81,7 +81,7 @@ class VolumeClient:
             is_encrypted: None for the node's `storage.volume_encryption`.
         """
         return _volume(
-            await self._ask(
+            await self.request(
                 "create",
                 name=name,
                 size_bytes=size_bytes,
@@ -93,26 +93,28 @@ class VolumeClient:
 
     async def is_reserved(self, name: str) -> bool | None:
         """Update a volume's reservation; return False if it is suspended, None if there is none."""
-        reply: bool | None = await self._ask("is_reserved", name=name)
+        reply: bool | None = await self.request("is_reserved", name=name)
         return reply
 
     async def resize(self, name: str, size_bytes: int, *, disconnects: bool = False) -> VolumeInfo:
         """Make a volume larger. Clients see it when they connect anew, which this can force."""
-        told = await self._ask("resize", name=name, size_bytes=size_bytes, disconnects=disconnects)
+        told = await self.request(
+            "resize", name=name, size_bytes=size_bytes, disconnects=disconnects
+        )
         return _volume(told)
 
     async def snapshot(self, name: str, snapshot: str) -> VolumeInfo:
         """Keep the present state of a volume, which may be in use."""
-        return _volume(await self._ask("snapshot", name=name, snapshot=snapshot))
+        return _volume(await self.request("snapshot", name=name, snapshot=snapshot))
 
     async def snapshot_together(self, names: Sequence[str], snapshot: str) -> list[VolumeInfo]:
         """Give several volumes a snapshot of the same moment, or none of them."""
-        views = await self._ask("snapshot_together", names=list(names), snapshot=snapshot)
+        views = await self.request("snapshot_together", names=list(names), snapshot=snapshot)
         return [_volume(view) for view in views]
 
     async def diff(self, name: str, base: str, snapshot: str, offset: int = 0) -> Changes:
         """Return a page of the ranges in which a snapshot differs from another."""
-        page = await self._ask("diff", name=name, base=base, snapshot=snapshot, offset=offset)
+        page = await self.request("diff", name=name, base=base, snapshot=snapshot, offset=offset)
         return Changes([ChangedRange(**fields) for fields in page["ranges"]], page["next_offset"])
 
     async def clone(
@@ -133,7 +135,7 @@ class VolumeClient:
             into: the pool of the clone, if it is another.
             encrypts: whether the clone of a plain source encrypts its own writes; see `create`.
         """
-        told = await self._ask(
+        told = await self.request(
             "clone",
             name=name,
             new=new,
@@ -150,7 +152,7 @@ class VolumeClient:
         Args:
             sources: the name of each clone → that of its source, which may be in use.
         """
-        await self._ask("clone_together", sources=dict(sources))
+        await self.request("clone_together", sources=dict(sources))
 
     async def stamps(self, name: str, chunk_bytes: int) -> dict[int, str]:
         """Return stamps of a volume's chunks, by their number, without reading its data.
@@ -161,7 +163,7 @@ class VolumeClient:
         for first in range(0, -(-(await self.get(name)).size_bytes // chunk_bytes), STAMPS_AT_ONCE):
             stop = first + STAMPS_AT_ONCE
             found.update(
-                await self._ask(
+                await self.request(
                     "stamps", name=name, chunk_bytes=chunk_bytes, first=first, stop=stop
                 )
             )
@@ -176,23 +178,23 @@ class VolumeClient:
             snapshot: the snapshot of the source; None for its present state.
             source: a volume that is related by cloning; None for the volume itself.
         """
-        return _volume(await self._ask("revert", name=name, snapshot=snapshot, source=source))
+        return _volume(await self.request("revert", name=name, snapshot=snapshot, source=source))
 
     async def flatten(self, name: str) -> VolumeInfo:
         """Write all data of a volume again, in order, so that it shares none. It may be in use."""
-        return _volume(await self._ask("flatten", WALK_DEADLINE_S, name=name))
+        return _volume(await self.request("flatten", WALK_DEADLINE_S, name=name))
 
     async def seal(self, name: str) -> None:
         """Have the newest writes of a volume become objects soon, with all of their copies."""
-        await self._ask("seal", name=name)
+        await self.request("seal", name=name)
 
     async def delete(self, name: str, snapshot: str | None = None) -> None:
         """Remove a detached volume without snapshots, or a snapshot."""
-        await self._ask("delete", name=name, snapshot=snapshot)
+        await self.request("delete", name=name, snapshot=snapshot)
 
     async def delete_with_snapshots(self, name: str) -> None:
         """Remove a detached volume and all its snapshots, or nothing."""
-        await self._ask("delete_with_snapshots", name=name)
+        await self.request("delete_with_snapshots", name=name)
 
     async def attach(
         self,
@@ -213,7 +215,7 @@ class VolumeClient:
             is_remote: serve it over TCP with TLS.
             has_failover: do so on every node, and sync each write on a majority.
         """
-        told = await self._ask(
+        told = await self.request(
             "attach",
             name=name,
             attachment=attachment,
@@ -226,41 +228,42 @@ class VolumeClient:
 
     async def detach(self, name: str, attachment: str) -> VolumeInfo:
         """End an attachment of any node, if it is there. Its clients are cut off."""
-        return _volume(await self._ask("detach", name=name, attachment=attachment))
+        return _volume(await self.request("detach", name=name, attachment=attachment))
 
     async def limit(self, name: str, limits: Limits) -> VolumeInfo:
         """Replace the limits of a volume, which may be in use."""
-        return _volume(await self._ask("limit", name=name, limits=asdict(limits)))
+        return _volume(await self.request("limit", name=name, limits=asdict(limits)))
 
     async def usage(self, name: str) -> dict[str, Usage]:
         """Return the bytes of a volume (under "") and of its snapshots. It reads their maps."""
-        told = await self._ask("usage", WALK_DEADLINE_S, name=name)
+        told = await self.request("usage", WALK_DEADLINE_S, name=name)
         return {key: Usage(**one) for key, one in told.items()}
 
     async def activity(self) -> list[Activity]:
         """Return the counters of the volumes that this node serves, in all pools."""
         return [
             Activity(pool, name, {op: Totals(*fields) for op, fields in totals.items()}, debt_bytes)
-            for pool, name, totals, debt_bytes in await self._ask("activity")
+            for pool, name, totals, debt_bytes in await self.request("activity")
         ]
 
     async def room(self) -> Room:
         """Return how much is used and free."""
-        return Room(**await self._ask("room"))
+        return Room(**await self.request("room"))
 
     async def salvage(self, device: int) -> list[Finding]:
         """Salvage the volumes of all pools whose damaged logs have a copy on a device."""
         return [
-            Finding(**one) for one in await self._ask("salvage", WALK_DEADLINE_S, device=device)
+            Finding(**one) for one in await self.request("salvage", WALK_DEADLINE_S, device=device)
         ]
 
     async def set_quota(self, size_bytes: int) -> None:
         """Limit the sum of the sizes of the pool's volumes; 0 for no limit."""
-        await self._ask("set_quota", size_bytes=size_bytes)
+        await self.request("set_quota", size_bytes=size_bytes)
 
-    async def _ask(
+    async def request(
         self, operation: str, patience_s: float = DEADLINE_S, **arguments: object
     ) -> Any:
+        """Return the result of a method of `storage.volume.hosting.operations`, as JSON."""
         question = json.dumps({"do": operation, "pool": self._pool, **arguments})
         deadline_s = trio.current_time() + START_DEADLINE_S
         while True:

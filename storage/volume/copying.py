@@ -98,7 +98,7 @@ class Archive:
     Methods raise as those of `Backups` and `VolumeClient`.
     """
 
-    def __init__(self, world: World, data: Path, store: Engine) -> None:
+    def __init__(self, world: World, data: Path, store: Engine, pool: str = DEFAULT_POOL) -> None:
         user = next(iter(read_users_file(StorageFolder(data).users, world).values()), None)
         if user is None:
             raise OperatorError("backups belong to the first user, and users.toml has none")
@@ -116,7 +116,7 @@ class Archive:
             keys=DataKeys.of_node(world, data),
         )
         self._world = world
-        self._scratch = Scratch(world, data)
+        self._scratch = Scratch(world, data, pool)
 
     async def make(self, name: str, snapshot: str | None, backup: str, *, is_full: bool) -> int:
         """Back up a snapshot, or a volume as it is now; return how many bytes were stored."""

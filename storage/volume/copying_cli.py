@@ -15,6 +15,7 @@ from atoll.commands import data_option, json_option
 from atoll.console import progress
 from atoll.errors import OperatorError
 from storage.volume.cli_context import run, show, show_volume, source_argument, split_source
+from storage.volume.cli_context import target as command_target
 from storage.volume.errors import MissingError
 from storage.volume.printing import (
     backup_line,
@@ -178,7 +179,7 @@ def _images(data: Path) -> Images:
     from storage.node.running import find_node
     from storage.volume.images import Images
 
-    return Images(real_world(), find_node(data).root)
+    return Images(real_world(), find_node(data).root, command_target().pool)
 
 
 def _archive(data: Path, work: Callable[[Archive], Awaitable[T]]) -> T:
@@ -187,7 +188,8 @@ def _archive(data: Path, work: Callable[[Archive], Awaitable[T]]) -> T:
     from storage.volume.copying import Archive
 
     async def on_node(running: Running) -> T:
-        return await explained(work(Archive(running.world, running.data, running.node.store)))
+        archive = Archive(running.world, running.data, running.node.store, command_target().pool)
+        return await explained(work(archive))
 
     return run_on_cloud(data, on_node)
 

@@ -20,6 +20,7 @@ from atoll.world import World
 from native.volume import BLOCK_BYTES
 from storage.volume.copying import Scratch
 from storage.volume.errors import VolumeError
+from storage.volume.model import DEFAULT_POOL
 from storage.volume.nbd.client import open_export
 from storage.volume.nbd.grants import public_name
 
@@ -73,9 +74,9 @@ class Images:
         folder: the folder of a running node; it also holds what has to be a file but is a stream.
     """
 
-    def __init__(self, world: World, folder: Path) -> None:
+    def __init__(self, world: World, folder: Path, pool: str = DEFAULT_POOL) -> None:
         self._world = world
-        self._scratch = Scratch(world, folder)
+        self._scratch = Scratch(world, folder, pool)
         self._folder = folder
 
     @contextmanager

@@ -16,6 +16,8 @@ CINDER_POOL: Final = "cinder"
 """The disks of the volume service's `store` back end."""
 SCRATCH_POOL: Final = "scratch"
 """Of volumes that a command needs while it runs. They are deleted when nobody is connected."""
+TEMPORARY_POOLS: Final = (SCRATCH_POOL, "rehearsal")
+"""The second is that of earlier versions."""
 DEFAULT_ATTACHMENT: Final = "default"
 FAILOVER_TLS_NAME: Final = "volumes.atoll.internal"
 """Every node's certificate for failover attachments has it, so clients can use any address."""

@@ -10,15 +10,13 @@ import trio
 from atoll.log import get_logger
 from storage.volume.catalog.register import Phase, Register
 from storage.volume.errors import ERRORS, MissingError
-from storage.volume.model import SCRATCH_POOL
+from storage.volume.model import TEMPORARY_POOLS
 from storage.volume.nbd.exports import Exports
 from storage.volume.volumes import Volumes
 
 LOOK_S: Final = 30.0
 LOOKS: Final = 3
 """A volume goes that was unused so many times in a row."""
-POOLS: Final = (SCRATCH_POOL, "rehearsal")
-"""The second is that of earlier versions."""
 
 log = get_logger()
 
@@ -34,7 +32,7 @@ async def drop_scratch(volumes: Volumes, exports: Exports) -> None:
     while True:
         await trio.sleep(LOOK_S)
         try:
-            found = [one for pool in POOLS for one in await volumes.catalog.of_pool(pool)]
+            found = [one for pool in TEMPORARY_POOLS for one in await volumes.catalog.of_pool(pool)]
             unused = [one for one in found if one.phase == Phase.READY and not is_used(one)]
             looks = {one.id: looks.get(one.id, 0) + 1 for one in unused}
             for one in unused:

@@ -1,0 +1,1 @@
+"""The volume API over HTTP, for machines outside the cluster; see docs/reference/volumes.md."""
