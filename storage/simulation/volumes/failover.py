@@ -20,7 +20,6 @@ from storage.simulation.volumes.machine import Process
 from storage.volume.errors import ERRORS, EndedError, NoRoomError, UnreachableError
 from storage.volume.export import Export
 
-KEY: Final = "default/outside"
 SECTORS: Final = 4 * SECTORS_OF_A_BLOCK
 PATIENCE_S: Final = 4.0
 STRAY_RATE: Final = 0.1
@@ -37,7 +36,8 @@ class _Connection(NamedTuple):
 class OutsideGuest:
     """Has a volume of its own, and one request at a time."""
 
-    def __init__(self, stage: Stage) -> None:
+    def __init__(self, stage: Stage, key: str = "default/outside") -> None:
+        self._key = key
         self._stage = stage
         self._random = stage.fleet.world.random
         self._sectors = [Sector() for _ in range(SECTORS)]
@@ -47,8 +47,9 @@ class OutsideGuest:
     async def attach(self) -> None:
         """Create and attach its volume, before the faults."""
         volumes = (await self._stage.fleet.alive[0].started()).volumes
-        await volumes.create(KEY, SECTORS * SECTOR_BYTES, is_encrypted=True)
-        self._export = f"{KEY}:{(await volumes.attach(KEY, 'guest', has_failover=True)).token}"
+        await volumes.create(self._key, SECTORS * SECTOR_BYTES, is_encrypted=True)
+        attachment = await volumes.attach(self._key, "guest", has_failover=True)
+        self._export = f"{self._key}:{attachment.token}"
 
     async def run(self, steps: int) -> None:
         """Make this many requests."""
@@ -61,7 +62,7 @@ class OutsideGuest:
 
     async def look(self) -> None:
         """Read and check everything."""
-        data = await self._request("read", lambda export: export.read(0, export.size_bytes))
+        data = await self.request("read", lambda export: export.read(0, export.size_bytes))
         for sector, value in zip(self._sectors, values_in(data), strict=True):
             sector.read(value)
 
@@ -89,7 +90,7 @@ class OutsideGuest:
         if self._connection and self._random.random() < STRAY_RATE:
             self._stage.fleet.nursery.start_soon(self._deliver_late, self._connection, write)
             self._connection = None
-        await self._request("write", write)
+        await self.request("write", write)
         for sector in sectors:
             sector.values.append(value)
             sector.told = len(sector.values) - 1
@@ -103,7 +104,7 @@ class OutsideGuest:
         with suppress(*ERRORS):
             await connection.process.do(partial(write, connection.export))
 
-    async def _request(self, what: str, work: Callable[[Export], Awaitable[T]]) -> T:
+    async def request(self, what: str, work: Callable[[Export], Awaitable[T]]) -> T:
         """Repeat a request until it succeeds."""
         stage = self._stage
 

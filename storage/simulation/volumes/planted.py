@@ -18,6 +18,7 @@ from storage.simulation.volumes.faults import Troubles
 from storage.volume.catalog.register import Register
 from storage.volume.front.failover import FailoverConnection
 from storage.volume.front.owner import Owner
+from storage.volume.front.volume import Volume
 from storage.volume.increments.index import BackupIndex
 from storage.volume.keys import DataKeys
 from storage.volume.maintenance import Upkeep
@@ -212,6 +213,12 @@ BUGS = {
     "trusted-count": Bug(
         "a segment is deleted because its count of live blocks is 0",
         (Patch(Garbage, "reconcile", _trust_count), _suffering()),
+    ),
+    "no-hold": Bug(
+        "guests keep writing while the volumes of a group get their snapshots",
+        (Patch(Volume, "_is_free", lambda real, volume: True), _suffering(loss=0.1)),
+        seed=17,
+        nodes=3,
     ),
     "forgotten-parent": Bug(
         "forgetting a backup deletes a chunk that a later one has patched",

@@ -17,6 +17,7 @@ from storage.simulation.seeded import run_seeded
 from storage.simulation.volumes.backups import BackupOperator
 from storage.simulation.volumes.failover import OutsideGuest
 from storage.simulation.volumes.faults import OPEN, Faults, draw_troubles
+from storage.simulation.volumes.groups import GroupOperator
 from storage.simulation.volumes.guests import SECTORS_OF_A_BLOCK, Guest, LostError, Server, Stage
 from storage.simulation.volumes.history import SECTOR_BYTES, filled
 from storage.simulation.volumes.machine import COPIES, LAYOUT, Fleet, Machine
@@ -115,12 +116,17 @@ async def _run(report: VolumesReport, steps: int, nodes: int, nursery: trio.Nurs
     copier, archivist = Copier(stage, servers), BackupOperator(stage, stage.pick(servers))
     outsider = OutsideGuest(stage)
     await outsider.attach()
+    has_group = report.seed % 3 == 2 and segments == max(DISK_SEGMENTS)  # two more logs need space
+    if group := GroupOperator(stage) if has_group else None:
+        await group.attach()
     stage.faults.troubles = draw_troubles(world.random)
     stage.may_end = stage.faults.troubles.may_end_attachments
     async with trio.open_nursery() as work:
         for guest in guests:
             work.start_soon(guest.run, steps // len(guests))
         work.start_soon(outsider.run, steps // 5)
+        if group:
+            work.start_soon(group.run, steps // 40)
         work.start_soon(copier.run, steps // 12)
         work.start_soon(archivist.run, steps // 40)
         work.start_soon(Mover(stage, servers).run, steps // 50)
@@ -135,6 +141,8 @@ async def _run(report: VolumesReport, steps: int, nodes: int, nursery: trio.Nurs
     outsider.search_devices()
     await copier.look()
     await archivist.verify()
+    if group:
+        await group.verify()
     if not stage.faults.may_lose_data:
         await _check_room_returns(fleet)
 
