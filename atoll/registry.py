@@ -303,6 +303,7 @@ COMMANDS: Mapping[str, tuple[str, str]] = MappingProxyType(
             "storage.volume.cli:volume_group",
             "Manage disks for virtual machines, served over NBD.",
         ),
+        "csi": ("storage.csi.cli:csi_group", "Provide volumes to Kubernetes."),
         "upgrade": (
             "storage.fleet.upgrade_cli:upgrade_group",
             "Check an upgrade, or make it final.",
@@ -317,7 +318,7 @@ TASKS: Mapping[str, Sequence[str]] = MappingProxyType(
     {
         "Run a cloud": ("up", "down", "reload", "dashboard", "setup", "doctor"),
         "Use servers": ("launch", "ssh", "console", "ls", "rm", "image", "reach"),
-        "Store data": ("key", "import", "volume", "container", "policy"),
+        "Store data": ("key", "import", "volume", "csi", "container", "policy"),
         "See what happens": ("status", "health", "logs", "durability", "fsck", "meter"),
         "Operate a cluster": (
             *("cluster", "node", "device", "keeper", "upgrade"),

@@ -12,7 +12,7 @@ from atoll.commands import data_option
 from atoll.errors import NotRunningError
 from atoll.registry import COMMANDS, TASKS
 
-WITHOUT_A_CLOUD = {"setup", "doctor", "ring", "simulate", "completion", "version"}
+WITHOUT_A_CLOUD = {"csi", "setup", "doctor", "ring", "simulate", "completion", "version"}
 LISTING_VERBS = ("List ", "Show ")
 
 

@@ -136,6 +136,7 @@ BANS = (
             "compute/driver/qemu/process.py",
             "compute/driver/qemu/program.py",
             "net/service/balancers/certificates.py",  # a key may take hours to read
+            "storage/csi/*.py",  # outside of any cloud
             "storage/device/probe.py",  # which may die of a bad disk
             "storage/volume/images.py",
             "volume/driver/files/program.py",
@@ -174,7 +175,7 @@ BANS = (
             "storage/device/lmdb_index.py",
         ),
     ),
-    Ban("concurrent", "trio.to_thread.run_sync with a limiter"),
+    Ban("concurrent", "trio.to_thread.run_sync with a limiter", ("storage/csi/server.py",)),
     Ban("pickle", "msgpack with a magic and a version"),
     Ban("marshal", "msgpack with a magic and a version"),
     Ban("shelve", "msgpack with a magic and a version"),

@@ -63,6 +63,7 @@ ROOMS = {
         "minio",
         "services",
         "volume",
+        "csi",
         "durability_cli",
         "health_cli",
         "status_cli",

@@ -9,12 +9,12 @@ import json
 from typing import Any, Final
 
 import trio
-from atoll.http.body import read_body
-from atoll.validation import explain
 from pydantic import ValidationError
 
 from atoll.http import Receive, Scope, Send
 from atoll.http.admission import SHED
+from atoll.http.body import read_body
+from atoll.validation import explain
 from atoll.world import World
 from storage.auth.audit import record_change
 from storage.auth.authenticator import Identity

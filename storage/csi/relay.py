@@ -1,0 +1,75 @@
+"""Passes QEMU's connections to any node that responds. QEMU itself knows only one address.
+
+TLS runs between QEMU and the node, so the relay sees no data.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Sequence
+from contextlib import aclosing, suppress
+from typing import Final
+
+import trio
+
+from atoll.control.failover.splice import End, splice
+from atoll.world import Listener, Network, Stream
+from atoll.world.real import SocketStream
+
+GREETING_S: Final = 2.0
+SILENCE_S: Final = 6
+"""After this long without a TCP acknowledgment, a node counts as dead."""
+ADDRESSES_MAX: Final = 32
+
+
+class Relay:
+    """The relay of one volume.
+
+    Attributes:
+        interrupted: set when a connection ends; whoever waits for it replaces it.
+    """
+
+    def __init__(self, network: Network, addresses: Sequence[str]) -> None:
+        self.interrupted = trio.Event()
+        self._network = network
+        self._addresses = list(addresses)
+        self._current = trio.CancelScope()
+
+    def prefer(self, addresses: Sequence[str]) -> None:
+        """Try these nodes first. The others are kept, because they may come back."""
+        self._addresses = list(dict.fromkeys([*addresses, *self._addresses]))[:ADDRESSES_MAX]
+
+    def disconnect(self) -> None:
+        """Make QEMU reconnect."""
+        self._current.cancel()
+
+    async def run(self, listener: Listener) -> None:
+        """Relay one connection at a time. On cancel: it is closed."""
+        async with aclosing(listener):
+            while True:
+                async with aclosing(await listener.accept()) as client:
+                    with trio.CancelScope() as self._current:
+                        await self._serve(client)
+                self.interrupted.set()
+
+    async def _serve(self, client: Stream) -> None:
+        for address in list(self._addresses):
+            self._addresses.sort(key=address.__eq__)  # the next connection tries it last
+            with trio.move_on_after(GREETING_S) as scope, suppress(OSError):
+                async with aclosing(await self._network.connect(address)) as server:
+                    if greeting := await server.receive():
+                        scope.deadline = float("inf")
+                        _detect_silence(server)
+                        await client.send(greeting)
+                        return await splice(End(client, client), End(server, server))
+        return None
+
+
+def _detect_silence(stream: Stream) -> None:
+    if isinstance(stream, SocketStream):
+        socket = trio.socket
+        with socket.socket(fileno=os.dup(stream.descriptor())) as same:
+            same.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+            same.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, SILENCE_S * 1000)
+            for option in (socket.TCP_KEEPIDLE, socket.TCP_KEEPINTVL):
+                same.setsockopt(socket.IPPROTO_TCP, option, SILENCE_S // 2)

@@ -1,0 +1,23 @@
+#!/bin/sh
+# Installs csi-sanity, Kubernetes and a container runtime into build/kubernetes, for tests/csi.
+# It needs micromamba, Go and apt-get; without them those tests are skipped.
+set -eu
+cd "$(dirname "$0")/../.."
+folder=$PWD/build/kubernetes
+
+[ ! -x "$folder/bin/csi-sanity" ] || exit 0
+for program in micromamba go apt-get; do
+    command -v $program >/dev/null || { echo "kubernetes: not installed, $program is missing" >&2; exit 0; }
+done
+[ -x "$folder/conda/bin/kubelet" ] || micromamba create -y -q -p "$folder/conda" -c conda-forge \
+    kubernetes-server=1.34.3 kubernetes-node=1.34.3 kubernetes-client=1.34.3 etcd
+cd "$folder"
+# Only unpacked: installing them would replace the machine's own runtime.
+apt-get -qq -o APT::Sandbox::User=root download containerd runc busybox-static
+for package in *.deb; do
+    dpkg-deb --extract "$package" debian
+    rm "$package"
+done
+export GOPATH="$folder/go" GOMODCACHE="$folder/go/pkg/mod" GOCACHE="$folder/go-cache"
+export GOBIN="$folder/bin" GOFLAGS="-buildvcs=false -modcacherw"
+go install github.com/kubernetes-csi/csi-test/v5/cmd/csi-sanity@v5.6.0
