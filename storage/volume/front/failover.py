@@ -72,6 +72,8 @@ class FailoverConnection(Attached):
         """Prepare native code, which treats each write as if it had the flag FUA."""
         if not (volume := self._here()):
             return None
+        if any(log.failure and log.synced() < end for log, end in self._unsynced.items()):
+            return None  # that log may have had the first slices of a write; Python repeats them
         front.sync_writes()
         finish = volume.begin(front, self.size_bytes, writes=self._has_session)
         return finish and partial(self._finish, finish, volume.log, volume.log.end)

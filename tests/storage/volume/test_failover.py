@@ -1,16 +1,19 @@
 """Failover attachments: any node serves them, and no acknowledged write is lost."""
 
+import socket
+
 import pytest
 import trio
 
 from atoll.features import FixedFeatures
 from atoll.world import real_world
-from native.volume import BLOCK_BYTES
+from native.volume import BLOCK_BYTES, Front, Outcome
 from storage.model.features import VOLUME_FAILOVER
 from storage.volume.errors import EndedError, InUseError, UnreachableError, VolumeError
 from storage.volume.front.log import Log
 from storage.volume.model import Mode
 from storage.volume.nbd.client import ExportError, open_export
+from storage.volume.nbd.wire import REQUEST, REQUEST_MAGIC, Command
 from storage.volume.segments.replication import OpenSegment
 from tests.storage.volume.test_quick_path import on_real_files
 from tests.storage.volume.volume_rig import A, block, nodes
@@ -120,3 +123,24 @@ async def test_native_code_acknowledges_only_what_its_own_log_has_synced(tmp_pat
         uri = f"nbd+unix:///{await node.attach(has_failover=True)}?socket={tmp_path}/nbd"
         with pytest.raises(ExportError, match="closed the connection"):
             await write_until_the_log_fails()
+
+
+@pytest.mark.slow
+async def test_a_sliced_write_does_not_continue_in_a_later_generation(tmp_path):
+    async with on_real_files(tmp_path) as (node, _):
+        await node.detach()
+        async with node.process.exports.open(await node.attach(has_failover=True)) as connection:
+            await connection.write([(0, block(1))])
+            client, server = socket.socketpair()
+            with client, server:
+                front = Front(server.fileno(), has_chunks=False)
+                head = REQUEST.pack(REQUEST_MAGIC, 0, Command.WRITE, 1, 0, 3 * BLOCK_BYTES)
+                front.put_received(bytearray(head + block(2, 3)))
+                front.slice_writes(1)
+                finish = connection.begin(front)
+                front.run(0)
+                assert finish() == Outcome.BLOCKED
+                (volume,) = node.volumes.owner.open.values()
+                volume.log.fail("the disk failed")
+                await connection.read(0, BLOCK_BYTES)
+                assert connection.begin(front) is None
