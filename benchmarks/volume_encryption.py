@@ -1,4 +1,7 @@
-"""An encrypted volume against a plain one, both with three replicas."""
+"""An encrypted volume against a plain one, both with three replicas.
+
+AES takes the same time for each byte, so the fastest loads, large reads, lose the most.
+"""
 
 from __future__ import annotations
 

@@ -8,6 +8,8 @@ import pytest
 
 from tests.cloud.running_cloud import wait_for
 from tests.cloud.volume_commands import files_with, is_refused, qemu_io, run, volume
+from tests.minio_server import minio_server
+from tests.volume.test_offsite_cloud import Operator
 from tests.volume.test_volume_cloud import inside
 from tests.volume.volume_cloud import volume_cloud
 
@@ -60,6 +62,20 @@ def test_no_command_leaves_plaintext(cloud, tmp_path):
 
     volume(cloud, "import", "plain", image)
     assert files_with(PLAINTEXT, data), "the search must be able to find it"
+
+
+def test_an_off_site_backup_is_restored_encrypted(cloud, tmp_path):
+    cloud.start()
+    volume(cloud, "create", "disk", "--size", "16M", "--encrypted")
+    qemu_io(volume(cloud, "attach", "disk")["uri"], *WRITES)
+    with minio_server(tmp_path / "minio") as minio:
+        minio.client().create_bucket(Bucket="backups")
+        (operator := Operator(cloud, minio)).add_target(f"--new-key-file {tmp_path}/key")
+        operator.offsite("schedule disk far --last 2")
+        for command in ("run disk far", "rehearse far disk", "restore far disk again"):
+            operator.offsite(command)
+    qemu_io(volume(cloud, "attach", "again")["uri"], *READS)
+    assert files_with(PLAINTEXT, tmp_path) == []
 
 
 def test_the_setting_encrypts_cinders_volumes_and_the_commands(tmp_path):

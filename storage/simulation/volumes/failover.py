@@ -121,11 +121,12 @@ class OutsideGuest:
             machine = stage.pick(stage.fleet.alive)
             try:
                 with trio.move_on_after(PATIENCE_S), suppress(UnreachableError, NoRoomError):
-                    connection = self._connection or await stage.do("connect", machine, connect)
+                    if self._connection is None:
+                        opened = await stage.do("connect", machine, connect)
+                        self._connection = opened
+                    connection = self._connection
                     machine = stage.fleet.machines[int(connection.process.node)]
-                    result = await stage.do(f"outside {what}", machine, partial(send, connection))
-                    self._connection = connection
-                    return result
+                    return await stage.do(f"outside {what}", machine, partial(send, connection))
             except EndedError as error:
                 if not machine.is_dead:
                     raise ViolationError("a failover attachment ended") from error

@@ -131,7 +131,7 @@ BUGS = {
     "lonely-flush": Bug(
         "a flush waits for one copy only",
         (Patch(OpenSegment, "_count_synced", _count_any_copy), _suffering(slow=0.1, wipe=0.01)),
-        seed=19,
+        seed=27,
         nodes=3,
     ),
     "believed-entries": Bug(
@@ -144,7 +144,7 @@ BUGS = {
             Patch(storage.volume.front.recovery, "_check", _do_nothing),
             _suffering(rot=0.03, power=0.02),
         ),
-        seed=3,
+        seed=6,
     ),
     "unsynced-name": Bug(
         "the names of segments are not synced",
@@ -177,6 +177,7 @@ BUGS = {
     "stolen-session": Bug(
         "the first write of an abandoned connection takes the session from its successor",
         (Patch(FailoverConnection, "_with_session", _replace_any_session), _suffering()),
+        seed=7,
         nodes=3,
     ),
     "revoked-failover": Bug(
@@ -185,6 +186,7 @@ BUGS = {
             Patch(storage.volume.front.owner, "_without_writer", _end_all_attachments),
             _suffering(pause=0.002),
         ),
+        seed=3,
         nodes=3,
     ),
     "no-cipher": Bug(
@@ -200,7 +202,7 @@ BUGS = {
     "forgotten-clone": Bug(
         "closing drops the blocks of a deleted snapshot, which a clone needs",
         (Patch(Register, "_sharing", _forget_deleted_snapshots), _suffering()),
-        seed=7,
+        seed=14,
     ),
     "shared-garbage": Bug(
         "an overwritten block counts as dead, although a snapshot or clone has it",

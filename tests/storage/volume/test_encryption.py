@@ -84,6 +84,7 @@ async def test_only_what_it_began_with_is_plain(autojump_clock, source):
         assert not is_stored(node, 103)
 
 
+@pytest.mark.slow
 async def test_reused_segment_numbers_are_never_plain_ones(autojump_clock):
     async with nodes(layout=replace(LAYOUT, numbers=40)) as (node,):
         await node.write(A, 0, 101)
