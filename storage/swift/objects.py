@@ -11,6 +11,7 @@ from storage.model.errors import (
     ObjectMissingError,
     PayloadLostError,
     PreconditionFailedError,
+    StoreFullError,
     UnavailableError,
 )
 from storage.model.event import Occasion, occasion
@@ -64,7 +65,7 @@ from storage.swift.symlinks import (
     redirect,
 )
 from storage.swift.version_names import location_of
-from storage.swift.versions.location import ArchivingWrites
+from storage.swift.versions.location import NO_SPACE_TO_MOVE, ArchivingWrites
 from storage.swift.versions.versioning import (
     asked_version,
     marked_deleted,
@@ -112,6 +113,7 @@ class Objects:
         self.links = Symlinks(engine, gate)
         self.writes: Writes = ArchivingWrites(engine, world.clock, settings, encryption)
         self.static = StaticLargeObjects(engine, gate, self.links, self.writes, settings)
+        self._plain_writes = Writes(engine, world.clock, encryption)
         self.versions = Versions(engine, self.writes, settings)
         self._engine = engine
         self._gate = gate
@@ -337,7 +339,14 @@ class Objects:
         is_current = version == NULL_VERSION and location_of(container) is not None
         if version is not None and not is_current:
             return await self.versions.delete(request, version)
-        deletion = await self.writes.delete(container, request.target.object, condition)
+        try:
+            deletion = await self.writes.delete(container, request.target.object, condition)
+        except StoreFullError as error:
+            if location_of(container) is None:
+                raise
+            if not (is_current and request.is_owner):  # nobody else may bypass the archive
+                raise refuse(NO_SPACE_TO_MOVE, 507) from error
+            deletion = await self._plain_writes.delete(container, request.target.object, condition)
         marker = deletion.marker
         named = [] if marker is None else new_version_headers(marker)
         return page(204 if deletion.removed is not None else 404, *named)

@@ -50,6 +50,10 @@ from storage.swift.version_names import (
 from storage.swift.versions.versioning import DELETE_MARKER_TYPE, VERSIONS_ENABLED
 from storage.swift.writes import Writes
 
+NO_SPACE_TO_MOVE = (
+    "There is no space to move a version to or from the archive. The account's owner can add "
+    "?version-id=null to delete the object permanently without that move."
+)
 _PAGE_ENTRIES = 100
 _COUNTERS_SHOWN = 100
 _NS_PER_STEP = 10_000

@@ -275,3 +275,23 @@ async def test_deletions_work_on_full_devices(flag, size_bytes, policy, devices,
             assert (current.body, await bodies(tester)) == (versions[0], [])
             assert (await tester("COPY", "c", "é", destination="c/copy")).status == 507
         assert (await tester("POST", "c", x_remove_versions_location="1")).status == 204
+
+
+@both
+async def test_an_owner_can_delete_although_no_version_can_be_moved(swift, tester, flag):
+    await keep(tester, flag)
+    await put(tester, b"1", b"2")
+    await tester("POST", "c", x_container_write="test:tester3")
+    for device in swift.memory.devices.values():
+        device.writer._reserve_bytes = 2**62
+    refused = await tester("DELETE", "c", "é")
+    assert (refused.status, b"?version-id=null" in refused.body) == (507, True)
+    guest = swift.clients["test:tester3"]
+    assert (await guest("DELETE", "c", "é", query="version-id=null")).status == 507
+    assert (await tester("DELETE", "c", "é", query="version-id=null", if_match="x")).status == 412
+    assert (await tester("GET", "c", "é")).body == b"2"
+
+    assert (await tester("DELETE", "c", "é", query="version-id=null")).status == 204
+    assert ((await tester("GET", "c", "é")).status, await bodies(tester)) == (404, [b"1"])
+    for path in (("old %", *await archived(tester, "name")), ("old %",), ("c",)):
+        assert (await tester("DELETE", *path)).status == 204
