@@ -13,14 +13,20 @@ After a crash the index is complete, whichever of the two it is, and the spare f
 from __future__ import annotations
 
 from collections import deque
-from contextlib import closing, suppress
+from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 from typing import Any, Final
 
 from atoll.linux import exchange_paths
 from atoll.world import DiskError, World
 from atoll.world.file_lock import lock_folder, try_lock
-from storage.device.index_environment import MAP_MARGIN_BYTES, delete_index, open_lmdb, spare_folder
+from storage.device.index_environment import (
+    MAP_MARGIN_BYTES,
+    allocate_lock_file,
+    delete_index,
+    open_lmdb,
+    spare_folder,
+)
 from storage.device.index_pages import raise_commit_number
 from storage.device.journal import Change, Journal
 from storage.device.lmdb_index import LmdbIndex
@@ -65,10 +71,13 @@ class Compaction:
         world.disk.make_folder(self._spare)
         Journal(world.disk, self._spare / JOURNAL_FILE, world.random).close()
         map_size_bytes = 2 * index.usage().file_bytes + MAP_MARGIN_BYTES
-        self._env = open_lmdb(self._spare, map_size_bytes, sync=False)
-        with self._env.begin(write=True) as txn:
-            self._dbs = {table: self._env.open_db(table.encode(), txn=txn) for table in TABLES}
-        world.disk.sync_folder(self._spare)
+        allocate_lock_file(self._spare)
+        with ExitStack() as on_error:
+            self._env = on_error.enter_context(open_lmdb(self._spare, map_size_bytes, sync=False))
+            with self._env.begin(write=True) as txn:
+                self._dbs = {table: self._env.open_db(table.encode(), txn=txn) for table in TABLES}
+            world.disk.sync_folder(self._spare)
+            on_error.pop_all()
         with index.write_lock:
             index.on_commit = self._queue
 

@@ -25,6 +25,8 @@ from storage.device.recovery import DATA_FILE, JOURNAL_FILE, TURN_MS_MAX, enter,
 from storage.model.index import LATER_TABLES, TABLES
 
 READERS_MAX: Final = 4094
+LOCK_FILE: Final = "lock.mdb"
+LOCK_FILE_BYTES: Final = 64 * (READERS_MAX + 2)
 FLAG_OFFSET: Final = 2048
 MAP_MARGIN_BYTES: Final = 2**30
 """More than the commits between two checkpoints can add to the file."""
@@ -52,10 +54,20 @@ def spare_folder(folder: Path) -> Path:
 
 def delete_index(disk: Disk, folder: Path) -> None:
     """Delete the folder of an index, if there is one. Files of other programs remain. Blocks."""
-    for name in (DATA_FILE, JOURNAL_FILE, "lock.mdb"):
+    for name in (DATA_FILE, JOURNAL_FILE, LOCK_FILE):
         disk.unlink(folder / name)
     with suppress(OSError):
         folder.rmdir()
+
+
+def allocate_lock_file(folder: Path) -> None:
+    """Allocate the lock file of an index that is not open. Blocks.
+
+    LMDB maps a sparse one, so on a full disk the first write to a page would raise SIGBUS.
+    """
+    (folder / LOCK_FILE).touch(0o600)
+    with (folder / LOCK_FILE).open("r+b") as file:
+        os.posix_fallocate(file.fileno(), 0, LOCK_FILE_BYTES)
 
 
 def open_lmdb(
@@ -110,6 +122,8 @@ class Environment:
         self.is_retired = False
         self.checkpoints: Checkpoints | None = None
         if create and not self.file.exists():
+            folder.mkdir(0o700, exist_ok=True)
+            allocate_lock_file(folder)
             open_lmdb(folder, map_size_bytes, create=True).close()
         with lock_folder(folder, TURN_MS_MAX), ExitStack() as stack:
             # Only the writer enforces a limit; readers and recovery follow what it has written.

@@ -2,33 +2,23 @@
 
 import os
 import shutil
-import subprocess
 
 import pytest
 
 from atoll.world import real_world
 from atoll.world.direct import DirectDisk
 from storage.device.payload import PayloadFolder
+from tests.storage.device.ext4 import make_ext4, mount, run
 
 WRITE_ID = bytes(range(12))
 DATA = os.urandom(600_001)
 
 
-def run(*command, check=True):
-    return subprocess.run(command, capture_output=True, check=check, timeout=120)
-
-
 @pytest.fixture(params=["has_journal", "^has_journal"])
 def mounted(request, tmp_path):
     device, folder = tmp_path / "device", tmp_path / "mounted"
-    folder.mkdir()
-    if not shutil.which("mkfs.ext4"):
-        pytest.skip("e2fsprogs is not installed")
-    run("mkfs.ext4", "-O", request.param, device, "16M")
-    if run("mount", "-o", "loop", device, folder, check=False).returncode:
-        pytest.skip("needs the right to mount")
-    yield device, folder
-    run("umount", folder)
+    with mount(make_ext4(device, request.param), folder):
+        yield device, folder
 
 
 @pytest.mark.process
