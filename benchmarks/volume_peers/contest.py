@@ -6,6 +6,7 @@ import argparse
 import json
 import sys
 from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, field
 from functools import partial
@@ -22,6 +23,12 @@ from benchmarks.volume_peers.stores import Atoll, Ceph, QemuNbd, Store
 AnyStore = TypeVar("AnyStore", bound=Store)
 
 
+def _prepare(load: loads.Load, *stores: Store) -> None:
+    """Run a load whose rate does not count on all stores at once."""
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(load.measure, stores))
+
+
 @dataclass
 class Contest:
     """Atoll and a reference, and their rows so far."""
@@ -33,8 +40,7 @@ class Contest:
 
     def prepare(self, load: loads.Load) -> None:
         """Run a load on both, without a row."""
-        for store in (self.ours, self.reference):
-            load.measure(store)
+        _prepare(load, self.ours, self.reference)
 
     def compare(self, state: str, load: loads.Load, at_least: float) -> Comparison:
         """Add the row of a load, and return its CPU times."""
@@ -114,8 +120,8 @@ def _measure(parts: Sequence[Part], rounds: int, rows: list[Row]) -> None:
         contests = [Contest(ours, reference, rounds, rows) for ours in clusters]
         for part, contest in zip(parts, contests, strict=True):
             part.fresh(contest)
-        for store in (*clusters, reference) if parts[0].aged else ():
-            loads.AGING.measure(store)
+        if parts[0].aged:
+            _prepare(loads.AGING, *clusters, reference)
         for part, contest in zip(parts, contests, strict=True):
             if part.aged:
                 part.aged(contest)
