@@ -53,6 +53,7 @@ class GroupOperator:
             await export.write([(value % BLOCKS * BLOCK_BYTES, filled(value, SECTORS_OF_A_BLOCK))])
 
         for _ in range(BURST):
+            await trio.sleep(self._stage.fleet.world.random.random() * PAUSE_S_MAX)
             value = next(self._values)
             for disk in self._disks:
                 await disk.request("write", partial(write, value))
@@ -71,9 +72,11 @@ class GroupOperator:
 
     async def verify(self) -> None:
         """Check all snapshots, once the faults have ended."""
-        await self._stage.do("check groups", self._stage.fleet.alive[0], self._verify)
+        machine = self._stage.fleet.alive[0]
+        if violation := await self._stage.do("check groups", machine, self._find_violation):
+            raise ViolationError(violation)
 
-    async def _verify(self, process: Process) -> None:
+    async def _find_violation(self, process: Process) -> str:
         async def read(key: str, name: str) -> list[int]:
             async with process.exports.open(f"{key}@{name}") as export:
                 return values_in(await export.read(0, export.size_bytes))[::SECTORS_OF_A_BLOCK]
@@ -81,7 +84,7 @@ class GroupOperator:
         for name in self._names:
             first, second = [max(await read(key, name)) for key in KEYS]
             if first - second not in (0, 1):
-                raise ViolationError(f"a group snapshot has the writes {first} and {second}")
+                return f"a group snapshot has the writes {first} and {second}"
         register = await process.volumes.catalog.named(KEYS[0])
         for names in pairwise(self._names):
             ranges = (await SnapshotDiff(process.volumes, register, *names).read(0)).ranges
@@ -89,4 +92,5 @@ class GroupOperator:
             for block in range(BLOCKS):
                 is_listed = any(0 <= block * BLOCK_BYTES - r.offset < r.size_bytes for r in ranges)
                 if old[block] != new[block] and not is_listed:
-                    raise ViolationError(f"a diff misses the changed block {block}")
+                    return f"a diff misses the changed block {block}"
+        return ""

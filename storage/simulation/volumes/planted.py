@@ -15,6 +15,7 @@ import storage.volume.increments.chunks
 from atoll.world.simulated import MemoryDisk
 from storage.simulation.planted import Bug, Patch, Real
 from storage.simulation.volumes.faults import Troubles
+from storage.simulation.volumes.groups import KEYS as GROUP_KEYS
 from storage.volume.catalog.register import Register
 from storage.volume.front.failover import FailoverConnection
 from storage.volume.front.owner import Owner
@@ -111,6 +112,12 @@ def _replace_any_session(real: Real, connection: Any, now: Register) -> Any:
 
 def _end_all_attachments(real: Real, now: Register) -> Any:
     return replace(real(now), attachments=()) if now.is_exposed else real(now)
+
+
+async def _snapshot_late(real: Real, volume: Any, *arguments: Any) -> None:
+    """Delay one owner, which is harmless while writes are held."""
+    await trio.sleep(1 if volume.register.key == GROUP_KEYS[0] else 0)
+    await real(volume, *arguments)
 
 
 def _suffering(**troubles: float) -> Patch:
@@ -218,8 +225,12 @@ BUGS = {
     ),
     "no-hold": Bug(
         "guests keep writing while the volumes of a group get their snapshots",
-        (Patch(Volume, "_is_free", lambda real, volume: True), _suffering(loss=0.1)),
-        seed=17,
+        (
+            Patch(Volume, "_is_free", lambda real, volume: True),
+            Patch(Volume, "snapshot", _snapshot_late),
+            _suffering(),
+        ),
+        seed=5,
         nodes=3,
     ),
     "forgotten-parent": Bug(
