@@ -333,9 +333,16 @@ def attach(
     mode = Mode.BESIDE if beside else Mode.TAKE_OVER if take_over else Mode.ALONE
     kind["has_failover"] |= target().remote is not None
     named = attachment or ("read-only" if kind["is_read_only"] else DEFAULT_ATTACHMENT)
-    if take_over and kind["has_failover"]:  # repeating the name would keep the old client's export
-        run(data, lambda client: client.detach(name, named))
-    made = run(data, lambda client: client.attach(name, named, mode, **kind))
+
+    async def work(client: VolumeClient) -> AttachmentInfo:
+        fenced = (await client.get(name)).attachments if take_over and kind["has_failover"] else ()
+        attached = await client.attach(name, named, mode, **kind)
+        if all(old.export != attached.export for old in fenced):
+            return attached
+        await client.detach(name, named)  # repeating its name has kept the old client's export
+        return await client.attach(name, named, mode, **kind)
+
+    made = run(data, work)
     if target().remote:
         made = _with_saved_authority(made)
     shown = facts(run(data, lambda client: client.get(name)))

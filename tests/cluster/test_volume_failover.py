@@ -1,5 +1,6 @@
 """A Linux guest outside the cluster writes to an encrypted volume while each node fails in turn."""
 
+import json
 import os
 import re
 import shlex
@@ -16,7 +17,7 @@ import pytest
 from benchmarks.load import free_port
 from tests.cloud.guest_kernel import run_in_guest
 from tests.cloud.running_cloud import RunningCloud, wait_for
-from tests.cloud.volume_commands import ask, files_with, volume
+from tests.cloud.volume_commands import ask, files_with, is_refused, volume
 from tests.cluster import checked_writer
 from tests.cluster.running_cluster import RunningNode
 
@@ -98,3 +99,23 @@ def test_nobody_types_a_command(tmp_path, fate):
     assert float((tmp_path / "slowest").read_text()) <= PAUSE_S_MAX
     assert files_with(checked_writer.MARK, cloud.folder.root) == []
     assert cloud.surprises() == []
+
+
+def test_a_fixed_port_and_a_take_over_under_the_same_name(tmp_path):
+    cloud, port = RunningCloud(tmp_path / "data"), free_port()
+    cloud.folder.root.mkdir()
+    settings = f"volume_failover_port = {port}\nvolume_failover_names = ['localhost']"
+    cloud.folder.config_file.write_text(f"[storage]\n{settings}\n")
+    try:
+        cloud.start()
+        volume(cloud, "create", "disk", "--size", "8M", "--encrypted")
+        old = volume(cloud, "attach", "disk", "--failover")["uri"]
+        secrets = (path := cloud.folder.root / "cluster.json").read_text()
+        path.write_text(json.dumps(json.loads(secrets) | {"encryption_secrets": ["0" * 64]}))
+        assert cloud.atoll("volume", "attach", "disk", "--failover", "--take-over").returncode == 2
+        path.write_text(secrets)
+        assert not is_refused(re.sub(r"127\.0\.0\.1:\d+", f"localhost:{port}", old))
+        assert not is_refused(volume(cloud, "attach", "disk", "--failover", "--take-over")["uri"])
+        assert is_refused(old)
+    finally:
+        cloud.end()
