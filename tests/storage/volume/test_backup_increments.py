@@ -170,7 +170,7 @@ async def test_damage_fails_a_restore_and_is_not_built_upon(archive, monkeypatch
 class Objects(dict):
     """Implements `ChunkStore`, and counts."""
 
-    is_remote, sent, fetched = True, 0, 0
+    is_remote, key, sent, fetched = True, None, 0, 0
     hash, name, has = backups._Chunks.hash, backups._Chunks.name, dict.__contains__
 
     async def put(self, name, data):
