@@ -49,7 +49,7 @@ class Workload:
 
         def step_and_write(compaction):  # also between the last step and the pause
             is_copied = step(compaction)
-            if is_copied or self.rng.random() < 0.2:
+            if compaction._index is self.index and (is_copied or self.rng.random() < 0.2):
                 self.write()
             return is_copied
 
