@@ -10,7 +10,7 @@ from botocore.auth import S3SigV4PostAuth, S3SigV4QueryAuth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
-from tests.revocation.site import REGION, query, request, signed
+from tests.revocation.site import FORM, REGION, query, request, signed
 from tests.storage.swift.test_swift_bucket_policy import FAR, form_body, sign
 
 MULTIPART = {"content-type": "multipart/form-data; boundary=b"}
@@ -92,6 +92,9 @@ def of_token(token, project):
     return {
         **of_swift_token(token, project),
         "storage S3": at_store("GET", f"/{project}/a", {"authorization": f"Keystone {token}"}),
+        "storage IAM": at_store(
+            "POST", "/", {**FORM, "authorization": f"Keystone {token}"}, "Action=ListUsers"
+        ),
         **{
             service: at_control("GET", f"/{service}{path.format(project)}", {"x-auth-token": token})
             for service, path in PATHS.items()

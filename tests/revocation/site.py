@@ -128,7 +128,7 @@ async def site_in_process(data, names=tuple(SERVICES)):
         own = SimpleNamespace(store=engine, clock=engine.clock, cluster=cluster)
 
         def reload():
-            apps.append(doors._open(context, own, [cloud.workers], None))
+            apps.append(doors._open(context, own, [cloud.workers], None, None)[0])
 
         async def store(scope, receive, send):
             await apps[-1]({**scope, TRAIL: trail}, receive, send)

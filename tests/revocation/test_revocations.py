@@ -16,7 +16,16 @@ from tests.cloud.running_cloud import wait_for
 from tests.cloud.test_cloud_audit import check_listing
 from tests.cluster.test_cluster_joining import FLAGS, PATIENCE_S, free_address, nodes
 from tests.compute.aws_iam import deny, document
-from tests.revocation.site import FORM, REALMS, Node, Site, new_provider, request, site_in_process
+from tests.revocation.site import (
+    FORM,
+    REALMS,
+    Node,
+    Site,
+    new_provider,
+    query,
+    request,
+    site_in_process,
+)
 from tests.revocation.tenant import DELEGATION_S, Tenant
 
 __all__ = ["nodes"]
@@ -180,6 +189,30 @@ async def test_iam_goes_with_its_project_although_the_file_keeps_the_account(tmp
 
     async with site_in_process(tmp_path, ("identity", "admin", "dashboard")) as site:
         await trio.to_thread.run_sync(delete, site)
+
+
+@pytest.mark.slow
+async def test_a_member_gets_no_key_of_a_user_with_rights_in_all_accounts(tmp_path):
+    def create_keys(site):
+        tenant, roles = Tenant(site), ("admin", "reseller_admin", "reseller_reader")
+        site.set_users(
+            "".join(
+                f'[[user]]\nname = "{tenant.project}:{role}"\nkey = "long-secret"\n'
+                f'roles = ["admin", "{role}"]\naccess_key = "{role}"\nsecret_key = "{"s" * 40}"\n'
+                for role in roles
+            )
+        )
+        for key, statuses in (
+            (tenant.key, [200, 403, 403]),
+            (("reseller_admin", "s" * 40), [200, 200, 200]),
+        ):
+            assert statuses == [
+                query(key, "iam", "CreateAccessKey", tenant.node, UserName=role.upper()).status
+                for role in roles
+            ]
+
+    async with site_in_process(tmp_path, ("identity", "admin", "dashboard")) as site:
+        await trio.to_thread.run_sync(create_keys, site)
 
 
 def start_cluster(first, second, provider, realms):

@@ -209,6 +209,10 @@ class IamApp:
         keys = self.condition_keys(scope, key, call.parameters)
         keys = keys.about(account, tags_of(call.directory, resource))
         _authorize(key, action, resource, keys)
+        fixed = self._fixed.of(key.identity.account)
+        if action == "CreateAccessKey" and fixed.outranks(call.user_name(), key.identity):
+            message = f"The user {call.user_name()} has a reseller role that the caller lacks."
+            raise IamError("AccessDenied", f"{message} An operator can use atoll key create.")
         for implied, arn in implied_accesses(action, call, resource):
             tags = tags_of(call.directory, resource if implied == action else arn)
             _authorize(key, implied, arn, keys.about(account, tags))
