@@ -26,6 +26,12 @@ def requested_services(config: Config) -> tuple[str, ...] | None:
     return names
 
 
+def local_services(config: Config) -> list[str]:
+    """Return the services that this node runs, or that run beside it under `--nodes N`."""
+    names = config[ControlSettings].shared_services or requested_services(config)
+    return [name for name in SERVICES if names is None or name in names]
+
+
 def enabled_services(config: Config, services: Mapping[str, tuple[int, str]]) -> tuple[str, ...]:
     """Return the names of the services that run, in the registry's order.
 
@@ -113,9 +119,7 @@ def address_of_services(config: Config) -> str:
     """Return the URL at which this node's processes reach the services; empty if none runs."""
     if home := config.value("identity.home"):  # the services run on another node
         return str(home).rstrip("/").removesuffix("/identity")
-    enabled = requested_services(config)  # `control` checks whether these services exist
-    names = [name for name in SERVICES if enabled is None or name in enabled]
-    addresses = listening(config, SERVICES, names)
+    addresses = listening(config, SERVICES, local_services(config))
     return f"{scheme_of(config)}://{reachable(addresses[0])}" if addresses else ""
 
 

@@ -27,6 +27,9 @@ class ControlSettings:
     services: tuple[str, ...] | None = setting(
         None, "Names of the services to run. Defaults to all; an empty list runs only the store."
     )
+    shared_services: tuple[str, ...] = setting(
+        (), "Set by `atoll up --nodes N` for each node: the services that run beside the nodes."
+    )
     agents: bool | None = setting(
         None,
         "Whether this node runs the compute, volume and network agents. Defaults to the roles "

@@ -13,10 +13,10 @@ from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
 from atoll.config import Config, ServerSettings
-from atoll.control.addresses import url_of_dashboard
+from atoll.control.addresses import enabled_services, url_of_dashboard
 from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError
-from atoll.registry import REGISTRY_MODULE
+from atoll.registry import REGISTRY_MODULE, SERVICES
 from atoll.roles import RoleContext, RoleInstance
 from atoll.supervisor.sockets import ListeningAddress
 from atoll.world import Disk
@@ -128,6 +128,7 @@ async def supervise_node(context: RoleContext) -> None:
         "server.workers": server.workers or max(1, cores // (server.nodes or 1)),
         "server.dashboard_url": url_of_dashboard(context.config),
         "control.services": [],  # the services run once, beside the nodes
+        "control.shared_services": list(enabled_services(context.config, SERVICES)),
     }
     config = context.config.replace(context.name, settings)
     context.status = lambda: _facts(folder, addresses)

@@ -98,6 +98,7 @@ class AdminApp:
         if SHED in request.scope:
             raise S3Error("SlowDown", headers=(RETRY_AFTER,))
         await self._authentication.identify(request)
+        request.scope["atoll"]["key"] = request.access_key  # the worker records its last use
         if (key := request.access_key) is None:
             raise S3Error("AccessDenied")
         name = request.raw_path.decode("latin-1").split("/", 4)[4]

@@ -17,7 +17,7 @@ from atoll.config import (
     ProcessSettings,
     ServerSettings,
 )
-from atoll.control.addresses import enabled_services, url_of_dashboard
+from atoll.control.addresses import DASHBOARD, local_services
 from atoll.control.location import has_home
 from atoll.data_folder import DataFolder
 from atoll.hosting import host
@@ -28,7 +28,6 @@ from atoll.jobs.serving import serve_jobs
 from atoll.large_pages import extend_heap
 from atoll.log import get_logger
 from atoll.node_tls import NodesSettings
-from atoll.registry import SERVICES
 from atoll.roles import RoleContext
 from atoll.status import MEASURES
 from atoll.world import Listener, wall_s
@@ -90,8 +89,8 @@ async def main(context: RoleContext) -> None:
     async with open_node(replace(world, disk=disk), context.data, config, context.index) as node:
         trail = AuditTrail(node.store, node.epochs, world)
         site, usage = _site(context, node), None
-        has_admin = ADMIN in enabled_services(config, SERVICES) or has_home(config)
-        if has_admin or url_of_dashboard(config):  # the nodes of `--nodes N` know only the latter
+        services = (ADMIN, METERING, DASHBOARD) if has_home(config) else local_services(config)
+        if ADMIN in services or DASHBOARD in services:
             usage = KeyUsage(site.store.service(KEY_USAGE), world.clock)
         doors = Doors(context, node, usage)
         front = _Counted(doors, node.epochs, trail)
@@ -105,9 +104,9 @@ async def main(context: RoleContext) -> None:
             nursery.start_soon(observer.access_log.run)
             nursery.start_soon(access_logs.run, config[S3Settings].access_log_interval_s)
             nursery.start_soon(node.store.quotas.run)
-            if METERING in enabled_services(config, SERVICES) or has_home(config):
+            if METERING in services:
                 nursery.start_soon(served.run)
-            if has_admin:
+            if ADMIN in services:
                 nursery.start_soon(trail.run)
             if usage is not None:
                 nursery.start_soon(usage.run)
@@ -260,14 +259,17 @@ class _Observer:
         self._sent_bytes += sent
         request = scope["atoll"].pop("s3", None) if "atoll" in scope else None
         name: str = OTHER_OPERATION
+        key: AccessKey | None = None
         if request is not None:  # removed from the scope, because it refers back to the scope
             self._access_logs.record(request, status, sent, duration_s)
             operation = getattr(request, "operation", None)  # unset if no route matched
             if operation is not None and operation.name in OPERATIONS:
                 name = operation.name
-            key: AccessKey | None = request.access_key
-            if self._usage is not None and key is not None and key.issued_s is None:
-                self._usage.record(key.identity.account, key.access_key, "s3")
+            key = request.access_key
+        elif "atoll" in scope:  # S3 Control and MinIO's admin API
+            key = scope["atoll"].pop("key", None)
+        if self._usage is not None and key is not None and key.issued_s is None:
+            self._usage.record(key.identity.account, key.access_key, "s3")
         if request is not None or not is_monitoring(scope):
             self._traffic.count(status, sent, received, duration_s)
         if self._is_counting:

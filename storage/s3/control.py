@@ -71,6 +71,7 @@ class S3Control:
         if SHED in request.scope:
             raise S3Error("SlowDown", headers=(RETRY_AFTER,))
         await self._authentication.identify(request)
+        request.scope["atoll"]["key"] = request.access_key  # the worker records its last use
         name = _OPERATIONS.get(request.method)
         if name is None or not request.raw_path.startswith(_TAGS_PATH):
             raise S3Error("NotImplemented", "S3 Control supports only the tags of buckets here.")
