@@ -28,7 +28,13 @@ STATEMENT = {
     "Resource": "arn:aws:s3:::photos/*",
 }
 OF_USER = {"Effect": "Allow", "Action": "s3:GetObject", "Resource": "*"}
+TARGET = "arn:aws:s3:::offsite"
+COPY = {"Prefix": "", "Status": "Enabled", "Destination": {"Bucket": TARGET}}
+SSE = {"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}}
 FILES = {
+    "encryption.json": json.dumps({"Rules": [SSE]}).encode(),
+    "lock.json": b'{"ObjectLockEnabled": "Enabled"}',
+    "replication.json": json.dumps({"Role": "", "Rules": [COPY]}).encode(),
     "debian.qcow2": QCOW2,
     "site.yaml": TEMPLATE.encode(),
     "rules.json": json.dumps({"Rules": [RULE]}).encode(),
@@ -69,9 +75,15 @@ BUTTONS = (
     ("objects/photos/settings", "Remove rule 2", "", "-second"),
     ("objects/photos/settings", "Remove rule 1", "", "-first"),
     ("objects/photos/settings", "Abort half", "", "-half"),
+    ("objects/photos/settings", "Remove replication 2", "", "-second"),
+    ("objects/photos/settings", "Remove replication 1", "", "-first"),
     ("objects/spare", "Upload folder", "", "+site.yaml"),
     ("objects", "Delete", "spare", "-spare"),
     ("access", "Delete", "mira", "-mira"),
+    ("access", "Delete IAM keys", "gallery", "-gallery"),
+    ("access/users > idle", "Detach reports", "", "-Detach"),
+    ("access/users", "Delete users without keys, policies or groups", "idle", "-idle"),
+    ("access/policies", "Delete policies with one version", "reports", "-reports"),
     ("access/credentials", "Delete", "backups", "-backups"),
     ("operator/users", "Disable", "mira", "+Disabled"),
     ("operator/users", "Enable", "mira", "-Disabled"),
@@ -124,7 +136,8 @@ def home(tmp_path: Path) -> Path:
 
 @pytest.fixture
 async def cloud(mirror: Any, tmp_path: Path) -> AsyncIterator[DashboardCloud]:
-    async with dashboard_cloud(tmp_path, mirror.settings) as cloud:
+    targets = {"s3.replication_targets": {TARGET: mirror.url.replace("//", "//key:secret@")}}
+    async with dashboard_cloud(tmp_path, mirror.settings | targets) as cloud:
         await furnish(cloud)
         admin = cloud.identity.admin
         for one in (await admin.get("/v3/endpoints"))["endpoints"]:  # this cloud has another port
@@ -145,11 +158,14 @@ async def test_those_of_forms_work(cloud: DashboardCloud, mirror: Any, home: Pat
         urls = [one.url for one in await browser.crawl(below, once_a_kind=True)]
         for url in sorted(urls, key=lambda one: (one.endswith("password"), one)):
             page = await browser.get(url)
-            for shown in page.tree.xpath("//*[@class='same']//figure[not(@data-button)]/pre"):
+            commands = page.tree.xpath("//*[@class='same']//figure[not(@data-button)]/pre")
+            for shown in sorted(commands, key=lambda one: "=Suspended" not in copied(one)):
                 text = copied(shown).replace("https://example.org/disk.qcow2", mirror.url)
                 if text in ran or "IMAGE" in text:  # which is not chosen yet
                     continue
                 ran.add(text)
+                if "=Suspended" in text:  # Object Lock and replication need versioning
+                    text += "\n" + text.replace("=Suspended", "=Enabled")
                 if text.startswith("heat_template_version"):
                     form = await browser.get("stacks/new")
                     await form.press("Create stack", name=f"s{len(ran)}", template=text)
@@ -194,7 +210,10 @@ async def comes_about(page: Page, change: str) -> bool:
 async def furnish_for_buttons(demo: Browser, admin: Browser) -> None:
     for prefix in ("first", "second"):
         page = await (await demo.get("objects/photos/settings")).press("Add rule", prefix=prefix)
-        await page.press("Add this rule")
+        page = await page.press("Add this rule")
+        await page.press("Add replication", target=TARGET, prefix=prefix)
+    user = await (await demo.get("access/users")).press("Create user", name="idle")
+    await user.press("Attach policy", policy="reports")
     await (await demo.get("objects")).press("Create bucket", name="spare")
     await (await demo.get("networks/list")).press("Create router", name="spare")
     await (await (await demo.get("volumes")).follow("shop-data")).press("Attach volume")
