@@ -9,6 +9,7 @@ from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from typing import Any, Final, NamedTuple
 
+from atoll.json_text import indent_json
 from atoll.times import parse_datetime
 
 SPACE: Final = "\N{NO-BREAK SPACE}"
@@ -207,7 +208,7 @@ def pretty_json(text: str) -> str:
     """Indent a valid JSON document, unless it is empty or its author has laid it out."""
     if not text or "\n" in text.strip():
         return text
-    return json.dumps(json.loads(text), indent=2, ensure_ascii=False)
+    return indent_json(json.loads(text))
 
 
 def parse_time(text: str) -> datetime:

@@ -16,8 +16,9 @@ from storage.s3.access.authorization import Resource
 from storage.s3.access.decision import Ownership
 from storage.s3.access.gate import OBJECT_ACLS, bucket_acl, object_acl, ownership_of
 from storage.s3.access.granting import block_of
-from storage.s3.policy import Policy, is_public
-from storage.swift.access.acl import parse_container_acl
+from storage.s3.policy import ANONYMOUS, Policy, is_public
+from storage.s3.policy.actions import ALL_ACTIONS
+from storage.swift.access.acl import parse_account_acl, parse_container_acl
 
 OBJECT_ACTIONS: Final = ("s3:GetObject", "s3:PutObject", "s3:DeleteObject")
 BUCKET_ACTIONS: Final = ("s3:ListBucket", "s3:PutBucketPolicy", "s3:PutBucketAcl")
@@ -62,6 +63,7 @@ def _patterns(policy: Policy | None) -> list[str]:
         for statement in (() if policy is None else policy.statements)
         if not statement.denies and statement.principals and statement.principals.everyone
         for glob in statement.resources.globs
+        if glob.text.isprintable()  # JSON can hold characters that UTF-8 cannot
     )
     return list(dict.fromkeys(("*", *filter(None, patterns))))[:PATTERNS_MAX]
 
@@ -77,10 +79,10 @@ async def caveats(simulator: Simulator, container: ContainerRecord, name: str = 
         parse_container_acl(container.values.get(f"x-container-{one}", ""))
         for one in ("read", "write")
     )
-    if name and policy is not None:  # the object was tried, so only conditions leave doubt
-        policy = policy._replace(
-            statements=tuple(one for one in policy.statements if one.conditions)
-        )
+    if name and policy is not None:
+        policy = _for_object(policy, Resource(container, container.name, name).arn)
+    account = await simulator.engine.account(container.account)
+    account_acl = account[0].values.get("x-account-access-control", "") if account else ""
     record = await simulator.engine.object(container, name) if name else None
     applies = {
         "Its policy has a statement for everybody, which may apply to some requests.": (
@@ -101,5 +103,24 @@ async def caveats(simulator: Simulator, container: ContainerRecord, name: str = 
             readers.referrers and not (block.ignore_acls or block.restrict)
         ),
         "Its Swift ACL admits all users of this cloud.": "*:*" in readers.groups | writers.groups,
+        "Its account's Swift ACL admits all users of this cloud.": any(
+            "*:*" in groups for groups in parse_account_acl(account_acl)
+        ),
     }
     return [sentence for sentence, is_so in applies.items() if is_so]
+
+
+def _for_object(policy: Policy, arn: str) -> Policy:
+    """Return the statements that could allow some request for an object."""
+    certain = [one for one in policy.statements if not any(one.keys)]
+    actions = [
+        action
+        for action, level in ALL_ACTIONS.items()
+        if level == "object" and not any(one.may_deny(ANONYMOUS, action, arn) for one in certain)
+    ]
+    statements = (
+        statement
+        for statement in policy.statements
+        if any(statement.may_apply(ANONYMOUS, action, arn) for action in actions)
+    )
+    return policy._replace(statements=tuple(statements))

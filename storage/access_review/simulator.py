@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 
 from atoll.aws.sigv4 import ALGORITHM
 from atoll.http.asgi import Message, Scope
+from atoll.json_text import indent_json
 from atoll.world import World
 from storage.auth.keys import AccessKey
 from storage.proxy.engine import Engine
@@ -97,7 +98,9 @@ class Simulator:
         Raises:
             IamError: the bucket does not exist, or the action needs another kind of resource.
         """
-        bucket, _, name = path.removeprefix("s3://").removeprefix("arn:aws:s3:::").partition("/")
+        bucket, slash, name = (
+            path.removeprefix("s3://").removeprefix("arn:aws:s3:::").partition("/")
+        )
         level, is_listing = ALL_ACTIONS[action], action.startswith("s3:ListBucket")
         named = "object" if name and not is_listing else "bucket" if bucket else "service"
         if named != level:
@@ -112,9 +115,9 @@ class Simulator:
         if container is None:
             raise no_such("bucket", bucket[:255])
         return (
-            Resource(container, bucket, prefix=name)
+            Resource(container, bucket, prefix=name if slash else None)
             if is_listing
-            else Resource(container, bucket, name)
+            else Resource(container, bucket, self.settings.stored_key(name))
         )
 
     async def decide(
@@ -140,7 +143,11 @@ class Simulator:
             and await self._swift_admits(action, resource, scope, context)
         ):
             return Decision(True, "The Swift ACL X-Container-Read grants it.")
-        return await self._describe(explanation, key, resource)
+        decision = await self._describe(explanation, key, resource)
+        if names := ", ".join(filter(str.isprintable, explanation.missing_keys)):
+            reason = f"{decision.reason} This may change with a value for {names}."
+            return decision._replace(reason=reason)
+        return decision
 
     async def _swift_admits(
         self, action: str, resource: Resource, scope: Scope, context: Context
@@ -159,7 +166,7 @@ class Simulator:
     async def _describe(
         self, explanation: Explanation, key: AccessKey | None, resource: Resource
     ) -> Decision:
-        is_allowed, cause, number, index = explanation
+        is_allowed, cause, number, index, _ = explanation
         if index is None:
             return Decision(is_allowed, cause.value)
         title: str = cause.value
@@ -178,9 +185,9 @@ class Simulator:
         if index >= len(statements):
             raise IamError("ConcurrentModification", "The policy has just changed; try again.")
         statement = statements[index]
-        sid = f" ({statement['Sid']})" if statement.get("Sid") else ""
+        sid = f" ({indent_json(statement['Sid'])[1:-1]})" if statement.get("Sid") else ""
         reason = f"Statement {index + 1}{sid} of {title} {'allows' if is_allowed else 'denies'} it."
-        return Decision(is_allowed, reason, json.dumps(statement, indent=2, ensure_ascii=False))
+        return Decision(is_allowed, reason, indent_json(statement))
 
 
 async def _receive() -> Message:

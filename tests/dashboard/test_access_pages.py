@@ -5,6 +5,7 @@ import re
 from dataclasses import replace
 
 import pytest
+import trio
 from botocore.auth import S3SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
@@ -14,6 +15,8 @@ from atoll.aws.xml import document
 from atoll.web import HttpError
 from dashboard.store.s3 import checksum_of
 from tests.dashboard.dashboard_cloud import ALL_BUT_THE_STORE, dashboard_cloud
+from tests.dashboard.text_browser import PATIENCE_S
+from tests.revocation.site import FORM
 
 TARGET = "arn:aws:s3:::offsite"
 SWIFT = "/v1/AUTH_demo/photos/a"
@@ -235,3 +238,127 @@ async def test_a_store_on_all_addresses_is_linked_by_the_browsers_host(small):
     ):
         config = dashboard.config.replace("the test", settings)
         assert replace(dashboard, config=config).store_url(request) == url
+
+
+async def test_an_object_is_private_only_if_no_stranger_can_read_it(console):
+    elsewhere = {
+        "StringNotLike": {"aws:Referer": "https://example.org/*"},
+        "StringEquals": {"aws:PrincipalType": "Anonymous"},
+    }
+    await console.set_policy(statement(), statement("Deny", Condition=elsewhere))
+    await console.store.request("GET", "/photos/a", {"referer": "https://example.org/"})
+    (await console.get("objects/photos/object?name=a")).says("Access May be public")
+    for statements, text, status in (
+        ([statement(action="s3:GetObjectVersion")], "May be public", 200),
+        (
+            [statement(effect, "s3:GetObjectVersion") for effect in ("Allow", "Deny")],
+            "Private",
+            403,
+        ),
+        ([statement(below="/pub/*", Condition=elsewhere)], "Private", 403),
+    ):
+        await console.set_policy(*statements)
+        assert await console.status("GET", "/photos/a?versionId=null") == status
+        (await console.get("objects/photos/object?name=a")).says(f"Access {text}")
+
+
+async def test_an_account_that_admits_all_users_has_no_private_bucket(console):
+    acl = {"x-account-access-control": '{"read-only": ["*:*"]}'}
+    token = {"x-auth-token": console.cloud.demo.token}
+    await console.store.request("POST", "/v1/AUTH_demo", {**token, **acl})
+    (await console.settings()).says("may be public", "admits all users")
+
+
+async def test_the_check_names_the_condition_keys_that_it_lacked(console):
+    local = {"IpAddress": {"aws:SourceIp": "127.0.0.0/8"}}
+    await console.set_policy(statement(), statement("Deny", below="/a", Condition=local))
+    assert await console.status("GET", "/photos/a") == 403
+    form, hint = await console.get("access/check"), "may change with a value for aws:sourceip"
+    (await form.press("Check", resource="photos/a")).says("Allowed", hint)
+    assert hint not in (await form.press("Check", resource="photos/b")).text
+    page = await form.press("Check", resource="photos/a", conditions="aws:SourceIp=127.0.0.1")
+    assert hint not in page.says("Denied").text
+
+
+async def test_the_check_reads_names_as_the_store_does(tmp_path):
+    settings = {"s3.minio_compatibility": True}
+    async with dashboard_cloud(tmp_path, settings, ALL_BUT_THE_STORE) as cloud:
+        console = Console(cloud, await cloud.signed_in())
+        await console.s3("PUT", "/photos")
+        top = {"StringEquals": {"s3:prefix": ""}}
+        await console.set_policy(
+            statement(action="s3:PutObject", below="/in/*"),
+            statement(action="s3:ListBucket", below="", Condition=top),
+        )
+        form = await console.get("access/check")
+        for method, path, action, resource in (
+            ("PUT", "/photos//in/a", "PutObject", "photos//in/a"),
+            ("GET", "/photos", "ListBucket", "photos"),
+            ("GET", "/photos?prefix=", "ListBucket", "photos/"),
+        ):
+            page = await form.press("Check", operation=action, resource=resource)
+            page.says("Allowed" if await console.status(method, path) == 200 else "Denied")
+
+
+async def test_a_policys_text_stays_text(console):
+    form = await console.get("access/check")
+    for text in ("</textarea><blink>&#x1;", "\0\x1b\uffff", "\ud800"):
+        await console.set_policy(statement(below=f"/{text}*"), statement(below="/a", Sid=text))
+        for page in (
+            (await console.settings()).says("is public"),
+            (await form.press("Check", resource="photos/a")).says("Allowed"),
+        ):
+            assert "<blink" not in page.html
+        stored = json.loads((await console.s3("GET", "/photos?policy")).body)
+        assert json.loads((await console.settings()).tree.findtext(".//textarea")) == stored
+
+
+async def test_a_token_has_its_users_rights_in_iam_and_none_in_sts(console):
+    cloud, kind = console.cloud, "application_credential"
+    (user,) = (await cloud.identity.admin.get("/v3/users?name=demo"))["users"]
+
+    async def delegate(name, **limits):
+        created = await cloud.demo.make(
+            f"/v3/users/{user['id']}/{kind}s", kind, name=name, **limits
+        )
+        response = await cloud.identity.log_in(
+            **{kind: {"id": created["id"], "secret": created["secret"]}}
+        )
+        return response.headers["x-subject-token"]
+
+    async def call(token, action, version="2010-05-08"):
+        body = f"Action={action}&Version={version}&UserName=job&ActionName=ListAllMyBuckets"
+        headers = {**FORM, "authorization": f"Keystone {token}"}
+        await console.store.request("POST", "/", headers, body.encode())
+
+    rule = {"service": "object-store", "method": "POST", "path": "/**"}
+    refusals = {
+        await delegate("reader", roles=[{"name": "reader"}]): "not authorized",
+        await delegate("ruled", access_rules=[rule]): "token",
+        (await cloud.identity.person("demo", cloud.password, "unscoped")).token: "token",
+    }
+    for action in ("CreateUser", "ListAccountAccessKeys", "SimulateAccess"):
+        for token, message in refusals.items():
+            with pytest.raises(HttpError, match=message):
+                await call(token, action)
+        await call(cloud.demo.token, action)
+    with pytest.raises(HttpError, match="Authorization"):
+        await call(cloud.demo.token, "GetSessionToken", "2011-06-15")
+
+
+async def test_a_deleted_project_leaves_no_record_of_its_keys(small):
+    admin, usage = small.identity.admin, small.identity.app.state.key_usage
+    project = (await admin.make("/v3/projects", "project", name="brief"))["id"]
+    usage.record(f"AUTH_{project}", "key", "s3")
+    await usage.flush()
+    assert await usage.read(f"AUTH_{project}")
+    await admin.do("DELETE", f"/v3/projects/{project}")
+    with trio.fail_after(PATIENCE_S):
+        while await usage.read(f"AUTH_{project}"):
+            await trio.sleep(0.05)
+
+
+async def test_the_command_of_a_check_has_its_conditions(small):
+    form = await (await small.signed_in("admin")).get("access/check")
+    page = await form.press("Check", operation="ListAllMyBuckets", conditions="aws:Referer=<a> {b}")
+    page.says("ListAllMyBuckets '' ", "--context 'aws:Referer=<a> {b}'")

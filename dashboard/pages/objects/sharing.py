@@ -6,6 +6,7 @@ import json
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
+from atoll.json_text import indent_json
 from atoll.web import HttpError
 from dashboard.confirmations import confirm
 from dashboard.page_context import Act, PageContext, Resource, View, optional, undoing
@@ -137,7 +138,7 @@ async def draft_policy(context: PageContext) -> str:
         if any(one.get("Sid") == sid for one in statements):
             del statement["Sid"]
         statements.append(statement)
-    return json.dumps({**policy, "Statement": statements}, indent=2, ensure_ascii=False)
+    return indent_json({**policy, "Statement": statements})
 
 
 ACTIONS: Final[Mapping[str, Act]] = {

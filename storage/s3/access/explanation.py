@@ -38,17 +38,28 @@ class Explanation(NamedTuple):
     Attributes:
         policy: the index of the deciding policy among those of its kind.
         statement: the index of the deciding statement in it; None if no statement decides.
+        missing_keys: the condition keys that the request lacks, but matching statements test.
     """
 
     is_allowed: bool
     cause: Cause
     policy: int = 0
     statement: int | None = None
+    missing_keys: tuple[str, ...] = ()
 
 
 def explain(facts: Facts) -> Explanation:
     """Return the decision of `is_allowed` with its cause."""
-    return _explain_grant(facts) if is_allowed(facts) else _explain_denial(facts)
+    explanation = _explain_grant(facts) if is_allowed(facts) else _explain_denial(facts)
+    missing = {
+        name
+        for _, alone in _statements(facts)
+        for statement in alone.statements
+        if statement._replace(conditions=()).judge(facts.question) is not Verdict.SILENT
+        for name in statement.keys
+        if facts.question.keys.get(name) is None
+    }
+    return explanation._replace(missing_keys=tuple(sorted(missing)))
 
 
 def _explain_grant(facts: Facts) -> Explanation:

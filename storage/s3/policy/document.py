@@ -159,9 +159,12 @@ class Statement(NamedTuple):
 
     def may_deny(self, caller: Caller, action: str, resource: str) -> bool:
         """Tell whether it denies an action if its conditions are satisfied."""
+        return self.denies and self.may_apply(caller, action, resource)
+
+    def may_apply(self, caller: Caller, action: str, resource: str) -> bool:
+        """Return whether it matches a request if its conditions are satisfied."""
         return (
-            self.denies
-            and (self.principals is None or self.principals.match(caller) is not Match.NONE)
+            (self.principals is None or self.principals.match(caller) is not Match.NONE)
             and self.actions.match(action, {}, ignore_case=True)
             and (
                 any(any(glob.keys) for glob in self.resources.globs)
