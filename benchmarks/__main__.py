@@ -12,6 +12,7 @@ import signal
 import subprocess
 import sys
 import time
+import traceback
 from collections.abc import Sequence
 from datetime import UTC, datetime
 from pathlib import Path
@@ -92,6 +93,7 @@ def main() -> int:
             continue
         except Exception as error:
             print(f": failed, {type(error).__name__}: {error}")
+            traceback.print_exc()
             failed = True
             continue
         spent_s, circumstances = time.monotonic() - begin_s, f"{build}; {others.describe()}."

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import http.client
 import json
+import re
 import shlex
 import subprocess
 import sys
 import threading
 import time
+from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -23,6 +25,8 @@ PORTS = 4
 
 STOP_DEADLINE_S = 60.0
 SAMPLE_INTERVAL_S = 0.02
+PROBLEMS_SHOWN = 20
+_PROBLEM = re.compile(r'"level": "(warning|error|critical)"')
 
 
 class Cloud:
@@ -63,8 +67,12 @@ class Cloud:
             raise
         return self
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, kind: object, *_: object) -> None:
         self.stop()
+        if kind is not None:  # the log is about to be deleted with its temporary folder
+            with self.data.with_suffix(".log").open(errors="replace") as log:
+                problems = (line for line in log if _PROBLEM.search(line))
+                sys.stderr.writelines(deque(problems, PROBLEMS_SHOWN))
 
     @property
     def account_name(self) -> str:

@@ -69,7 +69,10 @@ class Process:
 
     def cpu_s(self) -> float:
         """Return the processor time of all its threads (clock_getcpuclockid(3))."""
-        return time.clock_gettime(~self.pid << 3 | 2)
+        try:
+            return time.clock_gettime(~self.pid << 3 | 2)
+        except OSError as error:
+            raise ProcessLookupError(f"process {self.pid} ended during the measurement") from error
 
     def children(self) -> list[Process]:
         """Return the processes that any of its threads started."""
