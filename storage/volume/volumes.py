@@ -225,7 +225,7 @@ class Volumes:
             else:
                 await self.remove(old.ref)  # its maker died, or fails now
         try:
-            await self._check_quota(new.key)
+            await self._check_quota(new.key, new.size_bytes)
             await self.catalog.join(new, first)
             if secure:
                 await secure()
@@ -263,7 +263,7 @@ class Volumes:
             return await self.catalog.change(register.ref, commit)
         await self.catalog.change(register.ref, partial(replace, claimed_bytes=size_bytes))
         try:
-            await self._check_quota(register.key)
+            await self._check_quota(register.key, size_bytes)
             return await self.catalog.change(register.ref, commit)
         except VolumeError:
             await self.catalog.change(register.ref, partial(replace, claimed_bytes=0))
@@ -550,11 +550,15 @@ class Volumes:
             pool, lambda now: replace(now or Pool(), quota_bytes=size_bytes)
         )
 
-    async def _check_quota(self, key: str) -> None:
+    async def _check_quota(self, key: str, claimed_bytes: int) -> None:
         """Refuse a claim that is written already. Of two at once, one sees the other."""
         pool = key.partition("/")[0]
         quota_bytes = (await self.catalog.pools.get(pool) or Pool()).quota_bytes
-        size_bytes = _provisioned_bytes(await self.catalog.of_pool(pool)) if quota_bytes else 0
+        if not quota_bytes:
+            return
+        # Not its stored claim, which a concurrent resize may have replaced or withdrawn.
+        others = [other for other in await self.catalog.of_pool(pool) if other.key != key]
+        size_bytes = _provisioned_bytes(others) + claimed_bytes
         if size_bytes > quota_bytes:
             raise NoRoomError(
                 f"the volumes would have {size_bytes} bytes, and their quota is {quota_bytes}"

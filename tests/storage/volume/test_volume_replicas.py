@@ -179,6 +179,24 @@ async def test_a_quota_holds_against_all_nodes_at_once(autojump_clock: MockClock
         await volumes.create("other/more", SIZE_BYTES)
 
 
+@pytest.mark.usefixtures("autojump_clock")
+async def test_concurrent_attempts_of_a_resize_do_not_exceed_the_quota(monkeypatch):
+    async def list_between_other_attempts(pool):
+        with pytest.raises(NoRoomError):  # which withdraws the claim that all attempts share
+            await other.volumes.resize(A, 9 * SIZE_BYTES)
+        (register,) = await other.volumes.catalog.of_pool(pool)
+        await other.volumes.catalog.change(
+            register.ref, lambda now: replace(now, claimed_bytes=9 * SIZE_BYTES)
+        )
+        return [register]
+
+    async with nodes(2) as (node, other):
+        await node.volumes.set_quota("default", 2 * SIZE_BYTES)
+        monkeypatch.setattr(node.volumes.catalog, "of_pool", list_between_other_attempts)
+        with pytest.raises(NoRoomError):
+            await node.volumes.resize(A, 9 * SIZE_BYTES)
+
+
 async def test_a_group_is_cloned_at_one_moment(autojump_clock: MockClock) -> None:
     async def write_in_turns() -> None:
         async with (
