@@ -5,6 +5,7 @@ QEMU repeats the requests in flight after it reconnects, and needs no kernel mod
 
 from __future__ import annotations
 
+import os
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -58,6 +59,8 @@ class Connection:
         self._volume = folder.name
         self._relay = Relay(network, attachment.addresses)
         self._scope = trio.CancelScope()
+        # The daemon of a killed connector must not find it, and replay old writes.
+        self._socket = folder / f"nbd-{os.getpid()}"
 
     async def run(self, task_status: trio.TaskStatus[None]) -> None:
         """Serve until it is closed or revoked. From then on, all I/O fails."""
@@ -69,7 +72,7 @@ class Connection:
             (folder / DISK).touch(0o600)
             async with together() as nursery:
                 self._scope = nursery.cancel_scope
-                nursery.start_soon(self._relay.run, await self._network.listen(f"{folder}/nbd"))
+                nursery.start_soon(self._relay.run, await self._network.listen(str(self._socket)))
                 nursery.start_soon(self._run_daemon)
                 await self._export()
                 is_started = True
@@ -117,7 +120,7 @@ class Connection:
         client = {
             "driver": "nbd",
             "node-name": DISK,
-            "server": {"type": "unix", "path": "nbd"},
+            "server": {"type": "unix", "path": self._socket.name},
             "export": self.attachment.export,
             "tls-creds": "tls",
             "tls-hostname": FAILOVER_TLS_NAME,

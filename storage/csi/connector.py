@@ -64,6 +64,7 @@ class Connector:
         methods: dict[str, Callable[..., Awaitable[object]]] = {
             "connect": self._connect,
             "devices": self._devices,
+            "has_data": self._has_data,
             "resize": self._resize,
             "disconnect": self._disconnect,
         }
@@ -83,6 +84,9 @@ class Connector:
     async def _devices(self, volume: str) -> list[str]:
         connection = self._live(volume)
         return list(connection.devices.values()) if connection else []
+
+    async def _has_data(self, volume: str) -> bool:
+        return (await self._client.usage(volume))[""].used_bytes > 0
 
     async def _connect(self, volume: str, node_id: str, is_read_only: bool) -> str:
         attachments = (await self._client.get(volume)).attachments

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Container
+from collections.abc import Awaitable, Callable, Container
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -14,7 +14,6 @@ from storage.csi.arguments import FILE_SYSTEMS
 from storage.csi.errors import CsiError
 
 DEADLINE_S: Final = 600.0
-BLANK_BYTES: Final = 2**20
 XFS_BYTES_MIN: Final = 300 * 2**20
 _MKFS: Final = {
     "ext4": ("mkfs.ext4", "-q", "-b", "4096", "-m", "0", "-E", "nodiscard"),
@@ -75,7 +74,9 @@ def is_read_only(device: str) -> bool:
     return bool(int(Path("/sys/block", Path(device).name, "ro").read_text()))
 
 
-async def ensure_file_system(device: str, fs_type: str) -> str:
+async def ensure_file_system(
+    device: str, fs_type: str, has_data: Callable[[], Awaitable[bool]]
+) -> str:
     """Return the type of a device's file system. Only a blank device is ever formatted."""
     probe = ("blkid", "--probe", "--output=value", "--match-tag=TYPE", device)
     if existing := await run(*probe, statuses=(0, _NO_SIGNATURE)):
@@ -84,10 +85,9 @@ async def ensure_file_system(device: str, fs_type: str) -> str:
             raise CsiError("FAILED_PRECONDITION", message)
         return existing
     # blkid also finds nothing if it cannot read the device, or if the superblock is damaged.
-    async with await trio.open_file(device, "rb") as file:
-        if (await file.read(BLANK_BYTES)).strip(b"\0"):
-            message = "the volume has data but no file system; it will not be formatted"
-            raise CsiError("FAILED_PRECONDITION", message)
+    if await has_data():
+        message = "the volume has data but no file system; it will not be formatted"
+        raise CsiError("FAILED_PRECONDITION", message)
     if is_read_only(device):
         raise CsiError("FAILED_PRECONDITION", "the volume is read-only, and has no file system")
     fs_type = fs_type or ("xfs" if size_of(device) >= XFS_BYTES_MIN else "ext4")

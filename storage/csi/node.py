@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -49,7 +50,8 @@ class Node:
         mount = mounts.find(path)
         if mount is None or mount.device != device:
             await mounts.unmount(path)  # that of a connection that has ended
-            fs_type = await mounts.ensure_file_system(device, access.fs_type)
+            has_data = partial(self._request, "has_data", request)
+            fs_type = await mounts.ensure_file_system(device, access.fs_type, has_data)
             flags = ["ro" if mounts.is_read_only(device) else "rw", *access.flags]
             if fs_type == "xfs":
                 flags.append("nouuid")  # a clone has the UUID of its source
@@ -73,7 +75,11 @@ class Node:
             source = device = await self._request("connect", request, self._node_id, is_read_only)
         else:
             source = request.staging_target_path
-            staged = await self._find(request, source, "FAILED_PRECONDITION")
+            try:
+                staged = await self._find(request, source)
+            except CsiError:  # after a restart of the connector, the kubelet does not stage again
+                await self.node_stage_volume(request)
+                staged = await self._find(request, source)
             device, is_read_only = staged.device, is_read_only or staged.is_read_only
         if mount := mounts.find(target):
             if (mount.device, mount.is_read_only) != (device, is_read_only):
@@ -115,10 +121,11 @@ class Node:
         await mounts.grow(Path(request.staging_target_path or request.volume_path))
         return {"capacity_bytes": size_bytes}
 
-    async def _find(self, request: Message, path: str, code: str = "NOT_FOUND") -> mounts.Mount:
+    async def _find(self, request: Message, path: str) -> mounts.Mount:
         mount = mounts.find(Path(path))
         if mount is None or mount.device not in await self._request("devices", request):
-            raise CsiError(code, f"{request.volume_id} is not connected and mounted at {path}")
+            message = f"{request.volume_id} is not connected and mounted at {path}"
+            raise CsiError("NOT_FOUND", message)
         return mount
 
     async def _request(self, method: str, request: Message, *arguments: object) -> Any:

@@ -83,6 +83,23 @@ def test_a_mount_survives_restarts_of_the_driver_and_the_volume_process(hosts, s
     host.unmount("restarts")
 
 
+@pytest.mark.parametrize("ending", ["stop", "kill"])
+def test_a_new_pod_gets_a_working_mount_after_the_connector_restarts(hosts, ending):
+    host = hosts[0]
+    host.create(ending)
+    write((path := host.mount(ending)) / "before")
+    getattr(host.connector, ending)()
+    host.connector.start()
+    fields = {"volume_id": ending, "target_path": str(path)}
+    host.node("NodeUnpublishVolume", **fields)
+    staged = f"{host.folder}/{ending} staged"
+    host.node("NodePublishVolume", staging_target_path=staged, volume_capability=FILES, **fields)
+    write(path / "after")
+    host.unmount(ending)
+    assert [file.read_bytes() for file in host.mount(ending).iterdir()] == [DATA, DATA]
+    host.unmount(ending)
+
+
 def test_a_volume_moves_and_its_old_node_is_fenced(hosts):
     old, new = hosts
     old.create("moved")
@@ -156,14 +173,15 @@ def test_readers_share_a_volume_and_cannot_write(hosts):
 
 def test_data_is_never_formatted_or_disconnected_while_open(hosts):
     host = hosts[0]
-    host.create("precious", MIB)
+    host.create("precious", 4 * MIB)
     device = f"/dev/loop{os.minor(host.mount('precious', BLOCK).stat().st_rdev)}"
     with open(device, "wb") as file:
+        file.seek(3 * MIB)  # as if the superblock had been wiped
         file.write(DATA)
         with pytest.raises(grpc.RpcError, match="still open"):
             host.unmount("precious")
     host.unmount("precious")
     with pytest.raises(grpc.RpcError, match="will not be formatted"):
         host.mount("precious")
-    assert host.mount("precious", BLOCK).read_bytes() == DATA
+    assert host.mount("precious", BLOCK).read_bytes() == bytes(3 * MIB) + DATA
     host.unmount("precious")
