@@ -94,7 +94,8 @@ def volume_group(
     """
     name, remote = context.invoked_subcommand, None
     if pool and name in _WITHOUT_POOL:
-        raise click.UsageError(f"--pool cannot precede {name}")
+        hint = "; name the volume as POOL/NAME" if name == "offsite" else ""
+        raise click.UsageError(f"--pool cannot precede {name}{hint}")
     if endpoint is not None:
         from atoll.world import real_world
         from storage.volume.remote.client import RemoteClient, read_token

@@ -16,7 +16,9 @@ from storage.volume.errors import MissingError
 from storage.volume.remote import openapi
 from storage.volume.remote.client import RemoteClient
 from storage.volume.remote.protocol import PREFIX
-from tests.cloud.volume_commands import is_refused, run, volume
+from tests.cloud.volume_commands import is_refused, qemu_io, run, volume
+from tests.minio_server import minio_server
+from tests.volume.test_offsite_cloud import Operator
 
 MIB = 2**20
 DOCUMENT = json.loads(openapi.document())
@@ -66,6 +68,8 @@ def test_the_openapi_file_is_fresh():
         ("--endpoint http://127.0.0.1:1 quota 1T", "does not allow"),
         ("--endpoint http://127.0.0.1:1 list", "--token-file"),
         ("--endpoint 127.0.0.1:1 list", "not an endpoint"),
+        ("--endpoint http://127.0.0.1:1 --ca-file x list", "needs https"),
+        ("--pool lab offsite run disk far", "POOL/NAME"),
         ("--token-file x list", "need --endpoint"),
         ("--pool lab top", "cannot precede"),
         ("token create t --pool cinder", "manages the pool"),
@@ -144,7 +148,8 @@ def test_repeated_and_refused_requests_change_nothing(cloud):
         assert error.startswith(start)
     assert [api.send("list", b"[" * 9000)[0], api.send("list", None, "GET")[0]] == [400, 405]
     assert api("list") == before
-    volume(cloud, "token", "revoke", "lab")
+    warning = cloud.atoll("volume", "token", "revoke", "lab").stderr
+    assert warning.splitlines()[1:] == ["  atoll volume --pool lab detach a --as x --force"]
     assert api.error("list") == "401 the token 'lab' was revoked"
     assert any(event.get("operation") == "volumes:clone" for event in cloud.events())
 
@@ -197,3 +202,23 @@ def test_a_hypervisor_needs_only_a_token(cloud, tmp_path):
     volume(cloud, "--pool", "lab", "export", "restored", str(tmp_path / "copy"))
     assert (tmp_path / "copy").read_bytes().startswith(image.read_bytes())
     assert volume(cloud, "token", "list")[0]["state"] == "active"
+
+
+@pytest.mark.long
+def test_off_site_backups_keep_the_volumes_of_pools_apart(cloud, tmp_path):
+    cloud.start("--workers", "1")
+    for pool in ("default", "lab"):
+        volume(cloud, "--pool", pool, "create", "disk", "--size", "1M")
+    qemu_io(volume(cloud, "--pool", "lab", "attach", "disk")["uri"], "write -P 7 0 1M")
+    with minio_server(tmp_path / "minio") as minio:
+        minio.client().create_bucket(Bucket="backups")
+        (operator := Operator(cloud, minio)).add_target(f"--new-key-file {tmp_path}/key")
+        for name in ("disk", "lab/disk"):
+            operator.offsite(f"schedule {name} far --last 2")
+            operator.offsite(f"run {name} far")
+        operator.offsite("restore far lab/disk other/copy")
+        refused = cloud.atoll("volume", "offsite", "restore", "far", "disk", "scratch/copy")
+        assert "manages the pool scratch" in refused.stderr
+        operator.offsite("unschedule lab/disk far")
+    assert [view["volume"] for view in volume(cloud, "offsite", "schedules")] == ["disk"]
+    qemu_io(volume(cloud, "--pool", "other", "attach", "copy")["uri"], "read -P 7 0 1M")

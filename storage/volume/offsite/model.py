@@ -95,7 +95,7 @@ class BackupSubject:
     """The volume that a schedule backs up. Each backup records it, for a restore in any cloud.
 
     Attributes:
-        id: Cinder's id of the volume, or the name of an `atoll volume`.
+        id: Cinder's id of the volume, or the [POOL/]NAME of an `atoll volume`.
         disk: the volume's name in the pool. Cinder replaces it on a revert, restore or migration.
         name: what users call the volume. It and the remaining attributes are Cinder's.
     """

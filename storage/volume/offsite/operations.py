@@ -15,7 +15,7 @@ from storage.node.running import Running
 from storage.volume.backups import Gap
 from storage.volume.client import VolumeClient
 from storage.volume.errors import DamagedError, InUseError, VolumeError
-from storage.volume.model import CINDER_POOL, DEFAULT_POOL
+from storage.volume.model import CINDER_POOL, DEFAULT_POOL, TEMPORARY_POOLS
 from storage.volume.offsite.catalog import OffsiteCatalog
 from storage.volume.offsite.cinder import CinderClient
 from storage.volume.offsite.model import BackupSchedule, BackupSubject, time_name
@@ -46,7 +46,9 @@ class OffsiteOperations:
     async def subject(self, volume: str, cinder: Variables | None) -> BackupSubject:
         """Return an existing `atoll volume`, or a volume of Cinder."""
         if cinder is None:
-            subject = BackupSubject(pool=DEFAULT_POOL, id=volume, disk=volume, name=volume)
+            pool, disk = _split_pool(volume)
+            id_ = volume.removeprefix(f"{DEFAULT_POOL}/")
+            subject = BackupSubject(pool=pool, id=id_, disk=disk, name=id_)
         else:
             subject = await (await self._cinder(cinder)).subject(volume)
         await VolumeClient(self._world.network, self._data, subject.pool).get(subject.disk)
@@ -82,10 +84,8 @@ class OffsiteOperations:
         """Create a volume from a backup; return its id, and the ranges that were left out."""
         restore = self._transfers.restore
         if cinder is None:
-            check_name(name)
-            return name, await restore(
-                repository, backup, DEFAULT_POOL, name, is_partial=is_partial
-            )
+            pool, disk = _split_pool(name)
+            return name, await restore(repository, backup, pool, disk, is_partial=is_partial)
         client = await self._cinder(cinder)
         host = await client.store_host()
         disk = str(UUID(bytes=self._world.random.randbytes(16), version=4))
@@ -126,3 +126,13 @@ class OffsiteOperations:
             if schedule.series == reference:
                 raise InUseError(f"{schedule.subject.label} is still scheduled to that series")
         await repository.forget_series(reference)
+
+
+def _split_pool(volume: str) -> tuple[str, str]:
+    """Split the [POOL/]NAME of a standalone volume."""
+    pool, name = volume.split("/", 1) if "/" in volume else (DEFAULT_POOL, volume)
+    if pool in (CINDER_POOL, *TEMPORARY_POOLS):
+        raise VolumeError(f"the cloud manages the pool {pool} itself")
+    check_name(pool)
+    check_name(name)
+    return pool, name

@@ -82,8 +82,17 @@ def list_tokens(data: Path, as_json: bool) -> None:
 @json_option
 def revoke(data: Path, name: str, as_json: bool) -> None:
     """Revoke a token on all nodes. Its pool's volumes and attachments remain."""
-    _with_tokens(data, lambda tokens: tokens.revoke(name))
+    pool = _with_tokens(data, lambda tokens: tokens.revoke(name)).pool
     show({"revoked": name}, [f"{name} is revoked"], as_json)
+    commands = [
+        f"  atoll volume --pool {pool} detach {volume.name} --as {attachment.name} --force"
+        for volume in run(data, lambda client: client.volumes(), pool)
+        for attachment in volume.attachments
+        if not (attachment.uri or "").startswith("nbd+unix:")
+    ]
+    if commands:
+        warning = "warning: whoever had the token may still use these attachments; to end them:"
+        click.echo("\n".join([warning, *commands]), err=True)
 
 
 def _with_tokens(data: Path, action: Callable[[Tokens], Awaitable[T]]) -> T:

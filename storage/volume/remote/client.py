@@ -60,6 +60,8 @@ class RemoteClient(VolumeClient):
     ) -> None:
         self._world = world
         self._urls = [_checked_url(url.strip()) for url in endpoints.split(",")]
+        if ca_file and any(urlsplit(url).scheme != "https" for url in self._urls):
+            raise OperatorError("--ca-file needs https in every endpoint")
         self._token = token
         self._tls = _trusting(ca_file) if ca_file else None
         self._fields = {"pool": pool, "request_id": request_id}

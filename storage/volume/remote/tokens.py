@@ -50,10 +50,12 @@ class Tokens:
         await self.documents.change(name, add)
         return text
 
-    async def revoke(self, name: str) -> None:
+    async def revoke(self, name: str) -> Token:
         """Refuse a token from now on; idempotent."""
-        if not await self.documents.change(name, lambda t: t and replace(t, is_revoked=True)):
+        token = await self.documents.change(name, lambda t: t and replace(t, is_revoked=True))
+        if token is None:
             raise MissingError(f"there is no token {name!r}")
+        return token
 
     async def verify(self, text: str) -> Token:
         """Return a valid token, or raise TokenError."""
