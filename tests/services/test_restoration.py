@@ -407,6 +407,41 @@ async def test_a_copy_from_amid_a_migration_leaves_the_disk_with_its_volume(tmp_
         assert set(await site.disks.find()) == {disk_id}
 
 
+async def test_encrypted_disks_keep_their_type(tmp_path, monkeypatch):
+    async def stored_disks(_restoration):
+        return set(await site.disks.find())
+
+    async def create_type(name):
+        return (await site.call("volume", "POST", "types", {"volume_type": {"name": name}}))["id"]
+
+    monkeypatch.setattr(volume_restoration, "stored_disks", stored_disks)
+    async with (site := Site(tmp_path)).running():
+        site.cloud.apps["volume"].state.can_encrypt = lambda: True
+        changed, replaced = await create_type("changed"), await create_type("replaced")
+        old = await site.create("volume", "volume", size=1)
+        action = f"volumes/{old}/action"
+        await site.call("volume", "POST", action, {"os-set_bootable": {"bootable": True}})
+        root = {"source_type": "volume", "uuid": old, "boot_index": 0}
+        server = await site.create(
+            "compute", "server", name="web", flavorRef="1", block_device_mapping_v2=[root]
+        )
+        copy(tmp_path, "old")
+        await site.call("volume", "DELETE", f"types/{replaced}")
+        for type_id in (changed, await create_type("replaced")):
+            body = {"encryption": {"provider": "luks"}}
+            await site.call("volume", "POST", f"types/{type_id}/encryption", body)
+        retype = {"new_type": "changed", "migration_policy": "on-demand"}
+        await site.change("volume", "POST", action, {"os-retype": retype})
+        new = await site.create("volume", "volume", size=1, volume_type="replaced")
+        attachment = {"volumeAttachment": {"volumeId": new}}
+        await site.change("compute", "POST", f"servers/{server}/os-volume_attachments", attachment)
+        assert [disk.is_encrypted for disk in site.disks.disks.values()] == [True, True]
+    await restore(tmp_path, "old")
+    async with site.running():
+        for volume_id in (old, new):
+            assert (await site.get("volume", f"volumes/{volume_id}"))["encrypted"]
+
+
 async def check_views(site, ids):
     moved = await site.get("compute", f"servers/{ids['moved']}")
     assert (moved["name"], moved["status"], moved["OS-EXT-SRV-ATTR:host"]) == (

@@ -80,6 +80,7 @@ def _merge(merge: Merge, restoration: Restoration, stored: set[str]) -> list[Dif
     _keep_used(merge, tx, in_use)
     for table in _FOLLOW_HOSTS:
         merge.keep_rows(table)
+    _keep_encryption(merge, tx)
     queued = (row["task"] for row in tasks.queued(tx))
     intact = stored - {task.disk_id for task in queued if isinstance(task, Delete)}
     dropped = {row["id"] for row in merge.deleted(model.volumes) if row["disk_id"] in intact}
@@ -109,11 +110,35 @@ def _keep_used(merge: Merge, tx: Transaction, in_use: Collection[str]) -> None:
         is_used = volume["id"] in in_use or volume["migration_status"] == TARGET
         if is_used or volume["id"] in attached:
             columns = {
-                "type_id": volume["type_id"] if tx.find(model.types, volume["type_id"]) else None,
+                "type_id": _keep_type(merge, tx, volume["type_id"]),
                 "group_id": "",
                 "is_hidden": volume["is_hidden"] and is_used,
             }
             tx.insert(model.volumes, **volume | columns)
+
+
+def _keep_encryption(merge: Merge, tx: Transaction) -> None:
+    """Match types to the newest disks. With a plain type, an encrypted one gets plain backups."""
+    merge.keep_columns(model.types, "encryption")
+    rows = *merge.newest_rows(model.types).values(), *merge.restored_rows(model.types).values()
+    encrypted = {row["id"] for row in rows if row["encryption"]}
+    restored = merge.restored_rows(model.volumes)
+    for key, volume in merge.newest_rows(model.volumes).items():
+        type_id = volume["type_id"]
+        if key in restored and (type_id in encrypted) != (restored[key]["type_id"] in encrypted):
+            tx.change(model.volumes, volume["id"], type_id=_keep_type(merge, tx, type_id))
+    for row in tasks.queued(tx):  # retypes that have not finished
+        _keep_type(merge, tx, row["changes"].get("type_id"))
+
+
+def _keep_type(merge: Merge, tx: Transaction, type_id: str | None) -> str | None:
+    """Insert a volume type if it is newer than the restored tables; return its id."""
+    if type_id and not tx.find(model.types, type_id):
+        row = merge.newest_rows(model.types)[(type_id,)]
+        name = type_id if tx.where(model.types, name=row["name"]) else row["name"]
+        qos_id = row["qos_id"] if tx.find(model.qos_specs, row["qos_id"]) else ""
+        tx.insert(model.types, **row | {"name": name, "qos_id": qos_id})
+    return type_id
 
 
 def _mark_gone(
