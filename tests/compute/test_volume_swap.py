@@ -23,6 +23,7 @@ from tests.compute.simulated_driver import SimulatedDriver as Guests
 from tests.compute.test_server_moves import eventually
 from tests.volume.cinder import Attachment, Cinder, cinder
 from tests.volume.simulated_driver import SimulatedDriver as Disks
+from tests.volume.test_encrypted_types import encrypted_type
 from volume import model
 from volume.service import live_migration
 
@@ -155,6 +156,18 @@ async def test_an_administrator_swaps_a_volume_for_a_larger_one(scene: Scene) ->
     await admin.act(scene.server_id, "reboot", {"type": "HARD"})
     await admin.becomes(scene.server_id, "ACTIVE")
     assert scene.guests.serials_of(scene.server_id) == [new["id"][:20], old["id"][:20]]
+
+
+async def test_a_swap_can_encrypt_but_not_decrypt(scene: Scene) -> None:
+    await encrypted_type(scene.cinder)
+    plain, secret = (
+        scene.volume,
+        await scene.cinder.admin.make("volume", size=1, volume_type="luks"),
+    )
+    await scene.admin.do("PUT", scene.path(plain), {"volumeAttachment": {"volumeId": secret["id"]}})
+    await scene.uses_only(secret, plain)
+    back = {"volumeAttachment": {"volumeId": plain["id"]}}
+    assert "is encrypted" in await scene.admin.refused(400, "PUT", scene.path(secret), back)
 
 
 async def test_a_swap_does_not_overwrite_a_volume_that_a_client_uses(scene: Scene) -> None:

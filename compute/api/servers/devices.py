@@ -127,6 +127,7 @@ async def update_volume(compute: Compute, call: Call[Any]) -> None:
         project_id = (await server_of(compute, call))["project_id"]
         try:
             new = await swap.new_disk(compute, project_id, new_id)
+            await swap.check_encryption(compute, project_id, call.path["volume_id"], new_id)
         except failures.NotFoundError as error:
             raise InvalidError(str(error)) from error
 

@@ -39,6 +39,13 @@ async def new_disk(compute: Compute, project_id: str, volume_id: str) -> NewDisk
     return await attach.disk_of_volume(compute, project_id, volume_id)
 
 
+async def check_encryption(compute: Compute, project_id: str, old_id: str, new_id: str) -> None:
+    """Raise InvalidError if a swap would copy an encrypted volume to a plain one."""
+    old, new = [await compute.clients.volumes.get(project_id, id_) for id_ in (old_id, new_id)]
+    if old.is_encrypted and not new.is_encrypted:
+        raise InvalidError(f"Invalid volume: volume {old_id} is encrypted, and {new_id} is not.")
+
+
 def start(tx: Transaction, server_id: str, volume_id: str, new: NewDisk) -> None:
     """Start to swap an attached volume for the volume of `new`.
 
