@@ -1,6 +1,7 @@
 """A volume of an encrypted type is encrypted, and so is everything that is made from it."""
 
 import pytest
+import trio
 
 from atoll.object_store import read_whole
 from atoll.sql.transaction import SYSTEM
@@ -9,6 +10,7 @@ from tests.volume.cinder import Source
 from tests.volume.disk_rigs import new_id
 from tests.volume.simulated_driver import SimulatedDriver
 from tests.volume.test_replacing import written
+from volume.agent import agent
 from volume.service import backups, types
 
 pytestmark = pytest.mark.slow
@@ -76,6 +78,32 @@ async def test_plain_data_is_encrypted_by_a_copy(cloud):
     await admin.act(volume, "os-retype", new_type="luks", migration_policy="on-demand")
     assert (await cloud.look(volume))["encrypted"]
     assert {(d.begins, d.is_encrypted) for d in cloud.driver.disks.values()} == {(SECRET, True)}
+
+
+@pytest.fixture
+def one_task_at_a_time(monkeypatch):
+    monkeypatch.setattr(agent, "TASKS_MAX", 1)
+
+
+async def test_encrypting_a_clone_delays_no_other_task(one_task_at_a_time, cloud, monkeypatch):
+    async def rewrite(_driver, _disk_id):
+        started.set()
+        await released.wait()
+
+    started, released = trio.Event(), trio.Event()
+    monkeypatch.setattr(SimulatedDriver, "rewrite", rewrite)
+    await encrypted_type(cloud)
+    admin, source = cloud.admin, await written(cloud, SECRET)
+    body = {"volume": {"source_volid": source["id"], "volume_type": "luks"}}
+    clone = await admin.do("POST", "volumes", body, 202)
+    await started.wait()
+    await admin.act(source, "os-extend", new_size=2)
+    disk = cloud.driver.disks[source["id"]]
+    await admin.until(f"volumes/{source['id']}", lambda _: disk.size_bytes == 2 * 2**30)
+    assert (await admin.get(f"volumes/{clone['id']}"))["status"] == "creating"
+    released.set()
+    assert (await cloud.disk(clone)).begins == SECRET
+    assert cloud.driver.disks.keys() == {source["id"], clone["id"]}
 
 
 async def test_the_default_and_what_is_refused(cloud):

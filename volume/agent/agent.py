@@ -180,7 +180,12 @@ class Agent:
         try:
             if isinstance(task, protocol.DiskTask):
                 async with self._quick:  # not cancellable: the store would finish it unnoticed
-                    outcome = Outcome(order=task, uri=await self._change(task))
+                    uri = await self._change(task)
+                if isinstance(task, protocol.Clone) and task.rewrites:
+                    with scope:
+                        await self._rewrite(task.disk_id)
+                if not scope.cancelled_caught:
+                    outcome = Outcome(order=task, uri=uri)
             elif isinstance(task, protocol.Import) and await self._image_transfers.adopt(task):
                 outcome = Outcome(order=task)
             else:
@@ -208,8 +213,6 @@ class Agent:
             case protocol.Clone():
                 driver = creator(driver, encrypts=task.encrypts)
                 await driver.clone(task.disk_id, task.size_bytes, task.source_id)
-                if task.rewrites and isinstance(driver, EncryptingDriver):
-                    await driver.rewrite(task.disk_id)
             case protocol.CloneTogether():
                 await driver.clone_together(task.sources)
             case protocol.Grow():
@@ -221,6 +224,12 @@ class Agent:
             case protocol.Delete():
                 await driver.delete(task.disk_id)
         return ""
+
+    async def _rewrite(self, disk_id: str) -> None:
+        """Encrypt what a clone has inherited, which costs as much as restoring a backup."""
+        if isinstance(self._driver, EncryptingDriver):
+            async with self._backups:
+                await self._driver.rewrite(disk_id)
 
     async def _transfer(self, task: protocol.DataTask) -> int:
         match task:

@@ -32,7 +32,7 @@ from volume.model import (
     transfers,
     volumes,
 )
-from volume.protocol import GIB, Archive, Clone, Close, Create, Grow, Restore, Task
+from volume.protocol import GIB, Archive, Clone, Close, Create, Delete, Grow, Restore, Task
 from volume.service import backends, image_cache, messages, metered, tasks, types, usage
 from volume.service.scheduler import Backend, Request
 from volume.service.tasks import Purpose
@@ -177,7 +177,7 @@ def create(tx: Transaction, new: NewVolume) -> VolumeRow:
         return volume
     id_ = volume["id"]
     host = backends.live_member(tx, origin.disk["host"]) if origin.disk else backend.name
-    tasks.enqueue(tx, host, _creation_task(tx, new, origin, volume, backend), id_, Purpose.VOLUME)
+    _enqueue_creation(tx, host, _creation_task(tx, new, origin, volume, backend), volume)
     tx.change(volumes, id_, status="creating", disk_id=id_, host=host, zone=backend.zone)
     if new.backup_id:
         tx.change(backups, new.backup_id, status=RESTORING)
@@ -301,6 +301,17 @@ def _creation_task(
         source_id = new.frozen_id or origin.disk["disk_id"]
         return Clone(**disk, source_id=source_id, rewrites=encrypts and not origin.is_encrypted)
     return Create(**disk)
+
+
+def _enqueue_creation(tx: Transaction, host: str, task: Task, volume: VolumeRow) -> None:
+    id_ = volume["id"]
+    if not (isinstance(task, Clone) and task.rewrites):
+        tasks.enqueue(tx, host, task, id_, Purpose.VOLUME)
+        return
+    # Rewriting is slow, and a task's source can be neither attached nor detached meanwhile.
+    copy_id = tasks.temporary_clone(tx, host, volume | {"disk_id": task.source_id}, id_)
+    tasks.enqueue(tx, host, task.model_copy(update={"source_id": copy_id}), id_, Purpose.VOLUME)
+    tasks.enqueue(tx, host, Delete(disk_id=copy_id))
 
 
 def is_encrypted(backup: BackupRow) -> bool:
