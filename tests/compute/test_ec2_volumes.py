@@ -8,6 +8,7 @@ import pytest
 import trio
 
 from tests.compute.aws import PATIENCE_S, Aws, AwsCloud, aws_cloud
+from volume.service.scheduler import ENCRYPTING, ENCRYPTION
 
 pytestmark = pytest.mark.slow
 
@@ -50,6 +51,18 @@ async def test_encrypted_volumes(cloud: AwsCloud) -> None:
     assert sum(disk.is_encrypted for disk in cloud.disks.disks.values()) == 4
     image = {"InstanceId": instance["InstanceId"], "Name": "leak"}
     assert "encrypted" in await aws.refused("InvalidParameterValue", "create_image", **image)
+
+
+async def test_the_flag_is_only_recorded_where_nothing_can_encrypt(tmp_path, monkeypatch) -> None:
+    new = {"Size": 1, "AvailabilityZone": "nova", "Encrypted": True}
+    async with aws_cloud(tmp_path, {"ec2.accepts_encrypted": True}) as cloud:
+        aws, cloud.cloud.apps["volume"].state.can_encrypt = cloud.demo, lambda: True
+        id_ = (await aws.do("create_volume", **new))["VolumeId"]
+        assert (await volume_in(aws, id_, "available"))["Tags"] == []
+        monkeypatch.setitem(ENCRYPTING, ENCRYPTION, "what no back end has")
+        id_ = (await aws.do("create_volume", **new))["VolumeId"]
+        assert (await volume_in(aws, id_, "available"))["Tags"][0]["Key"] == "aws:atoll:encryption"
+        assert [disk.is_encrypted for disk in cloud.disks.disks.values()] == [True, False]
 
 
 async def test_volumes_and_snapshots(cloud: AwsCloud) -> None:

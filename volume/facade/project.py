@@ -10,11 +10,13 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from typing import TypeVar
 
+from atoll.failures import InvalidError
 from atoll.sql.transaction import Caller
 from volume import model
 from volume.facade import Volumes
 from volume.model import SnapshotRow, VolumeRow
 from volume.service import attachments, backends, snapshots, types, usage, volumes
+from volume.service.scheduler import ENCRYPTING, mismatch
 from volume.service.transaction import Transaction
 from volume.service.volumes import NewVolume
 
@@ -103,9 +105,9 @@ class ProjectVolumes:
         rows = await self._read(types.list_types)
         return [row["name"] for row in rows if row["name"] not in _BUILT_IN]
 
-    async def encrypted_type(self, name: str | None) -> str:
+    async def encrypted_type(self, name: str | None, snapshot_id: str = "") -> str:
         """Return the type for an encrypted volume, by default a built-in; raises InvalidError."""
-        return (await self._write(lambda tx: types.usable(tx, types.encrypted(tx, name))))["name"]
+        return await self._write(lambda tx: _encrypted_type(tx, name, snapshot_id))
 
     async def zones(self) -> set[str]:
         """Return the availability zones that have a back end."""
@@ -205,6 +207,17 @@ def _volumes(tx: Transaction, *rows: VolumeRow) -> list[ProjectVolume]:
         )
         for row in rows
     ]
+
+
+def _encrypted_type(tx: Transaction, name: str | None, snapshot_id: str) -> str:
+    kind = types.usable(tx, types.encrypted(tx, name))
+    host = snapshots.get(tx, snapshot_id)["host"] if snapshot_id else ""
+    candidates = [
+        backend for backend in backends.by_name(tx).values() if host in ("", backend.name)
+    ]
+    if candidates and all(mismatch(backend, ENCRYPTING) for backend in candidates):
+        raise InvalidError("No back end that could take the volume can encrypt it.")
+    return kind["name"]
 
 
 def _encrypted_types(tx: Transaction) -> set[str]:

@@ -44,7 +44,12 @@ class Performance(Protocol):
 
 
 async def choose_type(
-    account: Account, params: Performance, default: str, *, is_encrypted: bool = False
+    account: Account,
+    params: Performance,
+    default: str,
+    *,
+    is_encrypted: bool = False,
+    snapshot_id: str = "",
 ) -> tuple[str | None, VolumeOptions]:
     """Return the Cinder type of a volume, or None for the default, and the options to store.
 
@@ -71,10 +76,10 @@ async def choose_type(
     native = name if name in natives else None
     if is_encrypted:
         options["encrypted"] = True
-        if not account.ec2.settings.accepts_encrypted:
-            try:
-                native = await account.volumes.encrypted_type(native)
-            except InvalidError as error:
+        try:
+            native = await account.volumes.encrypted_type(native, snapshot_id)
+        except InvalidError as error:
+            if not account.ec2.settings.accepts_encrypted:
                 raise Ec2Error("UnsupportedOperation", str(error)) from error
     return native, options
 

@@ -192,7 +192,9 @@ async def create_volume(account: Account, params: CreateVolume) -> Result:
         raise Ec2Error("MissingParameter", "The request must contain the parameter size/snapshotId")
     tags = tags_for(VOLUME, params.tag_specification)
     snapshot_id = await account.find(SNAPSHOT, params.snapshot_id) if params.snapshot_id else ""
-    native, options = await choose_type(account, params, STANDARD, is_encrypted=params.encrypted)
+    native, options = await choose_type(
+        account, params, STANDARD, is_encrypted=params.encrypted, snapshot_id=snapshot_id
+    )
     zone = params.availability_zone or params.availability_zone_id
     backend_zones = await account.volumes.zones()
     if zone not in backend_zones:

@@ -66,8 +66,8 @@ async def _volume(account: Account, device: BlockDevice, ami: Ami, flavor: Serve
     ebs, boots = device.ebs or Ebs(), is_root(device.device_name)
     mapping: Json = {"source_type": "blank"}
     size_gib_min = default_size_gib = 0
-    if ebs.snapshot_id:
-        uuid = await account.find(SNAPSHOT, ebs.snapshot_id)
+    uuid = await account.find(SNAPSHOT, ebs.snapshot_id) if ebs.snapshot_id else ""
+    if uuid:
         mapping = {"source_type": "snapshot", "uuid": uuid}
         size_gib_min = (await account.volumes.snapshot(uuid)).size_gib
     elif boots:
@@ -79,7 +79,9 @@ async def _volume(account: Account, device: BlockDevice, ami: Ami, flavor: Serve
         message = f"{device.device_name} needs a VolumeSize of at least {max(1, size_gib_min)} GiB."
         raise Ec2Error("InvalidBlockDeviceMapping", message)
     default = (GP3 if boots else GP2) if is_ebs_only(flavor) else STANDARD
-    native, options = await choose_type(account, ebs, default, is_encrypted=ebs.encrypted)
+    native, options = await choose_type(
+        account, ebs, default, is_encrypted=ebs.encrypted, snapshot_id=uuid
+    )
     deletes = boots if ebs.delete_on_termination is None else ebs.delete_on_termination
     mapping |= {
         "destination_type": "volume",
