@@ -42,6 +42,6 @@ class Ec2Settings:
     )
     accepts_encrypted: bool = setting(
         False,
-        "Accept and report `Encrypted=true` even for a volume that cannot be encrypted. "
+        "Only record and report `Encrypted=true` for volumes, instead of encrypting them. "
         "Turn it on only if the cloud is for tests, or its disks are encrypted below Atoll.",
     )

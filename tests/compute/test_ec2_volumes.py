@@ -53,16 +53,11 @@ async def test_encrypted_volumes(cloud: AwsCloud) -> None:
     assert "encrypted" in await aws.refused("InvalidParameterValue", "create_image", **image)
 
 
-async def test_the_flag_is_only_recorded_where_nothing_can_encrypt(tmp_path, monkeypatch) -> None:
+async def test_encryption_is_refused_if_no_back_end_has_it(cloud, monkeypatch) -> None:
     new = {"Size": 1, "AvailabilityZone": "nova", "Encrypted": True}
-    async with aws_cloud(tmp_path, {"ec2.accepts_encrypted": True}) as cloud:
-        aws, cloud.cloud.apps["volume"].state.can_encrypt = cloud.demo, lambda: True
-        id_ = (await aws.do("create_volume", **new))["VolumeId"]
-        assert (await volume_in(aws, id_, "available"))["Tags"] == []
-        monkeypatch.setitem(ENCRYPTING, ENCRYPTION, "what no back end has")
-        id_ = (await aws.do("create_volume", **new))["VolumeId"]
-        assert (await volume_in(aws, id_, "available"))["Tags"][0]["Key"] == "aws:atoll:encryption"
-        assert [disk.is_encrypted for disk in cloud.disks.disks.values()] == [True, False]
+    cloud.cloud.apps["volume"].state.can_encrypt = lambda: True
+    monkeypatch.setitem(ENCRYPTING, ENCRYPTION, "what no back end has")
+    assert "back end" in await cloud.demo.refused("UnsupportedOperation", "create_volume", **new)
 
 
 async def test_volumes_and_snapshots(cloud: AwsCloud) -> None:

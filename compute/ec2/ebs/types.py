@@ -76,10 +76,10 @@ async def choose_type(
     native = name if name in natives else None
     if is_encrypted:
         options["encrypted"] = True
-        try:
-            native = await account.volumes.encrypted_type(native, snapshot_id)
-        except InvalidError as error:
-            if not account.ec2.settings.accepts_encrypted:
+        if not account.ec2.settings.accepts_encrypted:
+            try:
+                native = await account.volumes.encrypted_type(native, snapshot_id)
+            except InvalidError as error:
                 raise Ec2Error("UnsupportedOperation", str(error)) from error
     return native, options
 
