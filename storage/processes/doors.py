@@ -94,8 +94,10 @@ class Doors:
         context.reloads.append(self._read_again)
 
     async def _read_again(self) -> None:
-        """Read the files again for new requests; running requests are not affected."""
+        """Read the files again for new requests. Watches end, because their keys may be gone."""
+        former = self._s3.services
         self.app, self._s3, self._first_user = self._open()
+        former.superseded.set()
         await trio.lowlevel.checkpoint()
 
     async def provide_buckets(self) -> None:
@@ -156,6 +158,7 @@ def _open(
         accepts_any_class=bool(context.config[AwsApiSettings].substitute_image),
         read_only=ReadOnly(swift_settings) if ReadOnly.is_set(swift_settings) else None,
         stopping=context.stopping,
+        epochs=node.epochs,
     )
     first = next(iter(users.values()), None)
     cluster = ClusterView(node, ask_supervisor(world, DataFolder(context.data)))

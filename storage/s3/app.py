@@ -17,6 +17,7 @@ from storage.auth.keys import Keys, NoSessions, Sessions, TokenKeys
 from storage.model.container import ContainerRecord
 from storage.model.errors import OUTAGES, StoreError
 from storage.model.event import Occasion, occasion
+from storage.placement.epochs import Epochs
 from storage.proxy.engine import Engine
 from storage.proxy.multipart.multipart import Multipart
 from storage.ratelimit.limits import RateLimits
@@ -88,6 +89,7 @@ class S3App:
         tokens: know the tokens that are accepted in the place of a signature.
         rate_limits: the limits of the node, if there are any.
         stopping: set when the process stops.
+        epochs: those of the process.
 
     Attributes:
         services: what the handlers work with.
@@ -111,6 +113,7 @@ class S3App:
         rate_limits: RateLimits | None = None,
         accepts_any_class: bool = False,
         stopping: trio.Event | None = None,
+        epochs: Epochs | None = None,
     ) -> None:
         self._ids = RequestIds(world)
         sessions = sessions or NoSessions()
@@ -138,6 +141,7 @@ class S3App:
             keyring,
             accepts_any_class,
             trio.Event() if stopping is None else stopping,
+            epochs=Epochs() if epochs is None else epochs,
         )
         handlers: dict[str, Handler] = {}
         for part in PARTS:

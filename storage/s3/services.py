@@ -8,6 +8,7 @@ import trio
 
 from atoll.world import World
 from storage.auth.keys import Keys, Sessions
+from storage.placement.epochs import Epochs
 from storage.proxy.engine import Engine
 from storage.proxy.multipart.multipart import Multipart
 from storage.s3.access.authorization import Authorizer
@@ -35,6 +36,8 @@ class Services:
         keyring: the master keys of encrypted objects.
         accepts_any_class: whether buckets and lifecycle rules may name an unmapped storage class.
         stopping: set when the process stops, so that endless responses end.
+        superseded: set when a reload has replaced the keys, with the same effect.
+        epochs: where a request registers the work that it does after its response has begun.
     """
 
     engine: Engine
@@ -49,3 +52,5 @@ class Services:
     keyring: Keyring
     accepts_any_class: bool = False
     stopping: trio.Event = field(default_factory=trio.Event)
+    superseded: trio.Event = field(default_factory=trio.Event)
+    epochs: Epochs = field(default_factory=Epochs)

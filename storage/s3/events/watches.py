@@ -11,6 +11,7 @@ import trio
 
 from atoll.http.admission import release_slot
 from atoll.ticking import note_activity
+from atoll.world import wall_s
 from storage.model.container import ContainerRecord
 from storage.model.errors import AccountMissingError, StoreError
 from storage.model.event import Event
@@ -28,6 +29,8 @@ from storage.s3.services import Services
 
 WATCHERS_MAX: Final = 64
 """For each worker."""
+ACCOUNT_WATCHERS_MAX: Final = 48
+"""Of those, for the callers of one account, or for all anonymous ones."""
 BUCKETS_MAX: Final = 1000
 POLL_INTERVAL_S: Final = 0.25
 REVIEW_INTERVAL_S: Final = 5.0
@@ -54,46 +57,52 @@ class Watches:
     def __init__(self, services: Services) -> None:
         self._services = services
         self._feed = Feed(services.engine)
-        self._count = 0
+        self._callers: list[str] = []
 
     async def listen(self, request: Request) -> None:
-        """Send events until the client leaves or loses its rights, or the worker stops."""
-        rule = _rule(request)
+        """Send events until the client leaves or loses its rights, or until a stop or reload."""
+        services, rule = self._services, _rule(request)
         ping_s = request.parameters.integer("ping", PING_INTERVAL_S, 1, PING_INTERVAL_S)
         owner = request.container or request.identity
         if owner is None:
             raise S3Error("AccessDenied")
-        if self._count >= WATCHERS_MAX:
-            raise S3Error("SlowDown", f"A worker serves at most {WATCHERS_MAX} watchers.")
-        self._count += 1
+        callers, caller = self._callers, request.identity.account if request.identity else ""
+        if len(callers) >= WATCHERS_MAX or callers.count(caller) >= ACCOUNT_WATCHERS_MAX:
+            limits = f"{WATCHERS_MAX} watchers, and {ACCOUNT_WATCHERS_MAX} of one account"
+            raise S3Error("SlowDown", f"A worker serves at most {limits}.")
+        callers.append(caller)
         try:
-            reader = FeedReader(self._services.engine, owner.account)
+            reader = FeedReader(services.engine, owner.account)
             watched = await self._subscribe(request, owner.account)
             release_slot()
             await request.start(200, _HEADERS)
             # Clients connect again when the response ends, and then get the error.
             with suppress(S3Error, StoreError):
                 ping_at, review_at = trio.current_time(), trio.current_time() + REVIEW_INTERVAL_S
-                while not self._services.stopping.is_set():
+                while not (services.stopping.is_set() or services.superseded.is_set()):
                     note_activity()  # an idle keeper would delay events
                     if trio.current_time() >= ping_at:
                         await request.send_piece(_PING, more=True)
                         ping_at = trio.current_time() + ping_s
-                    if trio.current_time() >= review_at:
-                        await self._identify_again(request)
-                        watched = await self._subscribe(request, owner.account)
-                        review_at = trio.current_time() + REVIEW_INTERVAL_S
-                    for event in await reader.read():
+                    with services.epochs.request():  # the worker's registration has ended
+                        if trio.current_time() >= review_at:
+                            await self._identify_again(request)
+                            watched = await self._subscribe(request, owner.account)
+                            review_at = trio.current_time() + REVIEW_INTERVAL_S
+                        events = await reader.read()
+                    for event in events:
                         if event.container_id in watched and rule.admits(event.kind, event.name):
                             await request.send_piece(self._line(event), more=True)
                     await trio.sleep(POLL_INTERVAL_S)
             await request.send_piece(b"", more=False)
         finally:
-            self._count -= 1
+            callers.remove(caller)
 
     async def _identify_again(self, request: Request) -> None:
         services, claim = self._services, request.claim
         if claim is not None:
+            if claim.is_presigned:
+                claim.check_terms(request.signed, int(wall_s(services.world.clock)), "")
             key = await find_key(services.keys, services.sessions, claim.access_key, claim.token)
             if request.access_key is None or key.secret != request.access_key.secret:
                 raise S3Error("SignatureDoesNotMatch")

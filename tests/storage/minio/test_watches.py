@@ -1,6 +1,7 @@
 """Watches of buckets, with a keeper for each replica as in a cluster."""
 
 import json
+from types import SimpleNamespace
 
 import pytest
 import trio
@@ -11,6 +12,8 @@ from storage.model.event import has_listeners
 from storage.model.features import WATCHES
 from storage.model.listing import Query
 from storage.model.reserved import EVENT_FEED, SYSTEM_ACCOUNT
+from storage.processes.doors import Doors
+from storage.s3.events import watches
 from storage.s3.events.delivery import Delivery
 from storage.s3.events.feed import LEASE_S, RETENTION_S, Feed
 from tests.storage.s3.iam.iam_harness import advance, iam_of, make_user, policy
@@ -89,3 +92,41 @@ async def test_repeated_parameters_may_be_signed_in_their_order(s3, monkeypatch)
     root = s3.clients["test:tester"]
     assert (await root.request("GET", "/photos", "a=2&a=1")).status == 200
     assert (await root.request("GET", "/photos", "b=2&a=1")).status == 403
+
+
+@pytest.mark.parametrize("cause", ["reload", "expiry"])
+async def test_a_watch_ends_with_its_key_or_link(s3, autojump_clock, cause):
+    query = s3.clients["test:tester"].presign("GET", "/photos", "events=s3%3AObjectCreated%3APut")
+    with trio.fail_after(20):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(watch, s3.anonymous, "/photos", query, [])
+            await trio.sleep(7)
+            assert nursery.child_tasks
+            if cause == "reload":
+                await Doors._read_again(SimpleNamespace(_s3=s3.app, _open=lambda: [None] * 3))
+            else:
+                advance(s3, 61)
+
+
+async def test_a_watch_registers_its_writes_but_lets_rings_change(s3, autojump_clock, monkeypatch):
+    epochs, lags = s3.app.services.epochs, []
+
+    async def renew(*_):
+        epochs.enter(epochs.current + 1, 0)
+        lags.append(epochs.current - epochs.oldest)
+
+    monkeypatch.setattr(Feed, "renew", renew)
+    with trio.move_on_after(12):
+        await watch(s3.clients["test:tester"], "/photos", EVENTS, [])
+    assert lags[1:] == [1, 1]  # the worker registers the first, which precedes the response
+
+
+async def test_one_account_cannot_take_all_watches(s3, autojump_clock, monkeypatch):
+    monkeypatch.setattr(watches, "ACCOUNT_WATCHERS_MAX", 1)
+    async with trio.open_nursery() as nursery:
+        for name in ("test:tester", "other:admin"):
+            nursery.start_soon(watch, s3.clients[name], "/", EVENTS, [])
+            await trio.sleep(1)
+            assert (await s3.clients[name].request("GET", "/", EVENTS)).code == "SlowDown"
+        s3.app.services.stopping.set()
+    assert (await s3.clients[name].request("GET", "/", EVENTS)).status == 200
