@@ -147,10 +147,9 @@ class AdminApp:
 
     async def _claim(self, key_id: str, account: str, limits: KeyLimits) -> None:
         """Reserve a key's id in the cluster. The key is invalid until its directory has it."""
-        holder = await self._directories.holder(key_id)
-        if holder not in (None, account) or await self._other_keys.find(key_id):
+        if await self._other_keys.find(key_id):
             raise exists("access key", key_id)
-        await self._directories.add_key(key_id, account, limits, overwrite=holder is not None)
+        await self._directories.reserve_key(key_id, account, limits)
 
     async def _info(self, request: Request, key: AccessKey) -> object:
         identity = key.identity

@@ -40,10 +40,12 @@ class MinioApp:
         path, headers = scope["raw_path"], dict(scope["headers"])
         is_signed = b"authorization" in headers or b"Signature=" in scope["query_string"]
         is_probe = path in HEALTH_PATHS and scope["method"] in ("GET", "HEAD")
+        # Stored as an object, the request of `mc admin user disable` would seem to succeed.
+        may_be_s3 = is_signed if is_probe else b"madmin-go" not in headers.get(b"user-agent", b"")
         if (
             not (is_probe or path.startswith(_ADMIN_PREFIXES))
             or self._s3.addressing.bucket_of_host(headers.get(b"host", b""))
-            or ((is_signed or not is_probe) and await self._is_bucket())
+            or (may_be_s3 and await self._is_bucket())
         ):
             await self._s3(scope, receive, send)
         elif is_probe:

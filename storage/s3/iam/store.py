@@ -7,7 +7,7 @@ starts over. To check that a directory has not changed, only its record is read.
 For each access key there is another object, which names its account. It is created after the key
 was added to the directory, and before anybody learns the secret. It is deleted after the key was
 removed from the directory. A key that is missing in its directory is invalid, so whatever a crash
-leaves behind does no harm.
+leaves behind does no harm. For an id that the client chooses, the object comes first.
 """
 
 from __future__ import annotations
@@ -19,16 +19,18 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple, TypeVar
 
 from atoll.features import ReleaseFeature
+from atoll.world import wall_s
 from storage.auth.account_ids import account_id
 from storage.auth.authenticator import ACCOUNT_PREFIX
 from storage.auth.keys import AccessKey
 from storage.model.errors import ObjectMissingError, PreconditionFailedError
 from storage.model.listing import Query
 from storage.model.reserved import DIRECTORIES, IAM_KEYS, SYSTEM_ACCOUNT
+from storage.model.timestamp import milliseconds
 from storage.proxy.engine import Attributes, BytesBody, Engine, if_unchanged
 from storage.proxy.system_containers import ensure_container
 from storage.s3.iam.directory_format import decode, encode, features_of
-from storage.s3.iam.errors import IamError, exceeded
+from storage.s3.iam.errors import IamError, exceeded, exists
 from storage.s3.iam.limits import DIRECTORY_BYTES_MAX
 from storage.s3.iam.model import Directory
 
@@ -36,6 +38,8 @@ DIRECTORIES_KNOWN_MAX: Final = 64
 HOLDERS_KNOWN_MAX: Final = 4096
 ATTEMPTS_MAX: Final = 8
 """How often a change is tried if others keep changing the directory."""
+RESERVATION_S: Final = 300
+"""How long the request that has reserved a key's id is assumed to be running."""
 
 _ACCOUNT: Final = "account"
 _POLICY: Final = "policy"
@@ -215,14 +219,32 @@ class DirectoryStore:
         The account's directory must already contain the key.
         """
         container = await ensure_container(self._engine, SYSTEM_ACCOUNT, IAM_KEYS)
-        system = {_ACCOUNT: account}
-        if limits is not None and limits.policy:
-            system |= {_POLICY: limits.policy, _EXPIRES: str(limits.expires_s)}
-        attributes = Attributes("", {}, system)
+        attributes = _key_attributes(account, limits)
         condition = None if overwrite else if_unchanged(b"")
         await self._engine.put_object(
             container, key, attributes, BytesBody(b""), size_bytes=0, condition=condition
         )
+
+    async def reserve_key(self, key: str, account: str, limits: KeyLimits) -> None:
+        """Record the account and limits of a key with a chosen id, before its directory has it.
+
+        Raises:
+            IamError: EntityAlreadyExists, another account or a concurrent request has the id.
+        """
+        container = await ensure_container(self._engine, SYSTEM_ACCOUNT, IAM_KEYS)
+        attributes = _key_attributes(account, limits)
+        former = await self._engine.object(container, key)
+        if former is not None and former.system != attributes.system:
+            age_s = wall_s(self._engine.world.clock) - milliseconds(former.created) / 1000
+            if former.system[_ACCOUNT] != account or age_s < RESERVATION_S:
+                raise exists("access key", key)
+        condition = if_unchanged(b"" if former is None else former.write_id)
+        try:
+            await self._engine.put_object(
+                container, key, attributes, BytesBody(b""), size_bytes=0, condition=condition
+            )
+        except PreconditionFailedError:
+            raise exists("access key", key) from None
 
     async def remove_key(self, key: str) -> None:
         """Delete the record of an access key that its directory does not contain any more."""
@@ -252,3 +274,10 @@ class DirectoryStore:
         if len(self._known) > DIRECTORIES_KNOWN_MAX:
             self._known.popitem(last=False)
         return snapshot
+
+
+def _key_attributes(account: str, limits: KeyLimits | None) -> Attributes:
+    system = {_ACCOUNT: account}
+    if limits is not None and limits.policy:
+        system |= {_POLICY: limits.policy, _EXPIRES: str(limits.expires_s)}
+    return Attributes("", {}, system)

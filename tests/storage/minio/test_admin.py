@@ -8,10 +8,11 @@ from types import SimpleNamespace
 import pytest
 
 from storage.minio import encryption
+from storage.minio.admin import AdminApp
 from storage.minio.app import MinioApp
 from storage.minio.cluster import has_quorum
 from storage.minio.errors import AdminError
-from storage.s3.iam.store import DirectoryStore
+from storage.s3.iam.store import DirectoryStore, KeyLimits
 from tests.storage.s3.iam.iam_harness import advance, iam_of, policy
 from tests.storage.s3.s3_harness import Client, s3_api
 
@@ -36,7 +37,7 @@ def root(s3):
     return s3.clients["test:tester"]
 
 
-async def admin(client, line, body=None, status=200):
+async def admin(client, line, body=None, status=200, headers=None):
     method, target = line.split()
     name, _, query = target.partition("?")
     data = body if isinstance(body, bytes) else json.dumps(body).encode() if body else b""
@@ -44,7 +45,7 @@ async def admin(client, line, body=None, status=200):
         data = encrypt(data, client.secret, Random(0))
     s3 = client._s3
     s3.app = s3.minio
-    answer = await client.request(method, f"/minio/admin/v3/{name}", query, body=data)
+    answer = await client.request(method, f"/minio/admin/v3/{name}", query, headers, data)
     s3.app = s3.plain
     assert answer.status == status, answer.body
     return answer.body
@@ -157,6 +158,8 @@ async def test_other_calls_name_a_command_and_a_bucket_keeps_its_keys(root):
     await root.call("CreateBucket", Bucket="minio")
     await admin(root, "PUT info", b"an object")
     assert await admin(root, "GET info") == b"an object"
+    mc = {"user-agent": "MinIO (linux; amd64) madmin-go/3.0.70 mc/2025"}
+    await admin(root, "PUT set-user-status?accessKey=nobody&status=disabled", None, 404, mc)
 
 
 @pytest.mark.parametrize("size", [0, 16384, 16385])
@@ -174,3 +177,24 @@ def test_every_partition_needs_a_majority():
     placement.erasure_policies = [SimpleNamespace(data_count=2, acknowledged_min=3)]
     assert has_quorum(placement, {1, 2}, writes=False)
     assert not has_quorum(placement, {1, 2}, writes=True)
+
+
+async def test_the_loser_of_a_race_keeps_the_winners_limits(root, monkeypatch):
+    claim = AdminApp._claim
+
+    async def lose(*arguments):
+        monkeypatch.setattr(AdminApp, "_claim", claim)
+        await add_key(root, "job", policy=READ)
+        await claim(*arguments)
+
+    monkeypatch.setattr(AdminApp, "_claim", lose)
+    await admin(root, "PUT add-service-account", {"accessKey": "job"}, 409)
+    assert await rights(Client(root._s3, "job", SECRET)) == (200, 403)
+
+
+async def test_an_interrupted_request_does_not_block_its_key(s3, root):
+    for name in ("same", "different"):
+        await DirectoryStore(s3.memory.store).add_key(name, "AUTH_test", KeyLimits())
+    assert await rights(await add_key(root, "same")) == (200, 200)
+    advance(s3, 301)
+    assert await rights(await add_key(root, "different", policy=READ)) == (200, 403)
