@@ -23,7 +23,7 @@ from storage.s3.iam.model import Key, Role, User
 from storage.s3.iam.names import KEY_ID_FORM, USER_ID, Arn, fixed_id
 from storage.s3.iam.rights import policies_of_role, policies_of_user, texts_of
 from storage.s3.iam.store import DirectoryStore, Snapshot
-from storage.s3.iam.tokens import Origin, Session, SessionTokens
+from storage.s3.iam.tokens import SIGNER, Origin, Session, SessionTokens
 from storage.s3.policy import account_text
 
 BEARERS_KNOWN_MAX: Final = 4096
@@ -113,6 +113,11 @@ class Principals:
             return None
         if session.expires_s <= int(wall_s(self._clock)):
             raise TokenExpiredError
+        if SIGNER in session.context:
+            signer_id, fingerprint = session.context[SIGNER]
+            signer = await self.find(signer_id)
+            if signer is None or self.tokens.fingerprint(signer.secret) != fingerprint:
+                return None
         snapshot = await self._directories.get(session.account)
         if parent_key(session):  # not cached: its rights do not depend on the directory
             parent = await self.other_keys.find(parent_key(session))

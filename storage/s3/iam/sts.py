@@ -23,7 +23,15 @@ from storage.s3.iam.parameters import Parameters
 from storage.s3.iam.principals import session_of_key
 from storage.s3.iam.rights import find_policy
 from storage.s3.iam.store import DirectoryStore
-from storage.s3.iam.tokens import ISSUER, Issued, Origin, Session, SessionTokens, TokenTooLongError
+from storage.s3.iam.tokens import (
+    ISSUER,
+    SIGNER,
+    Issued,
+    Origin,
+    Session,
+    SessionTokens,
+    TokenTooLongError,
+)
 from storage.s3.policy import BYTE_ORDER_MARK, PolicyError, account_text
 from storage.s3.policy.actions import WEB_IDENTITY_ACTION
 from storage.s3.policy.minio_dialect import translate_policy
@@ -179,7 +187,9 @@ class Sts:
             raise IamError("MalformedPolicyDocument", str(error)) from error
         for text in texts:
             check_document(text)
-        context = {ISSUER: ("GetSessionToken",)}
+        # No policy can revoke the sessions of the root user, so a new password must.
+        signer = ask.key.access_key, self._tokens.fingerprint(ask.key.secret)
+        context: dict[str, Sequence[str]] = {ISSUER: ("GetSessionToken",), SIGNER: signer}
         session = session._replace(policies=texts, policy_arns=arns, context=context)
         user: Fields = [("AssumedRoleId", user_id(ask.key)), ("Arn", caller_of_key(ask.key).arn)]
         return [_show(self._issue(session), session), ("AssumedRoleUser", user)]

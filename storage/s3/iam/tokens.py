@@ -38,6 +38,8 @@ TOKEN_LENGTH_MAX: Final = 4096
 
 ISSUER: Final = "issuer"
 """In a context: "GetSessionToken", or the service that assumed the role. It is no condition key."""
+SIGNER: Final = "signer"
+"""In a context: the id and the fingerprint of an access key that the session must not outlive."""
 
 TOKENS_KNOWN_MAX: Final = 2048
 _CONTEXT: Final = "atoll 2026 session token"
@@ -132,6 +134,10 @@ class SessionTokens:
         """Return the secret that belongs to a session's access key id."""
         digest = blake3(access_key.encode(), key=self._secret).digest(SECRET_KEY_RANDOM_BYTES)
         return urlsafe_b64encode(digest).decode("ascii")
+
+    def fingerprint(self, secret: str) -> str:
+        """Return a value that changes with a secret, and reveals nothing about it."""
+        return blake3(b"\0" + secret.encode(), key=self._secret).hexdigest(16)
 
     def read(self, access_key: str, token: str) -> Session | None:
         """Return the content of a token, even if expired; None if it is invalid for this key."""

@@ -1,5 +1,7 @@
 """MinIO's habits apply with `s3.minio_compatibility`, and only then."""
 
+from unittest.mock import AsyncMock
+
 import pytest
 
 from storage.s3.settings import S3Settings
@@ -75,3 +77,13 @@ async def test_assume_role(root, is_on):
 async def test_a_post_with_an_action_in_its_query_reaches_sts(root):
     answer = await ask(root._s3, "POST", {}, "Action=AssumeRole&Version=2011-06-15", b"")
     assert b"MissingAuthenticationToken" in answer.body
+
+
+@pytest.mark.parametrize("is_on", [True])
+async def test_a_new_password_ends_sessions_without_a_role(root, monkeypatch):
+    result = await iam_of(root).call("AssumeRole", RoleArn="x" * 20, RoleSessionName="ci")
+    session, keys = s3_of(root._s3, result["Credentials"]), root._s3.keys
+    assert (await session.request("GET", "/photos")).status == 200
+    for key in ((await keys.find(root.access_key))._replace(secret="changed"), None):
+        monkeypatch.setattr(keys, "find", AsyncMock(return_value=key))
+        assert (await session.request("GET", "/photos")).code == "InvalidToken"
