@@ -29,9 +29,16 @@ def identity_group() -> None:
 @data_option
 def bootstrap(data: Path) -> None:
     """Restore the first administrator's role, and the password in credentials.env."""
+    from atoll.client.session import read_credentials
+    from atoll.data_folder import DataFolder
+    from identity.defaults import ADMIN
     from identity.service.operators import restore_admin
+    from identity.service.provisioned_login import provisioned_name
 
-    _run(data, restore_admin, _first_passwords(data).admin)
+    password = _first_passwords(data).admin
+    if _run(data, provisioned_name) == ADMIN:
+        password = read_credentials(DataFolder(data).credentials).get("OS_PASSWORD", password)
+    _run(data, restore_admin, password)
     click.echo("the user admin has the password of credentials.env")
 
 

@@ -45,6 +45,12 @@ async def provide_login(
             log.warning("the access key cannot sign in", user=name, reason=str(error))
 
 
+def provisioned_name(tx: Transaction) -> str:
+    """Return the name of the user whose password is the key's secret; empty if there is none."""
+    holder = _holder(tx)
+    return holder.name if holder else ""
+
+
 def _holder(tx: Transaction) -> User | None:
     own = tx.directory.known_user(USER_ID)
     return tx.directory.known_user(own.extra[_HOLDER]) if own and own.extra.get(_HOLDER) else None

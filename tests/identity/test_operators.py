@@ -2,6 +2,7 @@
 
 from collections.abc import Awaitable, Callable
 from pathlib import Path
+from random import Random
 
 import pytest
 import trio
@@ -9,6 +10,7 @@ from click.testing import CliRunner
 
 from atoll.errors import OperatorError
 from identity.cli import identity_group
+from identity.service.provisioned_login import provide_login
 from tests.identity.identity_cloud import IdentityCloud
 
 Command = Callable[..., Awaitable[str]]
@@ -69,3 +71,11 @@ async def test_what_operators_cannot_do(
     with pytest.raises(OperatorError, match=why):
         await atoll_identity(*arguments)
     assert [await cloud.admin.get(path) for path in ("/v3/users", "/v3/projects")] == before
+
+
+async def test_bootstrap_keeps_a_provisioned_password(cloud, atoll_identity, tmp_path):
+    await provide_login(cloud.identity, "admin", "chosen-secret", cloud.passwords, Random(0))
+    (tmp_path / "credentials.env").write_text("export OS_PASSWORD=chosen-secret\n")
+    await atoll_identity("bootstrap")
+    await cloud.identity.publish()
+    await cloud.person("admin", "chosen-secret", {"system": {"all": True}})
