@@ -270,6 +270,9 @@ class _SourceFinder:
         if name not in MODULES:
             return None
         source = str(source_of(name))
+        # pytest imports Atoll into other projects, which may have their own package `storage`.
+        if path and os.path.realpath(source_of(name).parent) not in map(os.path.realpath, path):
+            return None
         spec = ModuleSpec(name, SourceFileLoader(name, source), origin=source)
         spec.has_location = True
         return spec

@@ -93,6 +93,7 @@ def up(
     folder = DataFolder(data.absolute())
     refuse_minio_data(folder.root)
     variables = settings_in(os.environ)
+    os.environ.pop("ATOLL_SECRET_KEY", None)  # QEMU and other programs would inherit it
     by_flag = {"--set": dict(map(parse_assignment, assignments)), **_settings_by_flag(options)}
     config = load_config(
         config_file or (folder.config_file if folder.config_file.exists() else None),

@@ -31,6 +31,11 @@ _KNOWN: Final = {
     *("MINIO_ADDRESS", "MINIO_CONSOLE_ADDRESS", "MINIO_BROWSER", "MINIO_DOMAIN"),
     "MINIO_SERVER_URL",
 }
+_PROTECTIONS: Final = (
+    ("MINIO_KMS_AUTO_ENCRYPTION", True, "give each bucket a default encryption"),
+    ("MINIO_API_ROOT_ACCESS", False, "give the root user a password that nobody else knows"),
+)
+"""Switches that are unsafe to ignore: the name, the value that protects, and what replaces it."""
 _SECRETS: Final = Path("/run/secrets")
 """MinIO looks here for a file that is named without a folder."""
 
@@ -81,6 +86,9 @@ def server(
 
 def _translated(original: Mapping[str, str]) -> dict[str, str]:
     """Return an environment with the values of MinIO's variables under Atoll's names."""
+    for name, protects, remedy in _PROTECTIONS:
+        if original.get(name) and _is_on(original[name]) == protects:
+            raise OperatorError(f"{name}={original[name]} is not supported; unset it, and {remedy}")
     environment = dict(original)
     for name, value in sorted(original.items()):
         if name.startswith("MINIO_") and name not in _KNOWN:
@@ -96,12 +104,16 @@ def _translated(original: Mapping[str, str]) -> dict[str, str]:
             "there is no default password; set ATOLL_ACCESS_KEY and ATOLL_SECRET_KEY, or "
             "MINIO_ROOT_USER and MINIO_ROOT_PASSWORD"
         )
-    return environment
+    return {name: value for name, value in environment.items() if not name.startswith("MINIO_")}
+
+
+def _is_on(value: str) -> bool:
+    return value.lower() not in ("off", "false", "f", "0", "disabled")
 
 
 def _settings(environment: Mapping[str, str], console_address: str) -> dict[str, object]:
     settings: dict[str, object] = {"control.services": ["storage"]}
-    if environment.get("MINIO_BROWSER", "").lower() not in ("off", "false"):
+    if _is_on(environment.get("MINIO_BROWSER", "")):
         settings = {"control.services": ["dashboard"], "control.listen": _listen(console_address)}
     if any(map(environment.get, _KNOWN)):
         settings["s3.minio_compatibility"] = True

@@ -15,7 +15,6 @@ from storage.model.errors import OUTAGES, ContainerMissingError, StoreError, Una
 from storage.s3.access.gate import POLICY
 from storage.s3.access.granting import block_of
 from storage.s3.buckets import Buckets
-from storage.s3.configuration import pointer_of
 from storage.s3.errors import S3Error
 from storage.s3.marks import REGION
 from storage.s3.policy import ARN_PREFIX
@@ -29,6 +28,8 @@ _UPLOAD: Final = frozenset(
 ) | {"ListBucketMultipartUploads", "ListMultipartUploadParts"}
 _ACTIONS: Final = {"download": _DOWNLOAD, "upload": _UPLOAD, "public": _DOWNLOAD | _UPLOAD}
 """What `mc anonymous set` allows."""
+_APPLIED: Final = "x-s3-provisioned-access"
+"""In a bucket's metadata: the access last applied, so that a restart does not apply it again."""
 
 log = get_logger(part="s3")
 
@@ -41,8 +42,11 @@ async def provide_buckets(services: Services, owner: Identity, buckets: Sequence
     Raises:
         RefusedError: a bucket cannot be created.
     """
+    accesses: dict[str, str] = {}
     for bucket in buckets:
         name, _, access = bucket.partition(":")
+        accesses[name] = access or accesses.get(name, "")
+    for name, access in accesses.items():
         while True:
             try:
                 await _provide(services, owner, name, access)
@@ -60,11 +64,23 @@ async def _provide(services: Services, owner: Identity, name: str, access: str) 
     bucket = await services.engine.container(owner.account, name)
     if bucket is None:
         raise UnavailableError("another request deleted it")
-    if access not in _ACTIONS or pointer_of(bucket, POLICY):
+    if access == bucket.values.get(_APPLIED, ""):
         return
-    if block_of(bucket).policy:
-        log.warning("Block Public Access is on; the bucket stays private", bucket=name)
+    policy = await services.configurations.get(bucket, POLICY, bytes)
+    if policy is not None and policy not in [_policy(name, one) for one in _ACTIONS]:
+        log.warning("the bucket has its own policy; its configured access is ignored", bucket=name)
         return
+    if access not in _ACTIONS:
+        await services.configurations.delete(bucket, POLICY)
+    elif block_of(bucket).policy:
+        log.warning("Block Public Access is on; the bucket's access is unchanged", bucket=name)
+        return
+    else:
+        await services.configurations.put(bucket, POLICY, _policy(name, access))
+    await services.engine.update_container(owner.account, name, {_APPLIED: access})
+
+
+def _policy(name: str, access: str) -> bytes:
     statements = [
         {
             "Effect": "Allow",
@@ -74,5 +90,4 @@ async def _provide(services: Services, owner: Identity, name: str, access: str) 
         }
         for actions, resource in ((BUCKET_ACTIONS, name), (OBJECT_ACTIONS, f"{name}/*"))
     ]
-    policy = json.dumps({"Version": "2012-10-17", "Statement": statements})
-    await services.configurations.put(bucket, POLICY, policy.encode())
+    return json.dumps({"Version": "2012-10-17", "Statement": statements}).encode()

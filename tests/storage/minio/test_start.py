@@ -1,6 +1,8 @@
 """Keys and buckets from the environment, MinIO's command line, and the limits of a container."""
 
 import os
+import subprocess
+import sys
 from random import Random
 
 import pytest
@@ -141,3 +143,57 @@ def test_workers_follow_the_control_group(tmp_path, monkeypatch, groups, files, 
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(f"{text}\n")
     assert default_workers(tmp_path) == workers
+
+
+async def test_a_restart_applies_changed_access_but_keeps_the_owners_changes():
+    async with s3_api() as s3:
+        root = s3.clients["test:tester"]
+
+        async def start(bucket):
+            await provide_buckets(s3.app.services, identity_of(USERS[0]), [bucket, "web"])
+            requests = (("GET", "/web"), ("PUT", "/web/key"))
+            return [(await s3.anonymous.request(*one)).status for one in requests]
+
+        assert await start("web:public") == [200, 200]
+        assert await start("web:download") == [200, 403]
+        assert await start("web:private") == [403, 403]
+        assert await start("web:upload") == [403, 200]
+        assert await start("web") == [403, 403]
+        assert await start("web:download") == [200, 403]
+        own = (await root.call("GetBucketPolicy", Bucket="web"))["Policy"]
+        await root.call("DeleteBucketPolicy", Bucket="web")
+        assert await start("web:download") == [403, 403]
+        await root.call("PutBucketPolicy", Bucket="web", Policy=own.replace("web/*", "web/a*"))
+        assert await start("web:public") == await start("web") == [200, 403]
+
+
+@pytest.mark.parametrize(
+    ("name", "protective", "default"),
+    [("MINIO_KMS_AUTO_ENCRYPTION", "on", "off"), ("MINIO_API_ROOT_ACCESS", "0", "on")],
+)
+def test_a_missing_protection_is_refused(tmp_path, executed, name, protective, default):
+    results = [
+        CliRunner(env={**ROOT, name: value}).invoke(server, [str(tmp_path)])
+        for value in (protective, default)
+    ]
+    assert name in str(results[0].exception)
+    assert len(executed) == 1
+
+
+def test_programs_do_not_inherit_the_secret(tmp_path, executed, monkeypatch):
+    inherited = []
+    monkeypatch.setattr(
+        "atoll.up.start.start", lambda *_, **__: inherited.extend(os.environ.values())
+    )
+    CliRunner(env=ROOT).invoke(server, [str(tmp_path)])
+    CliRunner(env=executed[0][1]).invoke(up, [f"--data={tmp_path}"], catch_exceptions=False)
+    assert ("root" in inherited, "root secret" in inherited) == (True, False)
+
+
+@pytest.mark.process
+def test_the_plugin_leaves_a_projects_own_modules_alone(tmp_path):
+    (tmp_path / "storage").mkdir()
+    for name in ("__init__.py", "traffic.py"):
+        (tmp_path / "storage" / name).write_text("OWN = True")
+    program = "import atoll.testing; from storage.traffic import OWN"
+    subprocess.run([sys.executable, "-c", program], cwd=tmp_path, check=True, timeout=60)
