@@ -125,7 +125,7 @@ async def site_in_process(data, names=tuple(SERVICES)):
     async with open_cloud(data, settings, **services) as cloud, trio.open_nursery() as nursery:
         (context,), engine, apps = contexts, cloud.engine, []
         cluster = read_cluster(context.world.disk, data)
-        own = SimpleNamespace(store=engine, clock=engine.clock, cluster=cluster)
+        own = SimpleNamespace(store=engine, clock=engine.clock, cluster=cluster, epochs=Epochs())
 
         def reload():
             apps.append(doors._open(context, own, [cloud.workers], None, None)[0])
@@ -136,7 +136,7 @@ async def site_in_process(data, names=tuple(SERVICES)):
         def fail(error, _scope):
             raise error
 
-        trail = AuditTrail(engine, Epochs(), context.world)
+        trail = AuditTrail(engine, own.epochs, context.world)
         nursery.start_soon(trail.run)
         reload()
         await nursery.start(provider.serve)

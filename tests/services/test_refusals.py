@@ -189,7 +189,7 @@ def test_there_is_something_to_guard() -> None:
         if service.kind == "console":
             continue  # it has tokens of its own: tests/compute/test_consoles.py
         routes = list(guarded_routes(service))
-        names_things = any("{" in route.path for route in service.routes)
+        names_things = any("{" in route.path.removesuffix("{range}") for route in service.routes)
         names_things &= service.kind != "placement"  # its paths name no project's resources
         assert any(is_owned(service, route) for route in routes) == names_things
         assert any(needs_role(service, route) for route in routes)

@@ -26,6 +26,7 @@ from storage.s3.events.message import event_message
 from storage.s3.request import Request
 from storage.s3.routes import Handler
 from storage.s3.services import Services
+from storage.s3.signing.post_claim import PostClaim
 
 WATCHERS_MAX: Final = 64
 """For each worker."""
@@ -101,7 +102,7 @@ class Watches:
     async def _identify_again(self, request: Request) -> None:
         services, claim = self._services, request.claim
         if claim is not None:
-            if claim.is_presigned:
+            if not isinstance(claim, PostClaim) and claim.is_presigned:
                 claim.check_terms(request.signed, int(wall_s(services.world.clock)), "")
             key = await find_key(services.keys, services.sessions, claim.access_key, claim.token)
             if request.access_key is None or key.secret != request.access_key.secret:

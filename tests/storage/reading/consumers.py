@@ -171,7 +171,7 @@ async def dashboard(stage):
         return answer
 
     session = SimpleNamespace(token=stage.swift.token, project_id="test")
-    account = Account(SimpleNamespace(request=request), session)
+    account = Account(SimpleNamespace(request=request, url=""), session)
     pieces = [piece async for piece in _archive(account, BUCKET, {KEY: KEY})]
     with ZipFile(BytesIO(b"".join(pieces))) as archive:
         (name,) = archive.namelist()
