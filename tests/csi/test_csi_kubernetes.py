@@ -98,6 +98,8 @@ def test_a_pod_keeps_writing_while_the_driver_is_replaced(cluster, tmp_path):
         cluster.kubectl("apply", "-f", MANIFESTS / "static-volume.yaml")
         cluster.start_node()
         wait_for(lambda: any(n["spec"]["drivers"] for n in cluster.get("csinodes")), PATIENCE_S)
+        # The scheduler can miss a binding that races with its first attempt, and retries in 5 min.
+        wait_for(lambda: cluster.get("pvc")[0]["status"]["phase"] == "Bound", PATIENCE_S)
         step = "echo $n >>/data/log; sync /data/log; echo $n; sleep 0.2"
         written = start_pod(cluster, "writer", f"for n in $(seq 9999); do {step}; done")
         wait_for(written)
