@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from contextlib import nullcontext
 from itertools import islice
+from typing import Literal
 
 import trio
 
@@ -26,6 +27,7 @@ from storage.duties.duty import Duty
 from storage.duties.failures import isolate
 from storage.duties.span import ObjectReport, Span
 from storage.duties.worker_pool import work_off
+from storage.model.errors import MovedError
 from storage.model.mutation import Authority
 from storage.model.object import object_prefix, outranks, record_digest
 from storage.model.sums import DIGEST_SIZE_BYTES, ring_key
@@ -213,17 +215,25 @@ class ObjectRepair:
                 continue
             if (span.others or is_filled) and not known[one]:
                 _ALONE.reached()
-                if not await self._settle(span, one):
-                    span.report.failed += 1
+                outcome = await self._settle(span, one)
+                if outcome != "settled":
+                    span.report.failed += outcome == "failed"
                     continue
             lacking[one.name_hash] = one.digest if is_decided else None
         return lacking
 
-    async def _settle(self, span: Span, name: NameDigest) -> bool:
-        """Bring the records of a name to a majority, or take them back; tell whether it worked."""
+    async def _settle(self, span: Span, name: NameDigest) -> Literal["settled", "moved", "failed"]:
+        """Bring the records of a name to a majority, or take them back.
+
+        A name that has moved to another policy needs no copy: a majority has its forwarding mark,
+        and its other records only await deletion.
+        """
         with isolate(f"the object with hash {name.name_hash.hex()}") as attempt:
-            await self._store.objects.settle(span.policy, name.name_hash)
-        return not attempt.has_failed
+            try:
+                await self._store.objects.settle(span.policy, name.name_hash)
+            except MovedError:
+                return "moved"
+        return "failed" if attempt.has_failed else "settled"
 
     async def _take(self, span: Span, copies: Sequence[Copy], decided: Set[bytes]) -> None:
         """Store records: all complete ones in one commit, the others as their files arrive."""

@@ -9,8 +9,11 @@ from storage.duties.duty import free_duty
 from storage.fleet.move_orders import Order, end_order, find_order, tell_state
 from storage.model.container import Move, Stage
 from storage.model.errors import UnavailableError
+from storage.model.mutation import WithdrawObject
 from storage.placement.voters import Placement, Way
+from storage.replica import reads
 from storage.replicator.handoff_return import HandoffReturn
+from storage.replicator.replicator import Replicator
 from tests.storage.erasure.reconstruction import Keeper
 from tests.storage.memory_store import build_ring
 from tests.storage.pauses import paused
@@ -132,4 +135,26 @@ async def test_a_late_copy_does_not_separate_an_amended_record_from_its_payload(
         async with paused(amend, writes, "send"):
             await migration._copy(old, new, record, None, is_listed=False)
         await trio.sleep(1)
+        assert await env.get("o") == DATA
+
+
+async def test_the_old_records_of_a_moved_name_need_no_repair(autojump_clock):
+    """Or a ring change would wait for the move to clear them, and the move for the ring change."""
+    async with moving() as env:
+        memory = env.memory
+        name = env.store.records.writes.name(await env.container(), "o")
+        replicas = [memory.voters.replicas[number] for number in name.voters]
+        await env.put("o", DATA)
+        await env.store.containers.move(await env.container(), Move(Stage.NOW, 2))
+        await trio.sleep(1)
+        (record,) = await replicas[0].read(reads.RECORDS, name.prefix)
+        await env.store.migration.carry(await env.container(), "o")
+        await trio.sleep(1)
+        for replica in replicas[1:]:  # as if only the first had taken that write
+            await replica.take([WithdrawObject(0, name.hash, record.write_id, record.changed)], 5)
+        await trio.sleep(600)
+        cluster = memory.world, env.store, memory.placement, memory.voters.replicas
+        for replica in replicas:
+            replicator = Replicator(*cluster, replica, free_duty(memory.world.clock), 1)
+            assert (await replicator.run_once()).records_failed == 0
         assert await env.get("o") == DATA
