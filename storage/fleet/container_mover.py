@@ -16,7 +16,7 @@ from storage.duties.failures import isolate, isolate_object
 from storage.duties.leader import is_leader
 from storage.duties.worker_pool import work_off
 from storage.fleet.move_orders import Order, end_order, find_order, open_orders, tell_state
-from storage.model.container import ContainerRecord, Move, Stage
+from storage.model.container import ContainerRecord, Move, Stage, is_same_stage
 from storage.model.errors import StoreError, UnavailableError
 from storage.model.fragments import map_of
 from storage.model.mutation import DropFragments, Mutation, WithdrawObject
@@ -69,6 +69,7 @@ class ContainerMover:
         self._replicas = replicas
         self._epochs = epochs
         self._wait = wait
+        self._fenced: dict[str, list[ContainerRecord]] = {}
         self._spend = spend
         self._state = self._told = ""
         self.carried = 0
@@ -83,6 +84,7 @@ class ContainerMover:
             StoreError: the orders cannot be read.
         """
         orders = [order async for order in open_orders(self._store)]
+        self._fenced = {order.place: self._fenced.get(order.place, []) for order in orders}
         for order in orders:
             if self._leads(order):
                 await self._carry_out(order)
@@ -142,8 +144,7 @@ class ContainerMover:
             return True
         stage = next(one for one in Stage if any(_is_at(found, one) for found in containers))
         last = [one for one in containers if _is_at(one, stage)]
-        await run_out()  # requests that start after this see the current stage
-        await self._wait(self._note)
+        await self._fence(order, last)
         if stage is Stage.SOON:
             await self._note_move(last, lambda one: Move(Stage.NOW, one.moved.policy))
         elif stage is Stage.NOW:
@@ -155,6 +156,14 @@ class ContainerMover:
                 await self._clear(one)
             await self._note_move(last, lambda _: None)
         return True
+
+    async def _fence(self, order: Order, containers: list[ContainerRecord]) -> None:
+        """Wait for older requests, once for each stage: a fence restarts a ring change's step."""
+        fenced = self._fenced.get(order.place, [])
+        if not all(any(is_same_stage(one, other) for other in fenced) for one in containers):
+            await run_out()  # requests that start after this see the current stage
+            await self._wait(self._note)
+            self._fenced[order.place] = containers
 
     async def _left(self, order: Order) -> list[ContainerRecord]:
         """Return the containers of an order that have not finished the move."""

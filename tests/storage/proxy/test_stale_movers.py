@@ -158,3 +158,17 @@ async def test_the_old_records_of_a_moved_name_need_no_repair(autojump_clock):
             replicator = Replicator(*cluster, replica, free_duty(memory.world.clock), 1)
             assert (await replicator.run_once()).records_failed == 0
         assert await env.get("o") == DATA
+
+
+async def test_a_step_that_fails_is_fenced_only_once(autojump_clock):
+    async def record(stage):
+        fenced.append(stage)
+
+    async with moving() as env:
+        fenced, env.at, mover = [], record, env.mover()
+        await env.order("two")
+        env.memory.devices[0].replica.failed = "pulled"
+        for _ in range(3):
+            await mover.run_once()
+        assert (await env.container()).move.stage is Stage.DONE
+        assert fenced == [Stage.SOON, Stage.NOW, Stage.DONE]
