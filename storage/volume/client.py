@@ -98,10 +98,10 @@ class VolumeClient:
 
     async def resize(self, name: str, size_bytes: int, *, disconnects: bool = False) -> VolumeInfo:
         """Make a volume larger. Clients see it when they connect anew, which this can force."""
-        told = await self.request(
+        reply = await self.request(
             "resize", name=name, size_bytes=size_bytes, disconnects=disconnects
         )
-        return _volume(told)
+        return _volume(reply)
 
     async def snapshot(self, name: str, snapshot: str) -> VolumeInfo:
         """Keep the present state of a volume, which may be in use."""
@@ -135,7 +135,7 @@ class VolumeClient:
             into: the pool of the clone, if it is another.
             encrypts: whether the clone of a plain source encrypts its own writes; see `create`.
         """
-        told = await self.request(
+        reply = await self.request(
             "clone",
             name=name,
             new=new,
@@ -144,7 +144,7 @@ class VolumeClient:
             into=into,
             encrypts=encrypts,
         )
-        return _volume(told)
+        return _volume(reply)
 
     async def clone_together(self, sources: Mapping[str, str]) -> None:
         """Clone volumes as they all are at one moment. If that fails, some clones may be there.
@@ -215,7 +215,7 @@ class VolumeClient:
             is_remote: serve it over TCP with TLS.
             has_failover: do so on every node, and sync each write on a majority.
         """
-        told = await self.request(
+        reply = await self.request(
             "attach",
             name=name,
             attachment=attachment,
@@ -224,7 +224,7 @@ class VolumeClient:
             is_remote=is_remote,
             has_failover=has_failover,
         )
-        return AttachmentInfo(**told)
+        return AttachmentInfo(**reply)
 
     async def detach(self, name: str, attachment: str) -> VolumeInfo:
         """End an attachment of any node, if it is there. Its clients are cut off."""
@@ -236,8 +236,8 @@ class VolumeClient:
 
     async def usage(self, name: str) -> dict[str, Usage]:
         """Return the bytes of a volume (under "") and of its snapshots. It reads their maps."""
-        told = await self.request("usage", WALK_DEADLINE_S, name=name)
-        return {key: Usage(**one) for key, one in told.items()}
+        reply = await self.request("usage", WALK_DEADLINE_S, name=name)
+        return {key: Usage(**one) for key, one in reply.items()}
 
     async def activity(self) -> list[Activity]:
         """Return the counters of the volumes that this node serves, in all pools."""
@@ -283,13 +283,13 @@ class VolumeClient:
         return answer["result"]
 
 
-def _volume(told: dict[str, Any]) -> VolumeInfo:
+def _volume(reply: dict[str, Any]) -> VolumeInfo:
     return VolumeInfo(
-        told["name"],
-        told["size_bytes"],
-        told["clients"],
-        tuple(AttachmentInfo(**one) for one in told["attachments"]),
-        tuple(SnapshotInfo(**one) for one in told["snapshots"]),
-        Limits(**{key: Rate(**one) for key, one in told["limits"].items()}),
-        told.get("is_encrypted", False),
+        reply["name"],
+        reply["size_bytes"],
+        reply["clients"],
+        tuple(AttachmentInfo(**one) for one in reply["attachments"]),
+        tuple(SnapshotInfo(**one) for one in reply["snapshots"]),
+        Limits(**{key: Rate(**one) for key, one in reply["limits"].items()}),
+        reply.get("is_encrypted", False),
     )

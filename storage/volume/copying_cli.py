@@ -51,8 +51,8 @@ _format_option = click.option(
 def backup(data: Path, source: str, backup: str, is_full: bool, as_json: bool) -> None:
     """Back up a volume to the object store. Backups share identical chunks."""
     new_bytes = _archive(data, lambda it: it.make(*split_source(source), backup, is_full=is_full))
-    told = {"name": backup, "new_bytes": new_bytes}
-    show(told, [f"{backup} is stored; {new_bytes} bytes were new"], as_json)
+    result = {"name": backup, "new_bytes": new_bytes}
+    show(result, [f"{backup} is stored; {new_bytes} bytes were new"], as_json)
 
 
 @click.command()
@@ -61,8 +61,8 @@ def backup(data: Path, source: str, backup: str, is_full: bool, as_json: bool) -
 def backups(data: Path, as_json: bool) -> None:
     """List backups, with the time of their last trial restore."""
     found = _archive(data, lambda it: it.backups.proofs()).items()
-    told = [{"name": name, "rehearsed_s": at_s} for name, at_s in found]
-    show(told, [backup_line(*one) for one in found], as_json)
+    result = [{"name": name, "rehearsed_s": at_s} for name, at_s in found]
+    show(result, [backup_line(*one) for one in found], as_json)
 
 
 @click.command()
