@@ -34,6 +34,7 @@ from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
 from benchmarks.cloud import Cloud
+from benchmarks.load import LOOPBACK, Host
 from benchmarks.peers import stores
 from benchmarks.peers.contest import Contest
 from benchmarks.peers.work import FRESH, HUGE, LARGE, SMALL, Work
@@ -77,7 +78,9 @@ FRAGMENTS = Setup(
     nodes=4,
     policy="ec:2+2",
     has_tls=False,
-    peer=stores.Peer("MinIO", partial(stores.run_minio_cluster, host=MINIO_HOST), ("DELETE",)),
+    peer=stores.Peer(
+        "MinIO", partial(stores.run_minio_cluster, hosts=[Host(MINIO_HOST)] * 4), ("DELETE",)
+    ),
     works=[*WORKS, FIRST_READ],
 )
 COPIES = Setup(
@@ -85,7 +88,7 @@ COPIES = Setup(
     nodes=3,
     policy="3",
     has_tls=True,
-    peer=stores.Peer("Garage", partial(stores.run_garage, nodes=3)),
+    peer=stores.Peer("Garage", partial(stores.run_garage, hosts=[LOOPBACK] * 3)),
     works=[*(work._replace(target=1) for work in WORKS), FIRST_READ],
 )
 

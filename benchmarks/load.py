@@ -291,7 +291,24 @@ def free_port(count: int = 1) -> int:
     raise OSError(f"no {count} consecutive ports are free")
 
 
-def wait_until_it_accepts(port: int, process: subprocess.Popen[bytes], deadline_s: float) -> None:
+@dataclass(frozen=True)
+class Host:
+    """Where a server runs.
+
+    Attributes:
+        enter: the prefix of a command that runs there.
+    """
+
+    address: str = HOST
+    enter: tuple[str, ...] = ()
+
+
+LOOPBACK = Host()
+
+
+def wait_until_it_accepts(
+    port: int, process: subprocess.Popen[bytes], deadline_s: float, address: str = HOST
+) -> None:
     """Wait for a server.
 
     Raises:
@@ -300,7 +317,7 @@ def wait_until_it_accepts(port: int, process: subprocess.Popen[bytes], deadline_
     until_s = time.monotonic() + deadline_s
     while process.poll() is None and time.monotonic() < until_s:
         try:
-            socket.create_connection((HOST, port)).close()
+            socket.create_connection((address, port)).close()
         except ConnectionRefusedError:
             time.sleep(0.005)
         else:

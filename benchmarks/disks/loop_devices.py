@@ -52,20 +52,27 @@ def cgroup_version() -> int:
 
 
 @contextmanager
-def throttle(folders: Sequence[Path], iops: int) -> Iterator[Path]:
+def throttle(folders: Sequence[Path], iops: int = 0) -> Iterator[Path]:
     """Yield a cgroup that limits reads and writes of each folder's device; it must end empty."""
-    is_v1 = cgroup_version() == 1
-    group = Path(mkdtemp(prefix="atoll-bench-", dir=CGROUPS / "blkio" if is_v1 else CGROUPS))
+    parent = CGROUPS / "blkio" if cgroup_version() == 1 else CGROUPS
+    group = Path(mkdtemp(prefix="atoll-bench-", dir=parent))
     try:
-        for device in map(_device, folders):
-            if is_v1:
-                for kind in ("read", "write"):
-                    (group / f"blkio.throttle.{kind}_iops_device").write_text(f"{device} {iops}")
-            else:
-                (group / "io.max").write_text(f"{device} riops={iops} wiops={iops}")
+        for folder in folders:
+            set_limits(group, folder, iops)
         yield group
     finally:
         group.rmdir()
+
+
+def set_limits(group: Path, folder: Path, iops: int = 0, bytes_per_s: int = 0) -> None:
+    """Limit a cgroup's reads, and its writes, on the device of a folder; 0 means no limit."""
+    device = _device(folder)
+    for kind in ("read", "write"):
+        for unit, limit in (("iops", iops), ("bps", bytes_per_s)):
+            if cgroup_version() == 1:
+                (group / f"blkio.throttle.{kind}_{unit}_device").write_text(f"{device} {limit}")
+            else:
+                (group / "io.max").write_text(f"{device} {kind[0]}{unit}={limit or 'max'}")
 
 
 def move_children(group: Path) -> None:

@@ -16,7 +16,15 @@ from importlib.metadata import version
 from pathlib import Path
 from typing import NamedTuple
 
-from benchmarks.load import HOST, RefusedRequestError, free_port, program, wait_until_it_accepts
+from benchmarks.load import (
+    HOST,
+    LOOPBACK,
+    Host,
+    RefusedRequestError,
+    free_port,
+    program,
+    wait_until_it_accepts,
+)
 from benchmarks.signing import Signer
 
 PREFIX = Path(__file__).parents[2] / "build" / "peers"
@@ -34,7 +42,7 @@ _GARAGE_KEYS = ("GK" + "0a" * 12, "0b" * 32)
 _GARAGE_SERVER = """
 metadata_dir = "{home}/meta"
 data_dir = "{home}/data"
-replication_factor = {nodes}
+replication_factor = {replicas}
 metadata_fsync = true
 data_fsync = true
 rpc_bind_addr = "{host}:{rpc_port}"
@@ -42,7 +50,7 @@ rpc_public_addr = "{host}:{rpc_port}"
 rpc_secret = "0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c"
 [s3_api]
 s3_region = "us-east-1"
-api_bind_addr = "{host}:{port}"
+api_bind_addr = "{api_host}:{port}"
 """
 _SWIFT_SERVER = """
 [DEFAULT]
@@ -131,31 +139,34 @@ def run_minio(
     """Run the MinIO that is installed below a prefix, with further environment variables."""
     port = free_port()
     command = (prefix / "bin" / "minio", "server", "--quiet", f"--address={HOST}:{port}", *drives)
-    with _serving(command, folder, port, {**_MINIO_VARIABLES, **(more or {})}):
+    with serving(command, folder, port, {**_MINIO_VARIABLES, **(more or {})}):
         yield Signer(USER, SECRET, port)
 
 
 @contextmanager
-def run_minio_cluster(folder: Path, host: str) -> Iterator[Signer]:
-    """Run four nodes with a drive each, which gives two data and two parity fragments.
+def run_minio_cluster(folder: Path, hosts: Sequence[Host]) -> Iterator[Signer]:
+    """Run a node with one drive on each host; four give two data and two parity fragments.
 
     Args:
-        host: a local address outside of 127.0.0.0/8, which MinIO refuses in a container.
+        hosts: with addresses outside of 127.0.0.0/8, which MinIO refuses in a container.
     """
-    first = free_port(4)
-    ports = range(first, first + 4)
-    drives = [f"http://{host}:{port}{folder}/drive-{port}" for port in ports]
+    first = free_port(len(hosts))
+    drives = [
+        f"http://{host.address}:{first + number}{folder}/{number}/drive"
+        for number, host in enumerate(hosts)
+    ]
     variables = {**_MINIO_VARIABLES, "MINIO_CI_CD": "on"}  # allows drives on the root disk
     with ExitStack() as stack:
-        for port in ports:
+        for port, host in enumerate(hosts, first):
             command = (PREFIX / "bin" / "minio", "server", "--quiet", f"--address=:{port}", *drives)
-            stack.enter_context(_serving(command, folder, port, variables))
+            stack.enter_context(serving(command, folder, port, variables, host))
         yield Signer(USER, SECRET, first)
 
 
 @contextmanager
-def run_garage(folder: Path, nodes: int = 1) -> Iterator[Signer]:
-    """Run nodes that each hold a replica, and that sync before they respond."""
+def run_garage(folder: Path, hosts: Sequence[Host] = (LOOPBACK,)) -> Iterator[Signer]:
+    """Run a node on each host, with up to three replicas. They sync before they respond."""
+    nodes = len(hosts)
     first = free_port(2 * nodes)
     files = [folder / f"{number}.toml" for number in range(nodes)]
 
@@ -164,11 +175,19 @@ def run_garage(folder: Path, nodes: int = 1) -> Iterator[Signer]:
         return subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()
 
     with ExitStack() as stack:
-        for port, file in zip(range(first, first + 2 * nodes, 2), files, strict=True):
-            values = {"host": HOST, "port": port, "rpc_port": port + 1, "nodes": nodes}
-            file.write_text(_GARAGE_SERVER.format(home=file.with_suffix(""), **values))
+        for port, file, host in zip(range(first, first + 2 * nodes, 2), files, hosts, strict=True):
+            front = host if host.enter else LOOPBACK
+            configuration = _GARAGE_SERVER.format(
+                home=file.with_suffix(""),
+                host=host.address,
+                api_host=front.address,
+                port=port,
+                rpc_port=port + 1,
+                replicas=min(nodes, 3),
+            )
+            file.write_text(configuration)
             command = (PREFIX / "bin" / "garage", "-c", file, "server")
-            stack.enter_context(_serving(command, folder, port, {"RUST_LOG": "garage=warn"}))
+            stack.enter_context(serving(command, folder, port, {"RUST_LOG": "garage=warn"}, front))
             address = garage(file, "node", "id", "-q")
             if file != files[0]:
                 garage(files[0], "node", "connect", address)
@@ -203,7 +222,7 @@ def _seaweedfs(folder: Path) -> Iterator[Signer]:
     for number, part in enumerate(parts):
         first = port + 2 * number
         flags += [f"-{part}.port={first}", f"-{part}.port.grpc={first + 1}"]
-    with _serving((PREFIX / "bin" / "weed", "-logtostderr", "server", *flags), folder, port):
+    with serving((PREFIX / "bin" / "weed", "-logtostderr", "server", *flags), folder, port):
         yield Signer(USER, SECRET, port)
 
 
@@ -215,7 +234,7 @@ def run_swift(folder: Path, filters: str = "cache s3api tempauth slo") -> Iterat
     cache_port, owner = free_port(), getpass.getuser()
     with ExitStack() as stack:
         cache = (program("memcached", "memcached"), "-l", HOST, "-p", cache_port, "-u", owner)
-        stack.enter_context(_serving(cache, folder, cache_port))
+        stack.enter_context(serving(cache, folder, cache_port))
         for kind in ("account", "container", "object", "proxy"):
             port, file = free_port(), folder / f"{kind}.conf"
             file.write_text(
@@ -233,17 +252,22 @@ def run_swift(folder: Path, filters: str = "cache s3api tempauth slo") -> Iterat
                 )
             )
             command = (sys.executable, "-c", _SWIFT_MAIN, file, kind, port)
-            stack.enter_context(_serving(command, folder, port))
+            stack.enter_context(serving(command, folder, port))
         yield Signer(f"{USER}:{USER}", SECRET, port)
 
 
 @contextmanager
-def _serving(
-    command: Sequence[object], folder: Path, port: int, variables: Mapping[str, str] | None = None
+def serving(
+    command: Sequence[object],
+    folder: Path,
+    port: int,
+    variables: Mapping[str, str] | None = None,
+    host: Host = LOOPBACK,
 ) -> Iterator[None]:
+    """Run a server while the block runs; it starts once the port accepts connections."""
     with (folder / "log").open("ab") as log:
         process = subprocess.Popen(
-            list(map(str, command)),
+            [*host.enter, *map(str, command)],
             cwd=folder,
             env={**os.environ, "HOME": str(folder), **(variables or {})},
             stdout=log,
@@ -251,7 +275,7 @@ def _serving(
             process_group=0,
         )
     try:
-        wait_until_it_accepts(port, process, START_DEADLINE_S)
+        wait_until_it_accepts(port, process, START_DEADLINE_S, host.address)
         yield
     finally:
         with suppress(ProcessLookupError):

@@ -1,0 +1,1 @@
+"""Clusters whose links can delay and lose packets. They need a sandbox."""
