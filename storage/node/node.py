@@ -56,6 +56,7 @@ from storage.proxy.payloads.upload import Intakes
 from storage.proxy.settings import CacheSettings, EngineSettings
 from storage.proxy.store import Store
 from storage.replica.interface import Replica
+from storage.replica.latencies import Latencies
 from storage.rpc.connection import Reply
 from storage.rpc.errors import CallRefusedError, NotSentError
 from storage.rpc.hello import announced_in
@@ -127,6 +128,11 @@ class Node:
     folder: StorageFolder
     past: CommitHistory
     features: ClusterFeatures
+
+    @property
+    def latencies(self) -> Latencies:
+        """What this process has measured of devices and links."""
+        return self.store.records.context.voters.latencies
 
 
 @cache
@@ -226,7 +232,7 @@ async def open_node(
             world, process_id(identity.number, slot, world.random.randrange(256)), local, settings
         )
         watch = ClockWatch(world.clock, clock, peers.known, settings.clock_drift_ms_max)
-        voters = Voters(replicas, settings.write_deadline_s)
+        voters = Voters(replicas, settings.write_deadline_s, peers.links)
         hasher = PathHasher(bytes.fromhex(cluster.hash_salt))
         store = Store(world, clock, hasher, placement, voters, _engine_settings(config))
         ask = ask_supervisor(world, DataFolder(data))

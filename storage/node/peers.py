@@ -14,6 +14,7 @@ from atoll.log import get_logger
 from atoll.ticking import note_activity, rest
 from atoll.world import World
 from ring import Device
+from storage.model.latency import Meter
 from storage.placement.epochs import Epochs
 from storage.placement.node_file import NodeIdentity, rpc_address
 from storage.placement.rings import Rings
@@ -63,6 +64,7 @@ class Known:
         latest_ahead_s: how far the latest timestamp that it knows is ahead of our clock.
         heard_at: when it last reported, by trio's clock.
         is_met: whether it has ever answered.
+        link: the round trips of the requests for its state.
     """
 
     peer: Peer
@@ -72,6 +74,7 @@ class Known:
     latest_ahead_s: float = 0.0
     heard_at: float = -math.inf
     is_met: bool = False
+    link: Meter = field(default_factory=Meter)
 
 
 class Peers:
@@ -118,6 +121,7 @@ class Peers:
         self._scopes: dict[str, trio.CancelScope] = {}
         self._changed = trio.Event()
         self._meetings = trio.lowlevel.ParkingLot()
+        self.links: dict[int, Meter] = {}  # by device
         self.known: dict[str, Known] = {}
         self.identity = Identity(self._hello, handshake_key(bytes.fromhex(cluster.token_secret)))
 
@@ -138,6 +142,7 @@ class Peers:
                 self._replicas[number] = AbsentReplica(number, "its node was not reached yet")
         for number in [one for one in self._replicas if one not in rings.devices]:
             del self._replicas[number]
+            self.links.pop(number, None)
         self._changed.set()
         self._meetings.unpark_all()
 
@@ -208,7 +213,7 @@ class Peers:
     async def _look(self, address: str, known: Known) -> None:
         """Ask a node for its state."""
         clock = self._world.clock
-        asked_ns = clock.wall_ns()
+        asked_ns, asked_s = clock.wall_ns(), trio.current_time()
         try:
             reply = await known.peer.probe(STANDING, (self._own_devices(),), LOOK_DEADLINE_S)
             held, epoch, wall_ns, latest_ms, past = reply.value
@@ -220,6 +225,7 @@ class Peers:
             known.clock_ahead_s = (wall_ns - between_ns) / 1e9
             known.latest_ahead_s = latest_ms / 1e3 - between_ns / 1e9
             known.heard_at = trio.current_time()
+            known.link.record(asked_s, known.heard_at)
             if known.epoch != epoch:
                 note_activity()
             known.epoch = int(epoch)
@@ -235,6 +241,7 @@ class Peers:
             device_id = devices.get(device.id)
             if device.id not in self._replicas:
                 continue  # it left in the meantime
+            self.links[device.id] = known.link
             if device_id is None:
                 self._replicas[device.id] = AbsentReplica(device.id, "its node does not have it")
             elif known.devices.get(device.id) != device_id:

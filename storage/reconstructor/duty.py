@@ -14,7 +14,6 @@ from storage.duties.duty import Duty
 from storage.duties.failures import isolate
 from storage.node.node import Node
 from storage.placement.rings_file import Stage
-from storage.proxy.agreement.voters import Voters
 from storage.proxy.erasure.repair import Repairs
 from storage.reconstructor.reconstructor import ReconstructionReport, Reconstructor
 from storage.settings import StorageSettings
@@ -57,7 +56,7 @@ class ReconstructionDuty:
         self.facts: dict[str, object] = {}
         self.swept = 0
         self.short = 0
-        voters = Voters(node.replicas, settings.write_deadline_s)
+        voters = node.store.records.context.voters
         repairs = Repairs(
             world,
             node.placement,

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
@@ -11,24 +10,31 @@ from typing import Final, TypeVar
 import trio
 
 from storage.model.errors import UnavailableError
+from storage.model.latency import Meter
 from storage.model.mutation import Mutation, Outcome, Status
+from storage.proxy.agreement.hedging import HedgedRead
 from storage.proxy.agreement.quorum import Tally, Verdict, majority, strongest, together
 from storage.replica.interface import Replica, ReplicaFailedError
+from storage.replica.latencies import Latencies
 from storage.replica.local import LocalReplica
 from storage.replica.reads import Read
 from storage.writer.client import CommitResult, CommitUnknownError, DeviceUnavailableError, GiveUp
 
 GRACE_S_MIN: Final = 0.02
 GRACE_S_MAX: Final = 0.25
-HEDGE_S: Final = 0.25
-SHUN_S: Final = 5.0
-"""A replica that was late is asked last for so long; by then a silent node counts as gone."""
+OPTIONAL_S_MAX: Final = 0.25
+"""How long a read that skips slow replicas waits for answers that it does not need."""
 T = TypeVar("T")
 
 
-def _alike(answers: Mapping[int, T], are_alike: Callable[[Sequence[T]], bool] | None) -> bool:
+def _differ(answers: Mapping[int, T], are_alike: Callable[[Sequence[T]], bool] | None) -> bool:
     found = list(answers.values())
-    return are_alike(found) if are_alike is not None else all(one == found[0] for one in found)
+    return any(one != found[0] for one in found) if are_alike is None else not are_alike(found)
+
+
+def _is_immediate(replica: Replica) -> bool:
+    """Tell whether a replica answers without waiting for a disk or the network."""
+    return not replica.is_cold if isinstance(replica, LocalReplica) else replica.is_local
 
 
 @dataclass(slots=True)
@@ -130,12 +136,18 @@ class Voters:
     Args:
         replicas: all there are.
         deadline_s: for a device's answer to a write.
+        links: see `Latencies`.
     """
 
-    def __init__(self, replicas: Mapping[int, Replica], deadline_s: float) -> None:
+    def __init__(
+        self,
+        replicas: Mapping[int, Replica],
+        deadline_s: float,
+        links: Mapping[int, Meter] | None = None,
+    ) -> None:
         self.replicas = replicas
         self._deadline_s = deadline_s
-        self._shunned_until: dict[int, float] = {}
+        self.latencies = Latencies(replicas, {} if links is None else links)
 
     async def look_up(self, number: int, what: Read[T, bytes], key: bytes) -> T:
         """Do what `read_only_one` does for a read by key; every request makes some of these."""
@@ -148,10 +160,13 @@ class Voters:
             raise UnavailableError(str(error)) from error
 
     def first_local(self, numbers: Sequence[int]) -> Replica | None:
-        """Return the first of these devices that is on this node, if any."""
+        """Return the first of these devices that is on this node and not slow, if any."""
         for number in numbers:
-            if self.replicas[number].is_local:
-                return self.replicas[number]
+            replica = self.replicas[number]
+            if _is_immediate(replica) or (
+                replica.is_local and number in self.latencies.index.without_slow(numbers, 1)
+            ):
+                return replica
         return None
 
     async def read_only_one(self, number: int, ask: Callable[[Replica], Awaitable[T]]) -> T:
@@ -173,17 +188,19 @@ class Voters:
         *,
         everyone: bool = False,
         needed: int | None = None,
+        skips_slow: bool = False,
     ) -> dict[int, T]:
         """Ask replicas and return the answers of a majority or more.
 
-        Replicas on this node are asked first, because they cost nothing. Of the others, only as
-        many are asked as a majority needs, unless the answers differ.
+        Replicas in this node's page cache are asked first, because they cost nothing. Of the
+        others, only the fastest that a majority needs are asked, unless the answers differ.
 
         Args:
-            ask: sends the question to one replica.
+            ask: sends the request to one replica; it may be cancelled and repeated.
             are_alike: tells whether answers agree; by default whether they are equal.
             everyone: whether to ask all in any case.
             needed: how many must answer; by default a majority.
+            skips_slow: whether slow replicas count as down, once enough others have answered.
 
         Raises:
             UnavailableError: fewer answered.
@@ -192,103 +209,58 @@ class Voters:
             return {numbers[0]: await self.read_only_one(numbers[0], ask)}
         needed = majority(len(numbers)) if needed is None else needed
         answers: dict[int, T] = {}
-        others: list[int] = []
-        for number in numbers:
-            replica = self.replicas[number]
-            if not replica.is_local:
-                others.append(number)
-                continue
-            try:
-                answers[number] = await ask(replica)
-            except ReplicaFailedError:
-                continue
-        if everyone and others:
-            await self._ask_some(others, ask, answers, math.inf)
-        elif others:
-            await self._ask_others(others, needed, ask, answers, are_alike)
+        if others := await self._ask_immediate(numbers, ask, answers):
+            read = HedgedRead(self.replicas, self.latencies.index, ask, answers)
+            if skips_slow or not everyone:
+                await read.ask_fastest(others, needed)
+            if everyone or (needed <= len(answers) < len(numbers) and _differ(answers, are_alike)):
+                if skips_slow:
+                    prompt = self.latencies.index.without_slow(numbers, needed)
+                    with trio.move_on_after(OPTIONAL_S_MAX):
+                        await read.ask_all([n for n in read.unanswered(others) if n in prompt])
+                else:
+                    await read.ask_all(read.unanswered(others))
         if len(answers) < needed:
             raise UnavailableError(f"{len(answers)} of {len(numbers)} replicas")
         return answers
 
-    async def _ask_others(
-        self,
-        others: list[int],
-        needed: int,
-        ask: Callable[[Replica], Awaitable[T]],
-        answers: dict[int, T],
-        are_alike: Callable[[Sequence[T]], bool] | None,
-    ) -> None:
-        """Ask as many other nodes as are needed, or all of them if their answers differ."""
-        if len(others) > needed - len(answers):
-            others.sort(key=self._turn)
-        late: list[int] = []
-        while others and len(answers) < needed:
-            missing = needed - len(answers)
-            some, others = others[:missing], others[missing:]
-            late += await self._ask_some(some, ask, answers, HEDGE_S)
-        for number in late:
-            self._shunned_until[number] = trio.current_time() + SHUN_S
-        rest = others
-        if len(answers) < needed:
-            rest = late
-        elif not others or _alike(answers, are_alike):
-            return
-        await self._ask_some(rest, ask, answers, math.inf)
+    async def read_listing(
+        self, numbers: Sequence[int], ask: Callable[[Replica], Awaitable[T]]
+    ) -> list[T]:
+        """Ask the fastest of replicas that have the same rows; return no answer if all fail."""
+        answers: dict[int, T] = {}
+        for number in numbers:
+            if not await self._ask_immediate((number,), ask, answers) and answers:
+                return [answers[number]]
+        read = HedgedRead(self.replicas, self.latencies.listings, ask, answers)
+        await read.ask_fastest(numbers, 1)
+        return list(answers.values())
 
     async def read_each(
         self, ask: Callable[[Replica], Awaitable[T]], numbers: Collection[int] | None = None
     ) -> dict[int, T]:
         """Ask devices, by default all of the cluster; return the answers of those that reply."""
         answers: dict[int, T] = {}
-        others: list[int] = []
-        for number in list(self.replicas if numbers is None else numbers):
-            if self.replicas[number].is_local:
-                await self._ask_some([number], ask, answers, math.inf)
-            else:
-                others.append(number)
-        if others:
-            await self._ask_some(others, ask, answers, math.inf)
+        asked = list(self.replicas if numbers is None else numbers)
+        others = await self._ask_immediate(asked, ask, answers)
+        await HedgedRead(self.replicas, self.latencies.index, ask, answers).ask_all(others)
         return answers
 
-    def _turn(self, number: int) -> tuple[bool, bool, bool]:
-        """Return a sort key: prompt replicas first, then those with a message to be sent anyway.
-
-        One more question in a message costs little; a message of its own wakes two processes.
-        """
-        replica = self.replicas[number]
-        until = self._shunned_until.get(number)
-        is_late = until is not None and until > trio.current_time()
-        return not replica.is_reachable, is_late, not replica.has_mail
-
-    async def _ask_some(
-        self,
-        numbers: Sequence[int],
-        ask: Callable[[Replica], Awaitable[T]],
-        answers: dict[int, T],
-        patience_s: float,
+    async def _ask_immediate(
+        self, numbers: Sequence[int], ask: Callable[[Replica], Awaitable[T]], answers: dict[int, T]
     ) -> list[int]:
-        """Ask replicas on other nodes, all at once; return those that took too long."""
-
-        async def ask_one(number: int) -> None:
+        """Add the answers that need no waiting; return the other devices."""
+        others: list[int] = []
+        for number in numbers:
+            replica = self.replicas[number]
+            if not _is_immediate(replica):
+                others.append(number)
+                continue
             try:
-                answers[number] = await ask(self.replicas[number])
+                answers[number] = await ask(replica)
             except ReplicaFailedError:
-                failed.append(number)
-
-        if not numbers:
-            return []
-        failed: list[int] = []
-        *others, last = numbers
-        if not others:  # avoids the cost of a nursery
-            with trio.move_on_after(patience_s):
-                await ask_one(last)
-        else:
-            async with trio.open_nursery() as nursery:
-                nursery.cancel_scope.deadline = trio.current_time() + patience_s
-                for number in others:
-                    nursery.start_soon(ask_one, number)
-                await ask_one(last)  # avoids the cost of one more task
-        return [one for one in numbers if one not in answers and one not in failed]
+                continue
+        return others
 
     async def write(
         self, groups: Mapping[int, Sequence[Mutation]], *needed: Sequence[int] | Tally

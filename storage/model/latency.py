@@ -1,0 +1,92 @@
+"""Estimates the latency of one kind of request to one device or peer. Pure."""
+
+from __future__ import annotations
+
+import math
+from collections import deque
+from typing import Final
+
+SAMPLES_MAX: Final = 128
+SAMPLES_MIN: Final = 4
+WINDOW_S: Final = 40.0
+FRESH_S: Final = 10.0
+"""Estimates expire, so that a device that was avoided gets another request."""
+REFRESH_SAMPLES: Final = 32
+PENALTY_S_MIN: Final = 0.05
+STRIKES_MAX: Final = 5.0
+SUSPECT_STRIKES: Final = 2.5
+FORGIVENESS: Final = 1 / 32
+"""Of a strike, for each timely answer. Strikes add up if more than this share is late."""
+
+
+class Meter:
+    """The recent latencies of one kind of request. All times come from one monotonic clock."""
+
+    def __init__(self) -> None:
+        self._samples: deque[tuple[float, float]] = deque(maxlen=SAMPLES_MAX)
+        self._latest = [0.0] * SAMPLES_MIN
+        self._count = 0
+        self._typical_s = 0.0
+        self._expires_s = -math.inf
+        self._limit_s = 0.0
+        self._refresh_count = 0
+        self._strikes = 0.0
+        self._struck_s = -math.inf
+        self._penalty_s = 0.0
+        self._penalty_ends_s = -math.inf
+
+    def record(self, began_s: float, now_s: float) -> None:
+        """Record a request that was answered."""
+        latest = self._latest
+        latest[self._count % SAMPLES_MIN] = now_s - began_s
+        self._samples.append((now_s, now_s - began_s))
+        self._count += 1
+        # The minimum ignores pauses of this process, and notices a recovery at once.
+        self._typical_s = min(latest)
+        if now_s >= self._expires_s:
+            self._refresh_count = 0
+        self._expires_s = now_s + FRESH_S
+        if self._strikes > 0:
+            self._strikes -= FORGIVENESS
+
+    def record_late(self, began_s: float, now_s: float) -> None:
+        """Record a request that was given up, or that took far longer than those of other devices.
+
+        Its true latency may be unknown, so a penalty stands in for it. That grows, and lasts
+        longer, with each strike. Requests that were in flight together count as one strike.
+        """
+        strikes = self._strikes
+        self.record(began_s, now_s)
+        self._refresh_count, self._strikes = 0, strikes
+        if began_s >= self._struck_s:
+            self._struck_s = now_s
+            self._strikes = strikes = min(strikes + 1, STRIKES_MAX)
+            self._penalty_s = (now_s - began_s) * (1 + strikes)
+            duration_s = max(PENALTY_S_MIN, 10 * (now_s - began_s)) * math.pow(4, strikes - 1)
+            self._penalty_ends_s = now_s + min(duration_s, FRESH_S)
+
+    @property
+    def is_suspect(self) -> bool:
+        """Whether requests were late repeatedly."""
+        return self._strikes >= SUSPECT_STRIKES
+
+    def expected_s(self, now_s: float) -> float:
+        """Return how long a request is expected to take; 0 if that is unknown."""
+        if now_s < self._penalty_ends_s:
+            return max(self._penalty_s, self._typical_s)
+        return self._typical_s if now_s < self._expires_s else 0.0
+
+    def limit_s(self, now_s: float) -> float | None:
+        """Return a latency that about one request in a hundred exceeds; None if it is unknown."""
+        if now_s >= self._expires_s or self._count < SAMPLES_MIN:
+            return None
+        if self._count >= self._refresh_count:
+            recent = sorted(self.recent(now_s))
+            margin = 1.5 if len(recent) >= REFRESH_SAMPLES else 3.0
+            self._limit_s = margin * recent[-1 - len(recent) // 50]
+            self._refresh_count = self._count + min(len(recent), REFRESH_SAMPLES)
+        return self._limit_s
+
+    def recent(self, now_s: float) -> list[float]:
+        """Return the last latencies within `WINDOW_S`. Other threads may record meanwhile."""
+        return [latency_s for at_s, latency_s in self._samples.copy() if at_s > now_s - WINDOW_S]
