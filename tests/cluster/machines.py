@@ -5,6 +5,7 @@ Each machine has its own network and /run, and a cable to a switch on which the 
 
 import json
 import os
+import re
 import signal
 import subprocess
 import time
@@ -23,6 +24,7 @@ from atoll.supervisor.answer import ask
 from atoll.world import real_world
 from tests.cloud.running_cloud import ATOLL, wait_for
 from tests.compute.real_cloud import namespaces_of, processes_in
+from tests.pages import Shell
 
 NAMES = ("one", "two", "three")
 CLIENT = "198.18.0.100"
@@ -54,6 +56,10 @@ class Machine:
         self._frozen: list[int] = []
         self.folder.root.mkdir()
         self.folder.config_file.write_text(SETTINGS)
+
+    @property
+    def is_on(self) -> bool:
+        return self._init is not None
 
     def atoll(self, *words: str, check: bool = True) -> str:
         """Run a command on the machine, and return all that it printed."""
@@ -147,6 +153,25 @@ class Machine:
     def enter(self) -> list[str]:
         """Return the words that run the rest of a command on the machine."""
         return ["nsenter", "--target", str(self._init.pid), "--net", "--mount", "--wd"]
+
+
+class MachineShell(Shell):
+    """A root shell on a machine, for `tests.pages`. A command after `poweroff` boots it again."""
+
+    def __init__(self, machine: Machine) -> None:
+        root = machine.folder.root
+        super().__init__(root.with_suffix(".home"), ATOLL_DATA=root)
+        self.prologue.append(f"hostname {machine.name}")
+        self.machine = machine
+        machine.folder.config_file.write_text(re.sub(r"lan = .*\n", "", SETTINGS))
+
+    def run(self, command):
+        if command.startswith("poweroff"):
+            self.machine.power_off()
+            return 0, ""
+        if not self.machine.is_on:
+            self.machine.boot()
+        return super().run(command, [*self.machine.enter(), "unshare", "--uts"])
 
 
 def active_of(machines: list[Machine]) -> Machine:
