@@ -19,6 +19,7 @@ from typing_extensions import Buffer
 
 from atoll.buffers import ALIGNMENT_BYTES, address_of
 from atoll.world.real import RealDisk, RealFile, disk_error
+from atoll.world.write_steps import WRITE_STEPS
 
 CROWD_MIN: Final = 8
 CACHED_BYTES_MAX: Final = 4 * 1024 * 1024
@@ -65,7 +66,7 @@ class DirectFile(RealFile):
         """Append all of the data."""
         view = memoryview(data).cast("B")
         is_long = self._written_bytes + len(view) > CACHED_BYTES_MAX
-        is_crowded = len(self._crowd) >= self._crowd_min
+        is_crowded = len(self._crowd) >= self._crowd_min or WRITE_STEPS.is_requested
         is_worth_it = len(view) >= DIRECT_BYTES_MIN and (is_long or is_crowded)
         if is_worth_it and self._may_be_direct:
             if gap := -self._written_bytes % ALIGNMENT_BYTES:
@@ -89,12 +90,14 @@ class DirectFile(RealFile):
         done, whole = 0, end - end % ALIGNMENT_BYTES
         try:
             self._switch(is_direct=True)
+            done = WRITE_STEPS.write(self._fd, buffer[:whole])
             while done < whole:
                 done += os.write(self._fd, buffer[done:whole])
         except OSError as error:
             if error.errno != errno.EINVAL:
                 raise disk_error("write", self._path, error) from error
             self._may_be_direct = False  # not on this file system, or not with this alignment
+            done = os.lseek(self._fd, 0, os.SEEK_CUR) - self._written_bytes
         self._written_bytes += done
         self._waiting = bytes(buffer[done:end])
         return view[end - start :]

@@ -140,6 +140,9 @@ class BlockFile(File, Protocol):
     def write_uncached(self, data: memoryview, offset: int) -> None:
         """Like `write_at`, but bypass the page cache if possible. It waits for the disk."""
 
+    def sync_bulk(self, offset: int, size_bytes: int) -> None:
+        """Like `sync`, with most of the new data in this range; see `atoll.world.write_steps`."""
+
     def start_write_back(self) -> None:
         """Begin to write to the disk, without the sync of `flush_soon`. It promises nothing."""
 

@@ -270,6 +270,10 @@ class MemoryBlockFile(MemoryFile):
         """Write as usual: memory has no cache."""
         self.write_at([data], offset)
 
+    def sync_bulk(self, offset: int, size_bytes: int) -> None:
+        """Sync."""
+        self.sync()
+
     def start_write_back(self) -> None:
         """Do nothing: memory needs no write-back."""
 

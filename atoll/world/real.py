@@ -36,6 +36,7 @@ from atoll.world.real_network import SocketListener as SocketListener
 from atoll.world.real_network import SocketStream as SocketStream
 from atoll.world.real_network import peer_uid as peer_uid
 from atoll.world.threads import TrioThreads
+from atoll.world.write_steps import WRITE_STEPS
 
 _FLOCK = struct.Struct("hhqqi0q")
 LOCK_WAIT_MS_MAX = 60_000
@@ -195,13 +196,23 @@ class RealBlockFile(RealFile):
         try:
             direct = os.open(f"/proc/self/fd/{self._fd}", os.O_WRONLY | os.O_DIRECT)
             try:
-                done = os.pwrite(direct, data, offset)
+                os.lseek(direct, offset, os.SEEK_SET)
+                done = WRITE_STEPS.write(direct, data)
+                done += os.write(direct, data[done:])
             finally:
                 os.close(direct)
         except OSError as error:
             if error.errno not in (errno.EINVAL, errno.EMFILE, errno.EACCES):
                 raise disk_error("write", self._path, error) from error
         self.write_at([data[done:]], offset + done)
+
+    def sync_bulk(self, offset: int, size_bytes: int) -> None:
+        """Sync the range in steps if they are requested, and then the whole file."""
+        try:
+            WRITE_STEPS.sync(self._fd, offset, size_bytes)
+        except OSError as error:
+            raise disk_error("sync", self._path, error) from error
+        self.sync()
 
     def start_write_back(self) -> None:
         """See sync_file_range(2). An error is reported by the next sync."""

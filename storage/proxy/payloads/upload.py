@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+from collections.abc import Callable
 from contextlib import closing
 from dataclasses import dataclass
 from typing import Final
@@ -55,6 +56,7 @@ class Intakes:
     Attributes:
         inline_size_bytes_max: payloads up to this size are kept in the index. This is the setting,
             unless it is lowered because the index has no room for them.
+        piece_bytes_max: returns the largest piece; a process that must stay responsive lowers it.
     """
 
     def __init__(self, world: World, settings: EngineSettings) -> None:
@@ -62,6 +64,7 @@ class Intakes:
         self._settings = settings
         self._active = 0
         self.inline_size_bytes_max = settings.inline_size_bytes_max
+        self.piece_bytes_max: Callable[[], int] = lambda: PIECE_SIZE_BYTES_MAX
 
     async def take(
         self,
@@ -148,12 +151,15 @@ class Intakes:
         if size_bytes is None:
             return 0
         is_whole = size_bytes <= self._settings.pieces_bytes_max // self._active  # no pieces follow
-        return min(size_bytes if is_whole else self._piece_bytes(), FIRST_PIECE_BYTES_MAX)
+        size_bytes_max = min(FIRST_PIECE_BYTES_MAX, self.piece_bytes_max())
+        return min(size_bytes if is_whole else self._piece_bytes(), size_bytes_max)
 
     def _piece_bytes(self) -> int:
         """Return how much to pass on at once. Uploads share the memory for that."""
         share = self._settings.pieces_bytes_max // (3 * self._active)
-        size_bytes = min(max(share, PIECE_SIZE_BYTES_MIN), PIECE_SIZE_BYTES_MAX)
+        size_bytes = min(
+            max(share, PIECE_SIZE_BYTES_MIN), PIECE_SIZE_BYTES_MAX, self.piece_bytes_max()
+        )
         return size_bytes - size_bytes % PIECE_SIZE_BYTES_MIN
 
     async def _pass_on(

@@ -19,6 +19,7 @@ from atoll.roles import RoleContext
 from atoll.status import MEASURES
 from atoll.supervisor.answer import Answer
 from atoll.world.direct import DirectDisk
+from atoll.world.write_steps import WRITE_STEPS
 from storage.metrics import VOLUME_CLIENTS, VOLUME_SEGMENTS, VOLUMES_OPEN, VOLUMES_SHORT
 from storage.model.features import VOLUME_RESERVATIONS
 from storage.node.node import Node, open_node
@@ -69,6 +70,8 @@ async def serve(context: RoleContext, task_status: trio.TaskStatus[Answering]) -
         volumes = Volumes(world, cluster, nursery, Layout(), reserve_bytes)
         volumes.copies.budget.size_bytes = settings.volume_memory_bytes
         volumes.accounting.is_active = partial(node.store.features.is_active, VOLUME_RESERVATIONS)
+        volumes.cleaner.piece_bytes_max = WRITE_STEPS.piece_bytes_max
+        node.store.payloads.intakes.piece_bytes_max = WRITE_STEPS.piece_bytes_max
         volumes.features = node.store.features
         volumes.readers.keys = DataKeys.of_node(world, data)
         volumes.readers.keys.is_default = settings.volume_encryption

@@ -20,6 +20,7 @@ import trio
 from trio._core._run import GLOBAL_RUN_CONTEXT
 
 from atoll.ticking import note_activity
+from atoll.world.write_steps import WRITE_STEPS
 from native.connection import NativeStream
 from native.volume_round import run_round
 from native.volume_serve import Front, Outcome
@@ -37,8 +38,11 @@ needs several iterations of the event loop."""
 BUSY_BYTES_MIN: Final = 32 * 1024
 """In one turn. For less, a thread costs more than it saves."""
 SLICE_BLOCKS: Final = 16
+SLICED_BUDGET_US: Final = 250
+"""Beside a quiet connection, whose finished disk reads may have to wait for a whole round."""
 SLICED_S: Final = 1.0
-"""For this long after a quiet connection's request, other volumes write in slices."""
+"""For this long after a quiet connection's request, other volumes write in slices, and bulk
+data reaches the disks in steps."""
 THREADS_MAX: Final = 16
 GROUP_COMMIT_CONNECTIONS: Final = 6
 """When so many take turns at flushing, a shared sync in Python beats a native sync for each."""
@@ -131,11 +135,16 @@ class Rounds:
             try:
                 while True:
                     await self._queued.until(lambda: self._queue)
-                    is_short = trio.current_time() < self._short_until_s
-                    self._serve(self._next_round(), SHORT_BUDGET_US if is_short else BUDGET_US)
+                    self._serve(self._next_round(), self._round_budget_us())
                     await trio.lowlevel.checkpoint()
             finally:
                 self._interrupt = None
+
+    def _round_budget_us(self) -> int:
+        now_s = trio.current_time()
+        if now_s < self._short_until_s:
+            return SHORT_BUDGET_US
+        return SLICED_BUDGET_US if now_s < self._sliced_until_s else BUDGET_US
 
     def _budget_us(self, member: Member) -> int:
         if self._count > 1 or not member.is_scanning:
@@ -164,6 +173,8 @@ class Rounds:
                 begun[member] = finish
                 is_sliced = now_s < self._sliced_until_s and self._quiet_volume != member.volume
                 member.front.slice_writes(SLICE_BLOCKS if is_sliced else 0)
+                if is_sliced and member.is_busy:
+                    WRITE_STEPS.request(SLICED_S)
                 if len(set(self._flushers)) >= GROUP_COMMIT_CONNECTIONS:
                     member.front.defer_flushes()
         yields = self._count > 1 or budget_us > BUDGET_US

@@ -47,6 +47,7 @@ class Cleaner:
         self._copies = readers.copies
         self._catalog = readers.catalog
         self._objects = readers.copies.cluster.segments
+        self.piece_bytes_max: Callable[[], int] = lambda: PIECE_BLOCKS * BLOCK_BYTES
         self._closing = Locks()
 
     def debt_bytes(self, family: str) -> int:
@@ -110,8 +111,9 @@ class Cleaner:
         has[(places >> np.uint64(SUM_BITS)) % np.uint64(SEGMENT_BLOCKS_MAX)] = True
         async with self._copies.budget.buffer(len(places) * BLOCK_BYTES):
             pieces = [ClosedHead(listing.serial, has).dump()]
-            for at in range(0, len(places), PIECE_BLOCKS):
-                some = places[at : at + PIECE_BLOCKS].tolist()
+            count = min(PIECE_BLOCKS, self.piece_bytes_max() // BLOCK_BYTES)
+            for at in range(0, len(places), count):
+                some = places[at : at + count].tolist()
                 data, lost = await reader.fetch(some)
                 if lost:
                     await trio.sleep(SECOND_LOOK_S)

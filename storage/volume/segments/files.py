@@ -33,7 +33,7 @@ from storage.volume.errors import (
     HangingError,
 )
 from storage.volume.segments.disk_work import DiskWork
-from storage.volume.segments.layout import OPEN_HEAD, Layout
+from storage.volume.segments.layout import OPEN_HEAD, PIECE_BLOCKS, Layout
 from storage.volume.segments.table import pieces
 
 URGENT_MARGIN: Final = 2
@@ -141,7 +141,7 @@ class Writable:
         self._synced = index
         self._work.note_syncs(self, count, slowest_s)
 
-    async def sync(self, *, is_urgent: bool = False) -> None:
+    async def sync(self, *, is_urgent: bool = False, new_blocks: range = range(0)) -> None:
         """Make all writes durable; if urgent, maybe in the event loop. On cancel: it is done."""
         self.check()
         begin_s, index = trio.current_time(), self.index
@@ -149,6 +149,9 @@ class Writable:
         with self._using("sync"):
             if blocks:
                 self.file.sync()
+            elif len(new_blocks) > PIECE_BLOCKS:
+                span = self._layout.block_offset(new_blocks.start), len(new_blocks) * BLOCK_BYTES
+                await self._work.sync(partial(self.file.sync_bulk, *span))
             else:
                 await self._work.sync(self.file.sync)
             self.note_syncs(index, 1, trio.current_time() - begin_s)

@@ -267,8 +267,9 @@ class OpenSegment:
             count = self.count
             if home.synced == count:
                 return
+            first_block = max(0, self.block - (count - home.synced))
             try:
-                await self.home.sync()
+                await self.home.sync(new_blocks=range(first_block, self.block))
             except FailedError as error:
                 self._give_up(error)
                 return
