@@ -11,9 +11,15 @@ import pytest
 from atoll.buffers import allocate
 from atoll.world import DiskFullError
 from atoll.world.direct import BUFFER_BYTES, CACHED_BYTES_MAX, DIRECT_BYTES_MIN, DirectDisk
+from atoll.world.write_steps import WRITE_STEPS
 
 SIZES = (0, 1, 4095, 4096, DIRECT_BYTES_MIN - 1, DIRECT_BYTES_MIN, 300_001, BUFFER_BYTES + 5)
 real_write, real_fcntl = os.write, fcntl.fcntl
+
+
+@pytest.fixture(autouse=True)
+def _no_steps_of_earlier_tests():
+    WRITE_STEPS.request(0)
 
 
 def is_direct(descriptor):

@@ -6,6 +6,7 @@ import pytest
 import trio
 
 from atoll.world import real_world
+from atoll.world.write_steps import WriteSteps
 from native.volume_counters import Operation
 from storage.volume.nbd import exports, rounds
 from storage.volume.nbd.client import open_export
@@ -53,7 +54,8 @@ async def test_a_write_beside_a_quiet_volume_takes_several_turns(tmp_path, monke
 
     unfinished, rng, network = set(), random.Random(0), real_world().network
     settings = {"run_round": run_round, "SLICE_BLOCKS": 1, "SLICED_S": 600, "BUSY_BYTES_MIN": 4097}
-    for name, value in (settings | {"BUDGET_US": 0, "SHORT_BUDGET_US": 0}).items():
+    settings |= {"BUDGET_US": 0, "SHORT_BUDGET_US": 0, "SLICED_BUDGET_US": 0}
+    for name, value in (settings | {"WRITE_STEPS": WriteSteps()}).items():
         monkeypatch.setattr(rounds, name, value)
     async with on_real_files(tmp_path) as (node, first):
         await node.volumes.create(B, 3 * SIZE)
@@ -66,3 +68,4 @@ async def test_a_write_beside_a_quiet_volume_takes_several_turns(tmp_path, monke
             totals = node.process.exports.counters[B].read()[Operation.WRITE]
     assert (totals.requests, totals.size_bytes) == (20, 20 * len(data))
     assert max(unfinished) > 0
+    assert rounds.WRITE_STEPS.is_requested
