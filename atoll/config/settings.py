@@ -274,13 +274,15 @@ class SupervisorSettings:
     ready_deadline_s: float = setting(
         60.0,
         "Startup timeout, after which a process is killed and restarted. The store waits no "
-        "longer than this for the control process, whose timeout doubles with each attempt.",
+        "longer than this for the control process, whose timeout doubles with each attempt. "
+        "Time spent waiting for a CPU does not count.",
         low=0.1,
         high=86400,
     )
     silence_s_max: float = setting(
         30.0,
-        "Time without a heartbeat after which a process is killed and restarted.",
+        "Time without a heartbeat after which a process is killed and restarted. Time spent "
+        "waiting for a CPU does not count.",
         low=2,
         high=3600,
     )

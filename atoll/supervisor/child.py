@@ -7,7 +7,7 @@ import socket
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import trio
@@ -23,6 +23,7 @@ from atoll.supervisor.forks import ForkedProcess, fork
 from atoll.supervisor.hung import hang_up, waits
 from atoll.supervisor.policy import ALIVE, InstanceState, Liveness, Phase
 from atoll.supervisor.sockets import ListeningAddress
+from atoll.supervisor.starvation import Starvation
 from atoll.ticking import IDLE_TICK_S, note_activity, rest
 from atoll.world import Clock
 
@@ -73,6 +74,7 @@ class Child:
         settings: SupervisorSettings,
         clock: Clock,
         changed: Callable[[], None],
+        cloud_starved_s: Callable[[float], float] = lambda _now_s: 0.0,
     ) -> None:
         """Prepare an instance whose first process is due at once.
 
@@ -82,6 +84,7 @@ class Child:
             settings: delays and deadlines.
             clock: monotonic time.
             changed: called after every change of its state.
+            cloud_starved_s: `Starvation.total_s` of all processes of the cloud.
         """
         self.instance = instance
         self.life = InstanceState.begin(clock.monotonic_s())
@@ -92,6 +95,9 @@ class Child:
         self._settings = settings
         self._clock = clock
         self._changed = changed
+        self._cloud_starved_s = cloud_starved_s
+        self._starved_at_entry_s = 0.0
+        self._starvation: Starvation | None = None
         self._sockets: list[socket.socket] = []
         self._process: trio.Process | ForkedProcess | None = None
         self._channel: Channel | None = None
@@ -115,17 +121,17 @@ class Child:
         Args:
             surroundings: what all processes of the cloud have in common.
         """
-        now_s = self._clock.monotonic_s()
-        self.life = self.life.started(now_s)
+        self.life = self.life.started(self._clock.monotonic_s())
         self.reason, self.status = "", {}
-        doublings = self.life.deaths_in_row if self.instance.may_be_late else 0
-        self._signs = Liveness(now_s, now_s, doublings=doublings)
         try:
             self._process, self._channel = await self._spawn(surroundings)
         except OSError as error:
             self._log.error("cannot start a process", error)
             self._after_exit(EXIT_NOT_STARTED)
             return
+        now_s = self._clock.monotonic_s()  # only now, as the fork server may have been loading
+        doublings = self.life.deaths_in_row if self.instance.may_be_late else 0
+        self._signs, self._starvation = Liveness(now_s, now_s, doublings=doublings), None
         self._log.info("started", pid=self._process.pid)
         self._changed()
         try:
@@ -164,7 +170,9 @@ class Child:
     async def enter(self) -> None:
         """Let the process enter its ``main``."""
         if self._channel is not None:
-            self._signs = self._signs.let_in(self._clock.monotonic_s())
+            now_s = self._clock.monotonic_s()
+            self._signs = self._signs.let_in(now_s)
+            self._starved_at_entry_s = self._cloud_starved_s(now_s)
             await self._channel.send({"enter": self._last_exit_code})
 
     async def set_idle(self, *, idle: bool) -> None:
@@ -258,6 +266,7 @@ class Child:
         try:
             while (message := await channel.receive()) is not None:
                 self._signs = self._signs.heard(self._clock.monotonic_s())
+                self._starvation = None
                 self._note(message)
         except ValueError:
             self.kill("spoke no JSON on its channel")
@@ -291,6 +300,7 @@ class Child:
                 self._signs = self._signs.excused(now_s, now_s - due_s)
             if self._process is not None and self._signs.may_be_hung(now_s, self._settings):
                 self._signs = self._signs.seen(now_s, waits(self._process.pid))
+            self._measure_starvation(now_s)
             reason = self._signs.kill_reason(now_s, self._settings)
             if reason is not None and not self._asked_to_stop:
                 self.kill(reason)
@@ -298,6 +308,16 @@ class Child:
                 self.life = self.life.held()
                 self._changed()
                 return
+
+    def _measure_starvation(self, now_s: float) -> None:
+        """Sample only while a deadline is running out, so that a healthy process costs nothing."""
+        pid, silence_s_max = self.pid, self._settings.silence_s_max
+        if pid is not None and now_s - self._signs.heard_s >= silence_s_max / 3:
+            self._starvation = self._starvation or Starvation(lambda: [pid], silence_s_max)
+            self._signs = replace(self._signs, starved_s=self._starvation.total_s(now_s))
+        if not self._signs.ready and self._signs.let_in_s is not None:
+            starved_s = self._cloud_starved_s(now_s) - self._starved_at_entry_s
+            self._signs = replace(self._signs, start_starved_s=starved_s)
 
     def _after_exit(self, exit_code: int) -> None:
         """Decide what to do after the process has exited."""

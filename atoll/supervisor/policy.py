@@ -141,6 +141,9 @@ class Liveness:
         waits: the waits for a disk that every check since `held_s` has found unchanged.
         held_s: when these waits were first seen.
         doublings: how often its time to become ready is doubled.
+        starved_s: how much of its current silence it has spent waiting for a CPU.
+        start_starved_s: how long the cloud's processes have waited for a CPU since it was let in.
+            Others count, because it may need them to become ready.
     """
 
     started_s: float
@@ -150,6 +153,8 @@ class Liveness:
     waits: frozenset[Wait] = frozenset()
     held_s: float = 0.0
     doublings: int = 0
+    starved_s: float = 0.0
+    start_starved_s: float = 0.0
 
     def let_in(self, now_s: float) -> Liveness:
         """Return the signs after the process was allowed to enter its ``main``."""
@@ -157,7 +162,7 @@ class Liveness:
 
     def heard(self, now_s: float) -> Liveness:
         """Return the signs after the process sent a message."""
-        return replace(self, heard_s=now_s, waits=frozenset())
+        return replace(self, heard_s=now_s, waits=frozenset(), starved_s=0.0)
 
     def excused(self, now_s: float, late_s: float) -> Liveness:
         """Return the signs after the supervisor itself did not run for some time."""
@@ -181,7 +186,7 @@ class Liveness:
 
     def kill_reason(self, now_s: float, settings: SupervisorSettings) -> str | None:
         """Return why the process must be killed now, or None."""
-        if now_s - self.heard_s >= settings.silence_s_max:
+        if now_s - self.heard_s - self.starved_s >= settings.silence_s_max:
             return f"said nothing for {settings.silence_s_max:g} s"
         if (
             self.waits
@@ -190,6 +195,7 @@ class Liveness:
         ):
             return "its disk hangs"
         deadline_s = settings.ready_deadline_s * 2 ** min(self.doublings, READY_DOUBLINGS_MAX)
-        if not self.ready and self.let_in_s is not None and now_s - self.let_in_s >= deadline_s:
+        starting_s = 0.0 if self.ready or self.let_in_s is None else now_s - self.let_in_s
+        if starting_s - self.start_starved_s >= deadline_s:
             return f"not ready after {deadline_s:g} s"
         return None

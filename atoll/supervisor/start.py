@@ -20,7 +20,7 @@ from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError
 from atoll.log import use_files
 from atoll.node_tls import with_node_certificate
-from atoll.privileges.handover import hand_over
+from atoll.privileges.handover import Handover, hand_over
 from atoll.registry import load, load_registry
 from atoll.roles import Bootstrap, Prepare, ReadAgain
 from atoll.supervisor.forks import forking
@@ -113,19 +113,15 @@ async def supervise(
             else nullcontext(forks)
         )
         async with forked as where:
-
-            def plan() -> Bootstrap:
-                settled = settle(config, world.disk, folder.root)
-                bootstrap = _prepare(settled, folder, world, registry)
-                problems = (*bootstrap.problems, *_reserve(addresses, bootstrap, settled))
-                handover.transfer()
-                return replace(bootstrap, problems=(*problems, *handover.problems))
-
+            plan = partial(
+                world.threads.run, _plan, config, folder, world, registry, addresses, handover
+            )
             metrics.clear(folder.metrics)
             supervisor = Supervisor(
                 config,
                 folder,
                 world,
+                bootstrap=await plan(),
                 plan=plan,
                 addresses=addresses,
                 registry=registry,
@@ -178,6 +174,22 @@ def _resolve_control(
     address = ListeningAddress(wanted, asked.backlog, _CONTROL_FLAG)
     addresses[address.address] = address
     return config.replace("this machine", {"control.listen": address.address})
+
+
+def _plan(
+    config: Config,
+    folder: DataFolder,
+    world: World,
+    registry: str,
+    addresses: dict[str, ListeningAddress],
+    handover: Handover,
+) -> Bootstrap:
+    """Prepare the data folder and the addresses. This formats new devices, so it needs a thread."""
+    settled = settle(config, world.disk, folder.root)
+    bootstrap = _prepare(settled, folder, world, registry)
+    problems = (*bootstrap.problems, *_reserve(addresses, bootstrap, settled))
+    handover.transfer()
+    return replace(bootstrap, problems=(*problems, *handover.problems))
 
 
 def _prepare(config: Config, folder: DataFolder, world: World, registry: str) -> Bootstrap:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import os
 import signal
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
 
 import trio
@@ -21,10 +21,11 @@ from atoll.privileges.handover import Handover
 from atoll.roles import Bootstrap, RoleInstance
 from atoll.supervisor import order
 from atoll.supervisor.answer import Answerer
-from atoll.supervisor.child import Child, ChildContext
+from atoll.supervisor.child import WATCH_INTERVAL_S, Child, ChildContext
 from atoll.supervisor.log_file import limit_log_file, log_files, open_again
 from atoll.supervisor.policy import OVER, InstanceState, Phase
 from atoll.supervisor.sockets import ListeningAddress
+from atoll.supervisor.starvation import Starvation
 from atoll.supervisor.terminal import Terminal
 from atoll.ticking import IDLE_TICK_S, activity_count, note_activity, rest, set_idle
 from atoll.version import full_version
@@ -50,7 +51,8 @@ class Supervisor:
         folder: DataFolder,
         world: World,
         *,
-        plan: Callable[[], Bootstrap],
+        bootstrap: Bootstrap,
+        plan: Callable[[], Awaitable[Bootstrap]],
         addresses: Mapping[str, ListeningAddress],
         registry: str,
         announce: Callable[[], None],
@@ -63,8 +65,8 @@ class Supervisor:
             config: the settings.
             folder: the data folder.
             world: clock, network and disk.
-            plan: creates missing data, and returns the processes to run and the start screen. It is
-                called again whenever a role reports that this has changed.
+            bootstrap: the processes to run, and the start screen.
+            plan: creates missing data and returns a new bootstrap, when a role reports a change.
             addresses: reserved listening addresses, by the names that instances use.
             registry: the module that names the roles.
             announce: called once, when the cloud is up.
@@ -74,7 +76,6 @@ class Supervisor:
         Raises:
             InvariantError: the bootstrap is inconsistent.
         """
-        bootstrap = plan()
         order.check_instances(bootstrap.instances)
         self._plan = plan
         self._addresses = addresses
@@ -95,6 +96,8 @@ class Supervisor:
         self._change = trio.Event()
         self._log_files = log_files()
         self._reloading = trio.Lock()
+        self._planning = trio.Lock()
+        self._starvation = Starvation(self._pids, config[SupervisorSettings].ready_deadline_s)
         self._started_s = world.clock.monotonic_s()
         self._version = full_version()  # now, because an upgrade replaces the files
         self._children = {one.name: self._child(one) for one in bootstrap.instances}
@@ -106,7 +109,11 @@ class Supervisor:
             self._config[SupervisorSettings],
             self._world.clock,
             self._changed,
+            self._starvation.total_s,
         )
+
+    def _pids(self) -> list[int]:
+        return [os.getpid(), *(child.pid for child in self._children.values() if child.pid)]
 
     async def run(self, stopping: trio.Event | None = None) -> None:
         """Start everything, keep it running, and return when all has stopped.
@@ -132,6 +139,7 @@ class Supervisor:
                 self._lives_nursery = lives
                 for child in self._children.values():
                     lives.start_soon(self._live, child)
+            self._lives_nursery = None
             nursery.cancel_scope.cancel()
         if self._failure is not None:
             raise self._failure
@@ -163,14 +171,16 @@ class Supervisor:
         log.info("reloaded", failures=sorted(failures))
         return sorted(failures)
 
-    def _plan_again(self) -> None:
+    async def _plan_again(self) -> None:
         """Start instances that are new, or that refused to serve.
 
         Stop those that must not run any more.
         """
+        async with self._planning:
+            if not self._stopping:
+                self._bootstrap = await self._plan()
         if self._stopping or self._lives_nursery is None:
             return
-        self._bootstrap = self._plan()
         wanted = self._bootstrap.instances
         order.check_instances(wanted)
         for name in self._children.keys() - {one.name for one in wanted}:
@@ -242,15 +252,12 @@ class Supervisor:
     async def _come_up(self) -> None:
         """Announce the cloud once it serves; give up if it cannot."""
         deadline_s = self._config[SupervisorSettings].ready_deadline_s
-        with trio.move_on_after(deadline_s):
-            await self._until(
-                lambda: (
-                    self._stopping
-                    or order.is_up(self._instances, self._lives)
-                    or order.lost_role(self._instances, self._lives) is not None
-                    or order.hopeless_role(self._instances, self._lives) is not None
-                )
-            )
+        started_s = now_s = self._world.clock.monotonic_s()
+        while now_s - started_s - self._starvation.total_s(now_s) < deadline_s:
+            with trio.move_on_after(WATCH_INTERVAL_S):
+                await self._until(self._is_start_over)
+                break
+            now_s = self._world.clock.monotonic_s()
         if self._stopping:
             return
         self._failure = self._start_failure()
@@ -264,6 +271,15 @@ class Supervisor:
         up_s = self._world.clock.monotonic_s() - self._started_s
         log.info("up", processes=len(self._children), start_s=round(up_s, 3))
         self._announce()
+
+    def _is_start_over(self) -> bool:
+        instances, lives = self._instances, self._lives
+        return (
+            self._stopping
+            or order.is_up(instances, lives)
+            or order.lost_role(instances, lives) is not None
+            or order.hopeless_role(instances, lives) is not None
+        )
 
     def _late(self) -> str:
         """Return the names of the instances that are not running."""
@@ -323,7 +339,7 @@ class Supervisor:
             return {"failures": await self.reload()}
         if question == "plan":
             try:
-                self._plan_again()
+                await self._plan_again()
             except OperatorError as error:
                 log.error("cannot update the set of processes", reason=str(error))
                 return {"refused": str(error)}

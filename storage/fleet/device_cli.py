@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
+import trio
 
 from atoll.commands import data_option, json_option
 from atoll.config.settings import DEVICE_CLASSES
@@ -302,7 +303,7 @@ async def carry_out(
     _show(facts, await change.preview(), as_json)
     if is_preview:
         return
-    prepare()
+    await trio.to_thread.run_sync(prepare)
     await change.begin()
     await _follow(change, as_json)
 

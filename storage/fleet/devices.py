@@ -400,7 +400,7 @@ class Replacement:
     async def carry_out(self, tell: Callable[[str], None]) -> None:
         """Format the new disk, unless that was done already, and wait until it has its vote."""
         if not self._is_begun:
-            format_device(self._running, self._number, self._index_parent, is_filled=False)
+            await self._running.world.threads.run(self._format)
         check_option(self._folder, self._index_parent)
         ask = ask_supervisor(self._running.world, DataFolder(self._running.data))
         tell(f"device {self._number} is being filled")
@@ -408,6 +408,11 @@ class Replacement:
             if not await _is_served(ask, self._number):
                 await ask("plan")  # restarts the disk process, which had refused the old device
             await trio.sleep(REPLACE_INTERVAL_S)
+
+    def _format(self) -> None:
+        running = self._running
+        with running.world.disk.locked(self._folder.root.parent):  # against a repeated request
+            format_device(running, self._number, self._index_parent, is_filled=False)
 
     async def accept_loss(self) -> None:
         """Let the device vote with what it holds, because too few devices are left to fill it from.

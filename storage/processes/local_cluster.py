@@ -108,7 +108,8 @@ async def run_node(context: RoleContext) -> None:
         RefusedError: the node's files contradict what the nodes share.
         StartError: the node did not start in time.
     """
-    _prepare_node(context.config, context.data, context.world, context.index)
+    world = context.world
+    await world.threads.run(_prepare_node, context.config, context.data, world, context.index)
     context.reloads.append(partial(_bring_users, context))
     async with trio.open_nursery() as nursery:
         nursery.start_soon(_watch_folder, context, nursery.cancel_scope)

@@ -76,7 +76,7 @@ async def main(context: RoleContext, open_index: OpenIndex = LmdbIndex) -> None:
     description = folder.check(cluster.cluster_id, context.index)
     try:
         index = folder.open_index(description, writable=True)
-        _restore_folders(world, folder)
+        await world.threads.run(_restore_folders, world, folder)
         if await world.threads.run(upgrade_sums, index):
             log.info("range checksums upgraded to the current format", device=context.index)
         await _serve(context, folder, index, description)
