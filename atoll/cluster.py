@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
@@ -27,11 +27,14 @@ class Cluster:
         cluster_id: 32 hex digits.
         hash_salt: 32 bytes in hex; part of the hash that decides where each name is stored, so it
             can never change.
-        token_secret: 32 bytes in hex; signs tokens.
+        token_secret: 32 bytes in hex; the cluster's secret. Use it through `atoll.cluster_secret`.
         encryption_secrets: 32 bytes in hex each; the last one encrypts new data, and all of them
             decrypt. To rotate, append a new one. A secret must stay as long as data is encrypted
             with it.
         uses_tls: whether nodes speak TLS to each other, unless their settings say otherwise.
+        former_secrets: the predecessors of `token_secret`, oldest first; they open stored data.
+        staged_secret: its successor, which is accepted already, early in a rotation.
+        accepts_former: whether its predecessor is still accepted, late in a rotation.
     """
 
     cluster_id: str
@@ -39,6 +42,20 @@ class Cluster:
     token_secret: str
     encryption_secrets: tuple[str, ...]
     uses_tls: bool = False
+    former_secrets: tuple[str, ...] = ()
+    staged_secret: str = ""
+    accepts_former: bool = False
+
+    @property
+    def is_rotating(self) -> bool:
+        """Whether a rotation of the secret is running, or was interrupted."""
+        return bool(self.staged_secret) or self.accepts_former
+
+    @property
+    def all_secrets(self) -> tuple[str, ...]:
+        """All versions of the secret, oldest first."""
+        staged = (self.staged_secret,) if self.staged_secret else ()
+        return (*self.former_secrets, self.token_secret, *staged)
 
 
 def create_cluster(world: World) -> Cluster:
@@ -52,6 +69,17 @@ def write_cluster(disk: Disk, data: Path, cluster: Cluster) -> None:
     """Store a cluster's identity below the data folder."""
     text = json.dumps({"format_version": FORMAT_VERSION, **asdict(cluster)}, indent=2)
     disk.replace(data / FILE_NAME, text.encode() + b"\n")
+
+
+def update_cluster(disk: Disk, data: Path, edit: Callable[[Cluster], Cluster]) -> Cluster:
+    """Edit the stored cluster atomically, and return the result. Blocks; raises RefusedError."""
+    with disk.locked(data):
+        before = require_cluster(disk, data)
+        if (cluster := edit(before)) != before:
+            fields = json.loads(read_file(disk, data / FILE_NAME, FILE_SIZE_BYTES_MAX))
+            text = json.dumps(fields | asdict(cluster), indent=2)
+            disk.replace(data / FILE_NAME, text.encode() + b"\n")
+    return cluster
 
 
 def exclude_older_releases(disk: Disk, data: Path, reason: str) -> None:
@@ -111,16 +139,27 @@ def parse_cluster(fields: Mapping[str, Any]) -> Cluster:
         raise ValueError("encryption_secrets must be of 32 bytes each")
     if not isinstance(uses_tls := fields.get("uses_tls", False), bool):
         raise TypeError("uses_tls must be true or false")
-    return Cluster(cluster_id, hash_salt, token_secret, secrets, uses_tls)
+    former = tuple(map(str, fields.get("former_secrets", ())))
+    staged, accepts_former = str(fields.get("staged_secret", "")), fields.get("accepts_former")
+    for secret in (*former, token_secret, staged):
+        bytes.fromhex(secret)
+    if accepts_former and (staged or not former):
+        raise ValueError("accepts_former needs former_secrets, and no staged_secret")
+    rotation = former, staged, bool(accepts_former)
+    return Cluster(cluster_id, hash_salt, token_secret, secrets, uses_tls, *rotation)
+
+
+def require_cluster(disk: Disk, data: Path) -> Cluster:
+    """Return the cluster of a data folder; raises RefusedError if there is none."""
+    cluster = read_cluster(disk, data)
+    if cluster is None:
+        raise RefusedError(f"{data}: there is no cluster")
+    return cluster
 
 
 def secret_of(data: Path, world: World) -> bytes:
-    """Return the cluster's secret, from which keys are derived.
+    """Return the cluster's first secret, for keys that must never change; raises RefusedError.
 
-    Raises:
-        RefusedError: there is no cluster.
+    No rotation takes these from a thief, so prefer `atoll.cluster_secret`.
     """
-    cluster = read_cluster(world.disk, data)
-    if cluster is None:
-        raise RefusedError(f"{data}: there is no cluster")
-    return bytes.fromhex(cluster.token_secret)
+    return bytes.fromhex(require_cluster(world.disk, data).all_secrets[0])

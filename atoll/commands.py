@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from contextlib import suppress
 from pathlib import Path
 
@@ -33,6 +34,18 @@ data_option = click.option(
     help="Data folder.",
 )
 json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+
+
+def confirm() -> None:
+    """Ask whether to continue; raises OperatorError unless the answer is yes."""
+    try:
+        is_confirmed = click.confirm("Continue?")
+    except click.Abort:
+        if sys.stdin.isatty():
+            raise
+        raise OperatorError("nothing was changed: there is no answer; add --yes") from None
+    if not is_confirmed:
+        raise OperatorError("nothing was changed")
 
 
 @click.command()

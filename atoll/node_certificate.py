@@ -2,7 +2,7 @@
 
 The authority's key is derived from the cluster's secret, which every node has, and which already
 proves that a node is a member. So each node issues its own certificate: renewal needs no other
-node, and the authority is neither stored nor lost.
+node, and the authority is neither stored nor lost. During a rotation, nodes trust two authorities.
 """
 
 from __future__ import annotations
@@ -20,6 +20,9 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from atoll.authority import CURVE, Authority
 from atoll.cluster import Cluster
+from atoll.cluster_secret import (
+    Versions,
+)
 from atoll.log import get_logger
 from atoll.world import DiskFullError, FileTooLargeError, World, read_file, wall_s
 
@@ -43,22 +46,36 @@ log = get_logger()
 
 
 def authority_of(cluster: Cluster) -> Authority:
-    """Return a cluster's authority. Its name and key must be the same in every release."""
-    secret = blake3(bytes.fromhex(cluster.token_secret), derive_key_context=_CONTEXT)
+    """Return a cluster's first authority, for clients that cannot follow a rotation.
+
+    Its name and key must be the same in every release.
+    """
+    return _authority(cluster, Versions.of(cluster).known[0])
+
+
+def _trusted(cluster: Cluster) -> list[Authority]:
+    """Return the authorities of all accepted secrets, the current one first."""
+    current, accepted, _ = Versions.of(cluster)
+    return [_authority(cluster, version) for version in dict.fromkeys((current, *accepted))]
+
+
+def _authority(cluster: Cluster, version: bytes) -> Authority:
+    secret = blake3(version, derive_key_context=_CONTEXT)
     scalar = 1 + int.from_bytes(secret.digest(31))  # 31 bytes stay below the order of the curve
     key = ec.derive_private_key(scalar, CURVE)
     return Authority.create(f"Atoll cluster {cluster.cluster_id}", key, _ALWAYS)
 
 
 def issue(cluster: Cluster, world: World) -> bytes:
-    """Return a new certificate for a node, its key, and the authority's certificate."""
-    authority, now = authority_of(cluster), _now(world)
+    """Return a new certificate for a node, its key, and the certificates that it trusts."""
+    trusted, now = _trusted(cluster), _now(world)
     validity = (now - CLOCK_SKEW, now + LIFETIME)
-    return authority.issue("Atoll node", validity, _USAGES) + authority.public_pem
+    own = trusted[0].issue("Atoll node", validity, _USAGES)
+    return own + b"".join(authority.public_pem for authority in trusted)
 
 
 def renew(cluster: Cluster, path: Path, world: World) -> None:
-    """Replace the certificate in a file if it is missing, damaged, or about to expire.
+    """Replace the certificate in a file if it is missing, damaged, outdated, or about to expire.
 
     Raises:
         DiskError: the file cannot be written, and does not hold a valid certificate.
@@ -78,13 +95,14 @@ def _remaining(cluster: Cluster, path: Path, world: World) -> timedelta:
     """Return how long the certificate in a file is still valid; zero if it cannot be used."""
     try:
         data = read_file(world.disk, path, FILE_SIZE_BYTES_MAX)
-        certificate, signer = x509.load_pem_x509_certificates(data)
+        certificate, signer, *others = x509.load_pem_x509_certificates(data)
         key = serialization.load_pem_private_key(data, None)
         for one in (certificate, signer):
             one.verify_directly_issued_by(signer)
+        trusted = [authority.key.public_key() for authority in _trusted(cluster)]
         is_sound = (
             certificate.public_key() == key.public_key()
-            and signer.public_key() == authority_of(cluster).key.public_key()
+            and [one.public_key() for one in (signer, *others)] == trusted
         )
     except (FileNotFoundError, FileTooLargeError, *_DAMAGE):
         return timedelta()

@@ -19,6 +19,7 @@ from atoll.cluster import Cluster, read_cluster
 from atoll.config import Config
 from atoll.config.setting import setting
 from atoll.data_folder import DataFolder
+from atoll.errors import RefusedError
 from atoll.log import get_logger
 from atoll.ticking import rest
 from atoll.world import Clock, DiskError, World
@@ -103,15 +104,22 @@ def with_node_certificate(config: Config, data: Path, world: World) -> Config:
     cluster = read_cluster(world.disk, data)
     if cluster is None or not config[NodesSettings].needs_certificate(cluster):
         return config
-    from atoll.node_certificate import renew  # cryptography is slow to import
-
+    renew_certificate(data, world)
     path = DataFolder(data).node_certificate
-    renew(cluster, path, world)
     names = ("nodes.tls_certificate", "nodes.tls_key", "nodes.tls_authority")
     return config.replace("the cluster", dict.fromkeys(names, path))
 
 
-async def keep_renewed(config: Config, cluster: Cluster, data: Path, world: World) -> None:
+def renew_certificate(data: Path, world: World) -> None:
+    """Bring the node's certificate up to date. Blocks; raises as `with_node_certificate` does."""
+    from atoll.node_certificate import renew  # cryptography is slow to import
+
+    used = None  # a rotation may overtake us, and its certificate must not stay overwritten
+    while (cluster := read_cluster(world.disk, data)) and cluster != used:
+        renew(used := cluster, DataFolder(data).node_certificate, world)
+
+
+async def keep_renewed(config: Config, data: Path, world: World) -> None:
     """Renew the node's certificate until cancelled; return at once if the cluster issues none.
 
     Args:
@@ -120,12 +128,10 @@ async def keep_renewed(config: Config, cluster: Cluster, data: Path, world: Worl
     path = DataFolder(data).node_certificate
     if config[NodesSettings].tls_certificate != path:
         return
-    from atoll.node_certificate import renew
-
     while True:
         try:
-            await world.threads.run(renew, cluster, path, world)
-        except (DiskError, OSError) as error:
+            await world.threads.run(renew_certificate, data, world)
+        except (DiskError, OSError, RefusedError) as error:
             log.error("the node's certificate cannot be renewed", reason=str(error))
         await rest(RENEWAL_INTERVAL_S)
 

@@ -165,7 +165,8 @@ USERS: Sequence[str] = ("identity.roster.offline:RosterUsers",)
 """Sources of users whom the store accepts besides its own.
 
 ``def open(data, secret, config, world)`` returns a `storage.auth.authenticator.Authenticator` that
-is also a `storage.auth.keys.Keys` and a `storage.access_review.actions.ProjectKeys`.
+is also a `storage.auth.keys.Keys` and a `storage.access_review.actions.ProjectKeys`. A rotation
+of the cluster's keys waits while its ``has_retired_keys()`` is true.
 """
 
 CONFIG_SECTIONS: Mapping[str, str] = MappingProxyType(

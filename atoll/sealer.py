@@ -2,8 +2,14 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 from blake3 import blake3
 
+from atoll.cluster_secret import (
+    Derived,
+    Secret,
+)
 from atoll.world import Random
 
 NONCE_BYTES = 12
@@ -22,8 +28,8 @@ class Sealer:
         random: provides nonces.
     """
 
-    def __init__(self, secret: bytes, context: str, random: Random) -> None:
-        self._key = blake3(secret, derive_key_context=context).digest()
+    def __init__(self, secret: Secret, context: str, random: Random) -> None:
+        self._keys = Derived(secret, lambda key: blake3(key, derive_key_context=context).digest())
         self._random = random
 
     def seal(self, data: bytes, about: bytes) -> bytes:
@@ -31,20 +37,28 @@ class Sealer:
         from cryptography.hazmat.primitives.ciphers.aead import AESGCM  # imported only when used
 
         nonce = self._random.randbytes(NONCE_BYTES)
-        return nonce + AESGCM(self._key).encrypt(nonce, data, about)
+        return nonce + AESGCM(self._keys.current).encrypt(nonce, data, about)
 
     def open(self, sealed: bytes, about: bytes) -> bytes:
-        """Return the data that was sealed.
+        """Return stored data, with whichever version of the secret it was sealed.
 
         Raises:
             UnsealError: it was changed, or sealed by another cluster or for another purpose or
                 subject.
         """
-        from cryptography.exceptions import InvalidTag  # imported only when it is used
-        from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+        return _open(self._keys.known, sealed, about)
 
-        nonce, body = sealed[:NONCE_BYTES], sealed[NONCE_BYTES:]
-        try:
-            return AESGCM(self._key).decrypt(nonce, body, about)
-        except (InvalidTag, ValueError) as error:  # ValueError: too short to be sealed data
-            raise UnsealError("the seal is broken") from error
+    def open_credential(self, sealed: bytes, about: bytes) -> bytes:
+        """Like `open`, for what comes from the network: a retired secret does not count."""
+        return _open(self._keys.accepted, sealed, about)
+
+
+def _open(keys: list[bytes], sealed: bytes, about: bytes) -> bytes:
+    from cryptography.exceptions import InvalidTag  # imported only when it is used
+    from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+
+    nonce, body = sealed[:NONCE_BYTES], sealed[NONCE_BYTES:]
+    for key in keys:
+        with suppress(InvalidTag, ValueError):  # ValueError: too short to be sealed data
+            return AESGCM(key).decrypt(nonce, body, about)
+    raise UnsealError("the seal is broken")

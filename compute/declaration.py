@@ -11,6 +11,7 @@ import trio
 from atoll.agent import census
 from atoll.bus import Body, Message
 from atoll.cluster import read_cluster
+from atoll.cluster_secret import ClusterSecret
 from atoll.errors import RefusedError
 from atoll.failures import InvalidError
 from atoll.sql.transaction import SYSTEM
@@ -98,7 +99,7 @@ def service(
         cluster = read_cluster(context.world.disk, context.data)
         if cluster is None:
             raise RefusedError(f"{context.data}: there is no cloud here")
-        secret = bytes.fromhex(cluster.token_secret)
+        secret = ClusterSecret(context.data, context.world)
         compute = Compute(context, cluster.cluster_id, secret, find_clients(context))
         async with trio.open_nursery() as nursery:
             runner = Runner(compute, SAGAS, context.holder, nursery)

@@ -14,6 +14,11 @@ from starlette.responses import Response
 
 from atoll.agent.revisions import Version
 from atoll.bus import Body
+from atoll.cluster_secret import (
+    Derived,
+    Secret,
+    versions_of,
+)
 from atoll.features import Announcement
 from atoll.sealer import Sealer
 from atoll.sql.runner import TransactionRunner
@@ -56,6 +61,7 @@ class Compute(TransactionRunner[Transaction]):
     Attributes:
         cloud: the cloud's id.
         metadata_key: signs the metadata service's session tokens.
+        console_keys: sign the URLs of consoles.
         authority_key: signs the certificates of x509 key pairs.
         bundle_key: decrypts the keys of EC2 bundles.
         nvram_sealer: encrypts servers' UEFI variables and TPM state.
@@ -67,13 +73,16 @@ class Compute(TransactionRunner[Transaction]):
     """
 
     def __init__(
-        self, context: ServiceContext, cloud: str, secret: bytes, clients: Clients
+        self, context: ServiceContext, cloud: str, secret: Secret, clients: Clients
     ) -> None:
         """Open the service. All its keys are derived from the cloud's secret, or sealed with it."""
         super().__init__(context.database)
         self.cloud = cloud
-        self.metadata_key = _derive(secret, "tokens with which guests ask for metadata")
-        self.authority_key = _derive(secret, "certificate authority of key pairs")
+        first = versions_of(secret).known[0]  # for what guests keep through a rotation
+        purpose = "tokens with which guests ask for metadata"
+        self.metadata_key = _derive(first, purpose)
+        self.console_keys = Derived(secret, lambda version: _derive(version, purpose))
+        self.authority_key = _derive(first, "certificate authority of key pairs")
         sealer = Sealer(secret, "atoll 2026 key of bundles", context.world.random)
         self.bundle_key = BundleKey(context.database, sealer, context.world.threads)
         self.nvram_sealer = Sealer(secret, "atoll 2026 NVRAM of servers", context.world.random)

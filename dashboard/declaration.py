@@ -7,7 +7,7 @@ from contextlib import aclosing, asynccontextmanager
 from itertools import chain
 from typing import TYPE_CHECKING, cast
 
-from atoll.cluster import secret_of
+from atoll.cluster_secret import ClusterSecret
 from atoll.config import ServerSettings
 from atoll.control.addresses import STORE
 from atoll.errors import ConfigError
@@ -83,7 +83,7 @@ async def open_dashboard(context: ServiceContext) -> AsyncIterator[Dashboard]:
             context.operations,
             store,
             cast("ConsoleService | None", context.others.get("console")),
-            Sessions(secret_of(context.data, world), world),
+            Sessions(ClusterSecret(context.data, world), world),
             Templates(world.clock, site, added.folders),
             added,
             (*MENU, *(one.place for one in added.pages.values())),

@@ -22,6 +22,7 @@ from pydantic_core import from_json, to_json
 from starlette.requests import Request
 from starlette.responses import Response
 
+from atoll.cluster_secret import Secret
 from atoll.sealer import Sealer, UnsealError
 from atoll.world import World, wall_s
 
@@ -65,7 +66,7 @@ class Session:
 class Sessions:
     """Reads and writes the session cookie."""
 
-    def __init__(self, secret: bytes, world: World) -> None:
+    def __init__(self, secret: Secret, world: World) -> None:
         self._sealer = Sealer(secret, _CONTEXT, world.random)
         self._clock = world.clock
 
@@ -83,7 +84,7 @@ class Sessions:
     def _open(self, request: Request) -> tuple[Session | None, str]:
         try:
             sealed = urlsafe_b64decode(request.cookies.get(COOKIE, ""))
-            fields = from_json(self._sealer.open(sealed, _browser(request)))
+            fields = from_json(self._sealer.open_credential(sealed, _browser(request)))
         except (UnsealError, Base64Error, ValueError):
             return None, ""
         if fields["version"] != _VERSION or fields["expires_s"] <= wall_s(self._clock):
@@ -106,7 +107,7 @@ class Sessions:
         """Decrypt a value from `hide`; empty if it is forged or from another browser."""
         try:
             sealed = urlsafe_b64decode(hidden)
-            return self._sealer.open(sealed, _HIDDEN + _browser(request)).decode()
+            return self._sealer.open_credential(sealed, _HIDDEN + _browser(request)).decode()
         except (UnsealError, ValueError):
             return ""
 

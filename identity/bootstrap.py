@@ -11,6 +11,11 @@ from blake3 import blake3
 
 from atoll.aws.regions import Region
 from atoll.cluster import secret_of as secret_of
+from atoll.cluster_secret import (
+    ClusterSecret,
+    Secret,
+    versions_of,
+)
 from atoll.config import Config
 from atoll.control.addresses import (
     DASHBOARD,
@@ -36,23 +41,25 @@ _PASSWORD_CONTEXT = "atoll 2026 first password of "  # noqa: S105 - what it is d
 _PASSWORD_SIZE_BYTES = 18
 
 
-def first_passwords(secret: bytes) -> Passwords:
+def first_passwords(secret: Secret) -> Passwords:
     """Return the initial passwords of the first users.
 
     They are derived from the secret, so that each start can write them to a file again. If a user
-    has changed the password through the API, the changed one stays valid.
+    has changed the password through the API, the changed one stays valid. They change at the end
+    of a rotation; see `identity.service.key_rotation`.
     """
+    version = versions_of(secret).accepted[0]
 
     def derive(name: str) -> str:
         context = _PASSWORD_CONTEXT + name
-        return blake3(secret, derive_key_context=context).hexdigest(_PASSWORD_SIZE_BYTES)
+        return blake3(version, derive_key_context=context).hexdigest(_PASSWORD_SIZE_BYTES)
 
     return Passwords(derive("admin"), derive("demo"))
 
 
 def _passwords(config: Config, data: Path, world: World) -> Passwords:
     """Return the first users' passwords; see `identity.service.provisioned_login`."""
-    passwords, key = first_passwords(secret_of(data, world)), config[ProvisionSettings]
+    passwords, key = first_passwords(ClusterSecret(data, world)), config[ProvisionSettings]
     if key.access_key in Passwords._fields:
         return passwords._replace(**{key.access_key: key.secret_key})
     return passwords

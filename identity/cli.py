@@ -131,10 +131,11 @@ def _print_named(rows: Iterable[Mapping[str, Any]], as_json: bool) -> None:
 
 
 def _first_passwords(data: Path) -> Any:
+    from atoll.cluster_secret import ClusterSecret
     from atoll.world import real_world
-    from identity.bootstrap import first_passwords, secret_of
+    from identity.bootstrap import first_passwords
 
-    return first_passwords(secret_of(data.absolute(), real_world()))
+    return first_passwords(ClusterSecret(data.absolute(), real_world()))
 
 
 def _run(data: Path, function: Callable[..., Any], *args: object) -> Any:
@@ -145,13 +146,13 @@ def _run(data: Path, function: Callable[..., Any], *args: object) -> Any:
     """
     import trio
 
+    from atoll.cluster_secret import ClusterSecret
     from atoll.config import load_config
     from atoll.data_folder import DataFolder
     from atoll.failures import Failure
     from atoll.registry import load_registry
     from atoll.sql import DatabaseError, DatabaseSettings, open_database
     from atoll.world import real_world
-    from identity.bootstrap import secret_of
     from identity.driver.loader import Directories
     from identity.model import SCHEMA
     from identity.service.operators import check_started
@@ -162,7 +163,7 @@ def _run(data: Path, function: Callable[..., Any], *args: object) -> Any:
     path = folder.config_file if folder.config_file.exists() else None
     config = load_config(path, sections=load_registry().CONFIG_SECTIONS)
     world = real_world()
-    secret = secret_of(folder.root, world)
+    secret = ClusterSecret(folder.root, world)
 
     def run(tx: Transaction) -> Any:
         check_started(tx, folder.root)

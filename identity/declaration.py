@@ -10,6 +10,7 @@ from itertools import chain
 from starlette.requests import Request
 
 from atoll.catalog import node_catalog
+from atoll.cluster_secret import ClusterSecret
 from atoll.guest_access import STORE, guest_catalog
 from atoll.oidc import load_providers
 from atoll.oidc.settings import OidcSettings
@@ -34,7 +35,7 @@ from identity.api import (
 )
 from identity.api.answers import QUERY_STYLE
 from identity.api.permissions import PERMISSIONS
-from identity.bootstrap import first_passwords, region, secret_of
+from identity.bootstrap import first_passwords, region
 from identity.credentials.callers import caller_of_bearer
 from identity.credentials.iam import LazyIam
 from identity.credentials.signers import find_signer
@@ -42,6 +43,7 @@ from identity.facade import CATCH_UP_INTERVAL_S, Identity, open_identity
 from identity.model import SCHEMA
 from identity.roster.bearer import RefusedBearerError
 from identity.roster.offline import RosterUsers
+from identity.service import key_rotation
 from identity.service.deletion import DELETE_PROJECT, DeletionContext
 from identity.service.first_start import prepare
 from identity.service.ldap_refresh import INTERVAL_S, refresh
@@ -76,7 +78,7 @@ ROUTES = tuple(chain.from_iterable(subject.ROUTES for subject in _SUBJECTS))
 @asynccontextmanager
 async def _open(context: ServiceContext) -> AsyncIterator[Identity]:
     """Open identity, and create what every cloud has from its first start."""
-    secret, settings = secret_of(context.data, context.world), context.config[IdentitySettings]
+    secret, settings = ClusterSecret(context.data, context.world), context.config[IdentitySettings]
     async with open_identity(
         context.database, context.data, secret, settings, context.world, context.sagas
     ) as identity:
@@ -99,6 +101,8 @@ async def _open(context: ServiceContext) -> AsyncIterator[Identity]:
         await identity.write(prepare, first_passwords(secret), *where, context.quotas)
         key, first = context.config[ProvisionSettings], first_passwords(secret)
         await provide_login(identity, key.access_key, key.secret_key, first, context.world.random)
+        rotation = key_rotation.KeyRotation(identity, secret, first_passwords)
+        context.duties.add("identity.keys", rotation.run_once, interval_s=key_rotation.INTERVAL_S)
         yield identity
 
 

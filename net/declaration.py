@@ -9,6 +9,7 @@ from typing import Any
 
 from atoll.agent import census
 from atoll.cluster import read_cluster
+from atoll.cluster_secret import ClusterSecret
 from atoll.control.agents import host_name
 from atoll.errors import RefusedError
 from atoll.reconciler import Report
@@ -119,7 +120,7 @@ async def _open(context: ServiceContext) -> AsyncIterator[Net]:
     identity = context.service(Identity)
     net = Net(
         cluster.cluster_id,
-        bytes.fromhex(cluster.token_secret),
+        ClusterSecret(context.data, context.world),
         context,
         identity,
         check_networking(context.data, context.world),

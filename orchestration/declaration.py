@@ -10,6 +10,7 @@ import trio
 from sqlalchemy import and_
 
 from atoll.cluster import read_cluster
+from atoll.cluster_secret import ClusterSecret
 from atoll.control.settings import ControlSettings
 from atoll.errors import RefusedError
 from atoll.reconciler import Report
@@ -135,7 +136,7 @@ def stacks_of(context: ServiceContext) -> Orchestration:
         ),
         context.world,
         context.config,
-        bytes.fromhex(cluster.token_secret),
+        ClusterSecret(context.data, context.world),
         f"{public_url}/{SERVICE_NAME}" if public_url else context.urls[SERVICE_NAME],
     )
 

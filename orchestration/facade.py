@@ -14,6 +14,7 @@ from blake3 import blake3
 from sqlalchemy import Connection
 
 from atoll.aws.regions import Region
+from atoll.cluster_secret import Secret, versions_of
 from atoll.config import Config
 from atoll.gil import yielding
 from atoll.sealer import Sealer
@@ -56,7 +57,7 @@ class Clients:
 
 class _Runner(TransactionRunner[Transaction]):
     def __init__(
-        self, database: Database, world: World, secret: bytes, wake: Callable[..., None]
+        self, database: Database, world: World, secret: Secret, wake: Callable[..., None]
     ) -> None:
         super().__init__(database)
         self._world = world
@@ -90,7 +91,7 @@ class Orchestration:
         clients: Clients,
         world: World,
         config: Config,
-        secret: bytes,
+        secret: Secret,
         url: str,
     ) -> None:
         """Derive the keys for encrypted columns and signal URLs from the cluster's `secret`."""
@@ -99,7 +100,8 @@ class Orchestration:
         self.config = config
         self.url = url
         self._runner = _Runner(database, world, secret, self.wake)
-        self._signal_key = blake3(secret, derive_key_context=_SIGNAL_CONTEXT).digest()
+        first = versions_of(secret).known[0]  # guests and alarms keep their signal URLs for good
+        self._signal_key = blake3(first, derive_key_context=_SIGNAL_CONTEXT).digest()
         self._stale: set[str] = set()
         self._wake_up = trio.Event()
         # More threads would only compete with the event loop for the GIL.

@@ -33,6 +33,11 @@ class Credential:
     host: str
     key: str
 
+    @property
+    def key_id(self) -> str:
+        """Tells the key from those that other versions of the cluster's secret give."""
+        return self.prove("key id")[:16]
+
     def prove(self, side: str, *nonces: str) -> str:
         """Return one side's proof that it knows the key, for one connection."""
         text = json.dumps([side, self.role, self.host, *nonces])

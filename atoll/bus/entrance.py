@@ -13,6 +13,7 @@ import trio
 from atoll.bus.credentials import Credential, issue
 from atoll.bus.handshake import HANDSHAKE_S, HELLO_BYTES_MAX, HandshakeError, authenticate
 from atoll.bus.wire import Wire
+from atoll.cluster_secret import Secret, versions_of, watch_retirements
 from atoll.log import get_logger
 from atoll.world import Listener, Stream, World
 from atoll.world.real import peer_uid
@@ -32,14 +33,15 @@ class BusPeer:
     Attributes:
         stream: carries the wire.
         raw: the same stream, or the one below its TLS.
-        stop_counting: exempts the connection from `CONNECTIONS_MAX`, if another limit applies.
+        exempt: for a client's connection, which has its own limit and credentials. It does not
+            count towards `CONNECTIONS_MAX`, and outlasts a rotation of the secret.
     """
 
     credential: Credential
     wire: Wire
     stream: Stream
     raw: Stream
-    stop_counting: Callable[[], None]
+    exempt: Callable[[], None]
 
 
 class Entrance:
@@ -53,7 +55,7 @@ class Entrance:
     def __init__(
         self,
         world: World,
-        secret: bytes,
+        secret: Secret,
         roles: Collection[str],
         handler: Callable[[BusPeer], Awaitable[None]],
     ) -> None:
@@ -62,6 +64,7 @@ class Entrance:
         self._roles = roles
         self._handler = handler
         self._capacity = trio.Semaphore(CONNECTIONS_MAX)
+        self._connected: dict[trio.CancelScope, Credential] = {}
 
     async def serve(
         self,
@@ -79,6 +82,7 @@ class Entrance:
         """
         try:
             async with trio.open_nursery() as nursery:
+                nursery.start_soon(watch_retirements, self._secret, self._disconnect_retired)
                 while True:
                     try:
                         stream = await listener.accept()
@@ -114,16 +118,29 @@ class Entrance:
                     credential = await authenticate(wire, find, self._world.random)
                 if patience.cancelled_caught:
                     raise TimeoutError(f"no handshake within {HANDSHAKE_S:g} s")
-                await self._handler(BusPeer(credential, wire, stream, raw, counting.close))
+                if not self._is_valid(credential):
+                    raise HandshakeError("its key was retired during the handshake")
+                with trio.CancelScope() as scope:
+                    self._connected[scope] = credential
+                    counting.callback(self._connected.pop, scope)
+                    await self._handler(BusPeer(credential, wire, stream, raw, counting.close))
         except OSError as error:
             log.warning("an agent was refused", reason=str(error) or type(error).__name__)
         finally:
             with trio.CancelScope(shield=True):
                 await stream.aclose()
 
-    def _find(self, intruder: str, role: str, host: str) -> Credential:
+    def _find(self, intruder: str, role: str, host: str) -> list[Credential]:
         if intruder:
             raise HandshakeError(f"{intruder} may not use the bus")
         if role not in self._roles:
             raise HandshakeError(f"there are no {role} agents")
-        return issue(self._secret, role, host)
+        return [issue(version, role, host) for version in versions_of(self._secret).accepted]
+
+    def _is_valid(self, credential: Credential) -> bool:
+        return credential in self._find("", credential.role, credential.host)
+
+    def _disconnect_retired(self) -> None:
+        for scope, credential in self._connected.items():
+            if not self._is_valid(credential):
+                scope.cancel()

@@ -4,11 +4,13 @@ agent  ["hello", 1, role, host, nonce]
 hub    ["hello", 1, nonce, proof]     or ["refused", reason]
 agent  ["proof", proof]
 hub    ["welcome"]                    or ["refused", reason]
+
+The agent's nonce ends with the id of its key, because a hub accepts two during a rotation.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any, NoReturn
 
 from atoll.bus.credentials import Credential, is_proven
@@ -33,7 +35,7 @@ async def greet(wire: Wire, credential: Credential, random: Random) -> None:
         HandshakeError: one side refuses the other.
         ConnectionError: the other side is gone, or is not a bus.
     """
-    nonce = random.randbytes(_NONCE_SIZE_BYTES).hex()
+    nonce = random.randbytes(_NONCE_SIZE_BYTES).hex() + credential.key_id
     await send_step(wire, "hello", VERSION, credential.role, credential.host, nonce)
     match await receive_step(wire):
         case ["hello", int(), str(theirs), proof]:
@@ -48,13 +50,13 @@ async def greet(wire: Wire, credential: Credential, random: Random) -> None:
 
 
 async def authenticate(
-    wire: Wire, find: Callable[[str, str], Credential], random: Random
+    wire: Wire, find: Callable[[str, str], Sequence[Credential]], random: Random
 ) -> Credential:
     """Do the hub's part of the handshake, except for `welcome`; return the agent's credential.
 
     Args:
         wire: a new connection.
-        find: returns the credential of a role on a host, or raises a `HandshakeError`.
+        find: returns the valid credentials of a role on a host, or raises a `HandshakeError`.
         random: for the nonce.
 
     Raises:
@@ -70,9 +72,10 @@ async def authenticate(
     if version != VERSION:
         await _refuse(wire, f"it speaks version {version} of the bus, it should be {VERSION}")
     try:
-        credential = find(role, host)
+        valid = find(role, host)
     except HandshakeError as error:
         await _refuse(wire, str(error))
+    credential = next((one for one in valid if theirs.endswith(one.key_id)), valid[0])
     await send_step(wire, "hello", VERSION, nonce, credential.prove(_HUB, theirs, nonce))
     wanted = credential.prove(_AGENT, theirs, nonce)
     match await receive_step(wire):

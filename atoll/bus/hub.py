@@ -16,6 +16,7 @@ from atoll.bus.handshake import welcome
 from atoll.bus.interface import Body
 from atoll.bus.queues import QueuedMessage, Queues
 from atoll.bus.wire import LINE_SIZE_BYTES_MAX, Wire
+from atoll.cluster_secret import Secret
 from atoll.failures import Failure, InvalidError
 from atoll.log import get_logger
 from atoll.world import Listener, World
@@ -39,7 +40,7 @@ class Hub:
     """
 
     def __init__(
-        self, world: World, queues: Queues, secret: bytes, agents: Mapping[str, Sequence[str]]
+        self, world: World, queues: Queues, secret: Secret, agents: Mapping[str, Sequence[str]]
     ) -> None:
         self._queues = queues
         self._agents = agents

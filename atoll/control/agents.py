@@ -18,7 +18,7 @@ from atoll.bus.credentials import issue, read_credential, write_credential
 from atoll.bus.hub import Hub
 from atoll.bus.memory import MemoryBus
 from atoll.bus.remote import HubAddress, RemoteBus
-from atoll.cluster import secret_of
+from atoll.cluster_secret import ClusterSecret
 from atoll.config import Config, ServerSettings
 from atoll.control.addresses import enabled_services
 from atoll.control.location import has_home, read_node
@@ -66,7 +66,7 @@ def write_credentials(config: Config, data: Path, world: World) -> None:
         return
     folder = DataFolder(data).agents
     world.disk.make_folder(folder)
-    secret = secret_of(data, world)
+    secret = ClusterSecret(data, world).versions().current
     for role in AGENTS:
         write_credential(world, folder / f"{role}.json", issue(secret, role, host_name(config)))
 
@@ -123,7 +123,7 @@ async def serve_agents(context: RoleContext, bus: Bus, listeners: Sequence[Liste
     """
     if not isinstance(bus, MemoryBus):
         return
-    world, secret = context.world, secret_of(context.data, context.world)
+    world, secret = context.world, ClusterSecret(context.data, context.world)
     hub = Hub(world, bus.queues, secret, AGENTS)
     here = await world.network.listen(str(DataFolder(context.data).bus))
     tls = context.config[NodesSettings].server(world.clock)

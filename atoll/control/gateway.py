@@ -12,6 +12,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from atoll.aws.routing import refuse_service, restore_client, signed_service
 from atoll.browsers import is_visit, send_redirect
+from atoll.cluster_secret import Secret, versions_of
 from atoll.control.addresses import DASHBOARD
 
 
@@ -24,7 +25,7 @@ class Gateway:
         ports: Mapping[int, str],
         *,
         knows_administrators: bool = True,
-        secret: bytes = b"",
+        secret: Secret = b"",
     ) -> None:
         """Take the services.
 
@@ -50,7 +51,8 @@ class Gateway:
                 await refuse_service(scope, send, name)
                 return
             if self._secret:
-                restore_client(scope, self._secret)
+                for version in versions_of(self._secret).accepted:
+                    restore_client(scope, version)
         else:
             name = self._ports.get(scope["server"][1], "")
         scope["atoll"] = {

@@ -11,6 +11,7 @@ from starlette.middleware.cors import CORSMiddleware
 from starlette.types import ASGIApp
 
 from atoll.cluster import read_cluster
+from atoll.cluster_secret import ClusterSecret
 from atoll.control.addresses import enabled_services, for_administrators, url_of_services
 from atoll.control.backups.duty import copy_tables
 from atoll.control.chassis import Chassis, Standby, open_chassis
@@ -66,12 +67,12 @@ async def open_running(
         open_chassis(context, standby) as chassis,
         open_services(context, chassis, services, port) as apps,
     ):
-        secrets = read_cluster(context.world.disk, context.data)
+        cluster = read_cluster(context.world.disk, context.data)
         for_all = Gateway(
             apps,
             {port: next(iter(services))},
             knows_administrators=not for_administrators(config),
-            secret=bytes.fromhex(secrets.token_secret) if secrets else b"",
+            secret=ClusterSecret(context.data, context.world) if cluster else b"",
         )
         doors = [_with_middleware(context, for_all, config[ControlSettings].public_url)]
         if for_administrators(config):

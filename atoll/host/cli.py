@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, NoReturn
 
 import click
 
-from atoll.commands import json_option
+from atoll.commands import confirm, json_option
 from atoll.data_folder import DEFAULT_FOLDER
 from atoll.errors import OperatorError
 
@@ -49,22 +49,11 @@ def setup(yes: bool, dry_run: bool, undo: bool, no_user: bool) -> None:
     if dry_run:
         return
     if not yes:
-        _confirm()
+        confirm()
     for number, change in enumerate(changes, 1):
         click.echo(f"step {number} of {len(changes)}", err=True)
         change.apply()
     click.echo("the setup is reverted" if undo else "this host is set up")
-
-
-def _confirm() -> None:
-    try:
-        is_confirmed = click.confirm("Continue?")
-    except click.Abort:
-        if sys.stdin.isatty():
-            raise
-        raise OperatorError("nothing was changed: there is no answer; add --yes") from None
-    if not is_confirmed:
-        raise OperatorError("nothing was changed")
 
 
 def _repeat_as_root(flags: list[str]) -> NoReturn:

@@ -28,7 +28,7 @@ _PIECES_MAX = 1024  # of sendmsg(2)
 class SocketStream:
     """A connected socket."""
 
-    __slots__ = ("_low_water_bytes", "_receive_bytes", "_sock")
+    __slots__ = ("__weakref__", "_low_water_bytes", "_receive_bytes", "_sock")
 
     def __init__(self, sock: socket.socket) -> None:
         sock.setblocking(False)

@@ -39,7 +39,7 @@ class Proxy:
 
     def check(self, token: str, console: Console) -> Access | None:
         """Return the access that a token grants; None unless it is valid for this console type."""
-        access = read_token(self._compute.metadata_key, token, self._compute.now_s())
+        access = read_token(self._compute.console_keys.current, token, self._compute.now_s())
         return access if access and access.console is console else None
 
     @asynccontextmanager

@@ -9,7 +9,7 @@ from typing import Any, Final, TypeVar
 from atoll.aws.forms import Form
 from atoll.aws.json_dialect import AwsJsonDialect, error_body
 from atoll.aws.principal import Access, request_tag_keys, tag_keys
-from atoll.cluster import secret_of
+from atoll.cluster_secret import ClusterSecret
 from atoll.sealer import Sealer
 from atoll.web import Call, ResponseBody, Route, Service, ServiceContext
 from compute.ec2.account import Ec2
@@ -85,7 +85,7 @@ async def accesses(ssm: Ssm, call: Call[Any], action: str) -> Sequence[Access]:
 @asynccontextmanager
 async def _open(context: ServiceContext) -> AsyncIterator[Ssm]:
     """Open the service; raises RefusedError if EC2 is not running."""
-    secret = secret_of(context.data, context.world)
+    secret = ClusterSecret(context.data, context.world)
     sealer = Sealer(secret, "atoll 2026 value of an SSM parameter", context.world.random)
     yield Ssm(database=context.database, ec2=context.service(Ec2), sealer=sealer)
 

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from atoll.aws.regions import Region
+from atoll.cluster_secret import Secret
 from atoll.world import World
 from identity.credentials.fixed_users import FixedUsers
 from storage.auth.keys import Keys
@@ -28,7 +29,7 @@ class LazyIam:
     engine: Callable[[], Awaitable[Engine]]
     fixed_users: FixedUsers
     keys: Keys
-    secret: bytes
+    secret: Secret
     region: Region
     world: World
     _opened: Iam | None = None

@@ -15,7 +15,7 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Final
 
-from atoll.cluster import secret_of
+from atoll.cluster_secret import ClusterSecret
 from atoll.world import World, wall_s
 from identity.roster.folder import IdentityFolder
 
@@ -66,7 +66,8 @@ class SignInCodes:
 
     def _signature(self, text: str) -> str:
         message = f"atoll 2026 sign-in code {text}".encode()
-        return hmac.new(secret_of(self._data, self._world), message, sha256).hexdigest()[:32]
+        secret = ClusterSecret(self._data, self._world).versions().current
+        return hmac.new(secret, message, sha256).hexdigest()[:32]
 
     def redeem(self, code: str) -> bool:
         """Return whether a code is valid. If so, it never is again, not even after a crash.

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from atoll.aws.principal import Access, tag_keys
+from atoll.cluster_secret import Secret
 from atoll.failures import ForbiddenError, NotFoundError, UnauthenticatedError, UnavailableError
 from atoll.guest_access import SERVICES_HOST
 from atoll.object_store import ObjectStore, Reader
@@ -60,7 +61,7 @@ class Identity(KeySources):
         self,
         database: Database,
         roster: RosterFile,
-        secret: bytes,
+        secret: Secret,
         settings: IdentitySettings,
         world: World,
         directories: Directories,
@@ -275,7 +276,7 @@ async def read_project_names(
 async def open_identity(
     database: Database,
     data: Path,
-    secret: bytes,
+    secret: Secret,
     settings: IdentitySettings,
     world: World,
     sagas: Sagas,

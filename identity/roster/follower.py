@@ -8,6 +8,7 @@ from urllib.parse import urlsplit
 import trio
 
 from atoll.certificates import trust_in
+from atoll.cluster_secret import ClusterSecret
 from atoll.config import ServerSettings
 from atoll.control.addresses import address_of_services, uses_own_node
 from atoll.control.location import HERE, SERVICE, LocationRecords, read_home, write_home
@@ -20,7 +21,6 @@ from atoll.roles import RoleContext
 from atoll.sealer import Sealer, UnsealError
 from atoll.world import wall_s
 from identity.api.followers import PATH
-from identity.bootstrap import secret_of
 from identity.defaults import NAME
 from identity.roster.entries import SECRETS_CONTEXT
 from identity.roster.file import RosterFile
@@ -76,7 +76,7 @@ class _Follower:
         self._home = home or f"{address_of_services(context.config)}/{NAME}"
         self._is_own_node = uses_own_node(context.config)
         self._sealer = Sealer(
-            secret_of(context.data, context.world), SECRETS_CONTEXT, context.world.random
+            ClusterSecret(context.data, context.world), SECRETS_CONTEXT, context.world.random
         )
         self._reason = ""
 

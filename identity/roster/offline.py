@@ -10,6 +10,7 @@ import re
 from pathlib import Path
 from typing import NamedTuple
 
+from atoll.cluster_secret import Secret, versions_of
 from atoll.config import Config
 from atoll.log import get_logger
 from atoll.sealer import Sealer
@@ -93,7 +94,7 @@ class RosterUsers:
     def __init__(
         self,
         data: Path,
-        secret: bytes,
+        secret: Secret,
         config: Config,
         world: World,
         tokens: Tokens | None = None,
@@ -101,6 +102,7 @@ class RosterUsers:
         settings, url = config[IdentitySettings], auth_url(config)
         self.challenges: tuple[str, ...] = (f'Keystone uri="{url}"',) if url else ()
         self._folder = IdentityFolder.of_node(data).roster
+        self._secret = secret
         self._sealer = Sealer(secret, SECRETS_CONTEXT, world.random)
         self._clock = world.clock
         self._tokens = tokens
@@ -181,6 +183,11 @@ class RosterUsers:
         if identity is None or not identity.account:
             return None
         return AccessKey("", "", identity, _policies(identity), id=identity.user.partition(":")[2])
+
+    def has_retired_keys(self) -> bool:
+        """Return whether tokens from before the last rotation of the secret are still valid."""
+        tokens = self._tokens or self._open()
+        return tokens is not None and tokens.has_retired_keys(versions_of(self._secret))
 
     def _open(self) -> Tokens | None:
         """Open the roster. It does not exist before the control process has run once."""

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from atoll.cluster_secret import Versions
 from identity.roster.bearer import Bearer, RefusedBearerError, bearer_of_claim
-from identity.roster.entries import EntryKind, unpack_fields
+from identity.roster.entries import EntryKind, entry_key, unpack_fields
 from identity.roster.file import RosterFile, RosterView
 from identity.tokens.claim import Claim
 from identity.tokens.encryption import TokenSealer
@@ -42,6 +43,18 @@ class Tokens:
         with self.roster.view() as view:
             claim = _open(view, token)
             return claim, bearer_of_claim(view, claim, now_s)
+
+    def has_retired_keys(self, versions: Versions) -> bool:
+        """Return whether the keys are older than the last rotation of the cluster's secret."""
+        with self.roster.view() as view:
+            if not versions.retired or view.find(EntryKind.TOKEN_KEYS, _read_keys) is None:
+                return False
+            return view.get(entry_key(EntryKind.REVOCATION, retirement_id(versions))) is None
+
+
+def retirement_id(versions: Versions) -> str:
+    """Return the id of the revocation which records that the keys were replaced."""
+    return f"cluster secret {len(versions.retired)}"
 
 
 def _open(view: RosterView, token: str) -> Claim:

@@ -7,6 +7,7 @@ from typing import ParamSpec, TypeVar
 
 import trio
 
+from atoll.cluster_secret import Secret
 from atoll.failures import TooManyError
 from atoll.oidc import Providers
 from atoll.reconciler import Report
@@ -43,7 +44,7 @@ class Authenticator(Transactions):
         self,
         database: Database,
         roster: RosterFile,
-        secret: bytes,
+        secret: Secret,
         settings: IdentitySettings,
         world: World,
         directories: Directories,

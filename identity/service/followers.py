@@ -31,7 +31,7 @@ def respond(tx: Transaction, request: bytes) -> bytes:
         UnknownCallerError: the request is not from a machine of the cluster, or is too old.
     """
     try:
-        sent_s, revision = msgpack.unpackb(tx.sealer.open(request, _REQUEST))
+        sent_s, revision = msgpack.unpackb(tx.sealer.open_credential(request, _REQUEST))
     except UnsealError as error:
         raise UnknownCallerError(
             "the request was not encrypted with this cluster's secret"
@@ -48,7 +48,8 @@ def apply_response(sealer: Sealer, roster: RosterFile, request: bytes, sealed: b
         UnsealError: it is not the response to this request.
         RosterError: the roster cannot be written.
     """
-    entries, revision, is_all = msgpack.unpackb(sealer.open(sealed, _RESPONSE + request))
+    response = sealer.open_credential(sealed, _RESPONSE + request)
+    entries, revision, is_all = msgpack.unpackb(response)
     if entries or is_all:
         # On the active node, identity itself may have written something newer meanwhile.
         _, known = msgpack.unpackb(sealer.open(request, _REQUEST))

@@ -22,12 +22,15 @@ def keys(tx: Transaction) -> tuple[str, ...]:
 
 def rotate_keys(tx: Transaction) -> None:
     """Make the staged key the current one, stage a new key, and delete the oldest."""
-    current = keys(tx)
-    if current:
-        current = rotate(current, new_key(tx.random), tx.settings.token_keys_max)
+    if current := keys(tx):
+        _put_keys(tx, rotate(current, new_key(tx.random), tx.settings.token_keys_max))
     else:
-        current = tuple(new_key(tx.random) for _ in range(KEYS_AT_FIRST))
-    _put_keys(tx, current)
+        replace_keys(tx)
+
+
+def replace_keys(tx: Transaction) -> None:
+    """Replace all keys at once, which invalidates every token."""
+    _put_keys(tx, [new_key(tx.random) for _ in range(KEYS_AT_FIRST)])
 
 
 def _put_keys(tx: Transaction, new_keys: Sequence[str]) -> None:

@@ -11,6 +11,7 @@ from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from sqlalchemy import Connection
 
+from atoll.cluster_secret import Secret
 from atoll.sealer import Sealer
 from atoll.sql import Database
 from atoll.sql.runner import TransactionRunner
@@ -38,7 +39,7 @@ class Transactions:
     def __init__(
         self,
         database: Database,
-        secret: bytes,
+        secret: Secret,
         settings: IdentitySettings,
         world: World,
         directories: Directories,

@@ -11,7 +11,7 @@ from typing import Any
 import trio
 from sqlalchemy import Connection
 
-from atoll.cluster import secret_of
+from atoll.cluster_secret import ClusterSecret
 from atoll.control.agents import host_name
 from atoll.failures import ConflictError, ForbiddenError, InvalidError, NotFoundError
 from atoll.ids import new_uuid
@@ -117,7 +117,7 @@ class Images(TransactionRunner[Transaction]):
             host=host_name(context.config),
             limits=partial(context.service(Identity).quotas, SERVICE),
         )
-        secret = secret_of(context.data, world)
+        secret = ClusterSecret(context.data, world)
         sealer = Sealer(secret, "atoll tokens of image imports", world.random)
         entries = (entry for entry in context.catalog if entry.type == SERVICE)
         own_urls = {url for one in entries for url in (one.url, one.public_url, one.admin_url)}

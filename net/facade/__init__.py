@@ -8,6 +8,7 @@ import trio
 from sqlalchemy import Connection
 
 from atoll.agent.loop import wake_up
+from atoll.cluster_secret import Secret
 from atoll.sealer import Sealer
 from atoll.sql import notify
 from atoll.sql.runner import TransactionRunner
@@ -56,7 +57,7 @@ class Net(TransactionRunner[Transaction]):
     def __init__(
         self,
         cloud: str,
-        secret: bytes,
+        secret: Secret,
         context: ServiceContext,
         identity: Identity,
         unsupported: str,

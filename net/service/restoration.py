@@ -8,7 +8,7 @@ from contextlib import suppress
 from sqlalchemy import Table
 from sqlalchemy.exc import IntegrityError
 
-from atoll.cluster import secret_of
+from atoll.cluster_secret import ClusterSecret
 from atoll.json_types import Json
 from atoll.restoration import Difference, Fate, Merge, Restoration, differences
 from atoll.sealer import Sealer
@@ -38,7 +38,7 @@ async def after_restore(restoration: Restoration) -> Sequence[Difference]:
 
 
 def _merge(merge: Merge, restoration: Restoration) -> list[Difference]:
-    secret = secret_of(restoration.data, merge.world)
+    secret = ClusterSecret(restoration.data, merge.world)
     sealer = Sealer(secret, SEALED_CONTEXT, merge.world.random)
     tx = merge.transaction(Transaction, sealer=sealer, epoch=0)  # only documents have an epoch
     needed = [port for port in merge.created(model.ports) if port["id"] in restoration.in_use]

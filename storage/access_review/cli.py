@@ -101,7 +101,7 @@ async def _find_key(running: Running, key_id: str) -> AccessKey:
     from storage.s3.iam.store import DirectoryStore
 
     world, engine = running.world, running.node.store
-    secret = bytes.fromhex(running.node.cluster.token_secret)
+    secret = running.node.secret
     users = read_users_file(StorageFolder(running.data).users, world)
     others = [load(path)(running.data, secret, running.config, world) for path in USERS]
     keys = SeveralKeys([AccessKeys(engine, users, secret, world), *others])

@@ -12,6 +12,7 @@ from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from typing import NamedTuple
 
+from atoll.cluster_secret import Secret
 from atoll.sealer import Sealer
 from atoll.world import World
 from storage.auth.authenticator import Identity
@@ -61,7 +62,7 @@ class AccessKeys:
     """
 
     def __init__(
-        self, engine: Engine, users: Mapping[str, User], secret: bytes, world: World
+        self, engine: Engine, users: Mapping[str, User], secret: Secret, world: World
     ) -> None:
         self._engine = engine
         self._random = world.random

@@ -111,7 +111,7 @@ def _run(
 
     async def on_node(running: Running) -> T:
         users = read_users_file(StorageFolder(running.data).users, running.world)
-        secret = bytes.fromhex(running.node.cluster.token_secret)
+        secret = running.node.secret
         keys = AccessKeys(running.node.store, users, secret, running.world)
         return await work(keys, users, open_command_audit(running, "atoll key"))
 

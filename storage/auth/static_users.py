@@ -8,10 +8,14 @@ from __future__ import annotations
 
 import hmac
 from collections.abc import Mapping
-from functools import lru_cache
+from functools import lru_cache, partial
 from pathlib import Path
 from typing import Final
 
+from atoll.cluster_secret import (
+    Derived,
+    Secret,
+)
 from atoll.world import Clock, World, wall_s
 from storage.auth.authenticator import ACCOUNT_PREFIX, ANY_USE, Grant, Identity, Use
 from storage.auth.suspensions import NO_SUSPENSIONS, Suspensions
@@ -23,6 +27,27 @@ TOKENS_KNOWN_MAX: Final = 4096
 NEVER_S: Final = 2**63
 """The expiry time of an identity that does not come from a token."""
 TOKEN_PREFIX: Final = ACCOUNT_PREFIX + "tk"
+
+
+class _Tokens:
+    """The users' tokens under one version of the secret."""
+
+    def __init__(self, users: Mapping[str, User], secret: bytes) -> None:
+        self._users = users
+        self._maker = TokenMaker(secret, TOKEN_PREFIX)
+        self._fingerprints = {
+            user.name: self._maker.fingerprint(user.key) for user in users.values()
+        }
+        self.read = lru_cache(maxsize=TOKENS_KNOWN_MAX)(self._read)
+
+    def make(self, user: str, expires_s: int) -> str:
+        return self._maker.make(Claim(user, expires_s, self._fingerprints[user]))
+
+    def _read(self, token: str) -> Identity | None:
+        claim = self._maker.read(token)
+        if claim is None or self._fingerprints.get(claim.user) != claim.fingerprint:
+            return None
+        return identity_of(self._users[claim.user], claim.expires_s)
 
 
 class StaticUsers:
@@ -44,7 +69,7 @@ class StaticUsers:
     def __init__(
         self,
         users: Mapping[str, User],
-        secret: bytes,
+        secret: Secret,
         clock: Clock,
         *,
         token_lifetime_s: int = TOKEN_LIFETIME_S,
@@ -54,15 +79,11 @@ class StaticUsers:
         self._users = dict(users)
         self._clock = clock
         self._token_lifetime_s = token_lifetime_s
-        self._tokens = TokenMaker(secret, TOKEN_PREFIX)
-        self._fingerprints = {
-            user.name: self._tokens.fingerprint(user.key) for user in self._users.values()
-        }
-        self._read = lru_cache(maxsize=TOKENS_KNOWN_MAX)(self._read_token)
+        self._tokens = Derived(secret, partial(_Tokens, self._users))
 
     @classmethod
     def load(
-        cls, path: Path, secret: bytes, world: World, *, token_lifetime_s: int = TOKEN_LIFETIME_S
+        cls, path: Path, secret: Secret, world: World, *, token_lifetime_s: int = TOKEN_LIFETIME_S
     ) -> StaticUsers:
         """Read the users from a file.
 
@@ -82,23 +103,18 @@ class StaticUsers:
         if known.account in self._suspended:
             return None
         expires_s = self._now_s() + self._token_lifetime_s
-        token = self._tokens.make(Claim(user, expires_s, self._fingerprints[user]))
+        token = self._tokens.current.make(user, expires_s)
         return Grant(token, identity_of(known, expires_s))
 
     async def identify(self, token: str, use: Use = ANY_USE) -> Identity | None:
         """Return the user of a token, or None if it is not valid."""
         if len(token) > TOKEN_LENGTH_MAX:
             return None  # checked first, so that it takes no space in the cache
-        identity = self._read(token)
-        if identity is None or identity.expires_s <= self._now_s():
-            return None
-        return None if identity.account in self._suspended else identity
-
-    def _read_token(self, token: str) -> Identity | None:
-        claim = self._tokens.read(token)
-        if claim is None or self._fingerprints.get(claim.user) != claim.fingerprint:
-            return None
-        return identity_of(self._users[claim.user], claim.expires_s)
+        for tokens in self._tokens.accepted:
+            identity = tokens.read(token)
+            if identity is not None and identity.expires_s > self._now_s():
+                return None if identity.account in self._suspended else identity
+        return None
 
     def _now_s(self) -> int:
         return int(wall_s(self._clock))

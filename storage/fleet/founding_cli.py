@@ -86,7 +86,8 @@ def init(data: Path, name: str, policies: tuple[str, ...], no_tls: bool, **optio
     from atoll.control.location import Member, write_member
     from atoll.world import real_world
     from storage.data_folder import StorageFolder
-    from storage.node.founding import found_cluster, join_token
+    from storage.node.founding import found_cluster
+    from storage.node.join_token import create_token
     from storage.node.roster import check_name
     from storage.node.running import read_config
 
@@ -99,10 +100,10 @@ def init(data: Path, name: str, policies: tuple[str, ...], no_tls: bool, **optio
     # Scripts written for releases pass HOST:PORT, and rely on the defaults and output of those.
     is_released_form = options["address"] == node.address
     choices = {"uses_tls": not no_tls, "saves_listen": not is_released_form}
-    cluster = found_cluster(world, folder, config, node, policies, name, **choices)
+    found_cluster(world, folder, config, node, policies, name, **choices)
     member = Member(name or os.uname().nodename, is_host=not options["no_compute"])
     write_member(world.disk, folder.root, member)
-    word = join_token(cluster, node.address)
+    word = create_token(world, folder.root)
     flags = f"--listen {options['listen'] or LISTEN}" if is_released_form else "--detach"
     click.echo(f"start it  {_start_command(data, flags)}")
     click.echo(f"others    atoll node join {word}")
@@ -112,18 +113,21 @@ def init(data: Path, name: str, policies: tuple[str, ...], no_tls: bool, **optio
 
 @click.command()
 @data_option
-def token(data: Path) -> None:
-    """Show the token with which nodes join through this one. It contains the cluster's secrets."""
-    from atoll.cluster import read_cluster
-    from atoll.world import real_world
-    from storage.node.founding import join_token
-    from storage.placement.node_file import read_node
+@click.option(
+    "--lifetime",
+    type=click.IntRange(1, 366 * 86_400),
+    metavar="SECONDS",
+    help="How long the token is valid; by default a day.",
+)
+def token(data: Path, lifetime: int | None) -> None:
+    """Show a token with which nodes join through this one. Treat it like a password.
 
-    disk = real_world().disk
-    cluster = read_cluster(disk, data.absolute())
-    if cluster is None:
-        raise OperatorError(f"{data}: there is no cluster")
-    click.echo(join_token(cluster, read_node(disk, data.absolute()).address))
+    Before `atoll upgrade finish`, it contains the cluster's secrets, and does not expire.
+    """
+    from atoll.world import real_world
+    from storage.node.join_token import create_token
+
+    click.echo(create_token(real_world(), data.absolute(), lifetime))
 
 
 @click.command()
@@ -148,14 +152,15 @@ def join(
     from atoll.config import DeviceSettings
     from atoll.control.location import Member, write_member
     from atoll.feature_record import extend_record
-    from atoll.node_tls import NodesSettings, newcomer_tls
+    from atoll.node_tls import NodesSettings
     from atoll.world import real_world
     from storage.data_folder import StorageFolder
     from storage.device.index_home import choose_parent
     from storage.device.space import measure_new_folder
     from storage.node.endpoints import check_own
-    from storage.node.founding import read_seed, read_token, refuse_used_folder, settle_in
-    from storage.node.joining import ask_to_join
+    from storage.node.founding import refuse_used_folder, settle_in
+    from storage.node.join_token import read_token, seed_of
+    from storage.node.joining import join_cluster
     from storage.node.roster import check_name
     from storage.node.running import keep_quiet, read_config
 
@@ -170,7 +175,8 @@ def join(
     world, folder = real_world(), StorageFolder(data.absolute())
     keep_quiet(world)
     refuse_used_folder(world, folder)
-    cluster, seed = read_token(token), target if is_store_only else read_seed(token)
+    parsed = read_token(token)
+    seed = target if is_store_only else seed_of(parsed)
     config = read_config(folder.root)
     choose_parent(world.disk, config[DeviceSettings].index_folders)
     node = _new_node(config, [folder.devices] * options["devices"], options, seed)
@@ -178,10 +184,17 @@ def join(
         check_own(node.address, seed)
     space = measure_new_folder(world, folder.root) if weight is None else None
     node = node if weight is None else replace(node, weight=weight)
-    tls = newcomer_tls(config[NodesSettings], cluster, world)
     desired_name = "" if is_store_only else check_name(name or os.uname().nodename)
-    identity, welcome = trio.run(
-        ask_to_join, world, cluster, seed, node, click.echo, tls, space, desired_name
+    cluster, identity, welcome = trio.run(
+        join_cluster,
+        world,
+        parsed,
+        seed,
+        node,
+        click.echo,
+        config[NodesSettings],
+        space,
+        desired_name,
     )
     choose_parent(world.disk, config[DeviceSettings].index_folders, welcome.features)
     if is_store_only:

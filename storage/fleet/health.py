@@ -73,6 +73,9 @@ def check_objects(counts: Mapping[str, Any]) -> Iterator[Reason]:
 def check_fleet(fleet: Mapping[str, Any], clock_drift_s_max: float) -> Iterator[Reason]:
     """Yield what is wrong with the nodes and devices of `storage.fleet.status.fleet_status`."""
     # These come first, because `atoll status` shows only the first few warnings.
+    if fleet.get("is_rotating_keys"):
+        message = "the old keys are still valid; repeat atoll cluster rotate-keys unless it runs"
+        yield _warning("key_rotation", message)
     for problem in fleet.get("backup_problems", ()):
         yield _warning("offsite_backup", problem)
     for check, sentence in (*repair_findings(fleet), *upgrade_findings(fleet.get("upgrade", {}))):

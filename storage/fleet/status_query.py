@@ -66,4 +66,4 @@ async def look_at_fleet(world: World, data: Path, config: Config) -> dict[str, A
         clocks = {at: known.clock_ahead_s for at, known in peers.known.items()}
         status = fleet_status(rings, reports, {identity.address: 0.0, **clocks})
         nursery.cancel_scope.cancel()
-    return {**status, "cluster": cluster.cluster_id}
+    return {**status, "cluster": cluster.cluster_id, "is_rotating_keys": cluster.is_rotating}

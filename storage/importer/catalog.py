@@ -16,6 +16,7 @@ from typing import Any, Final, NamedTuple
 
 from blake3 import blake3
 
+from atoll.cluster_secret import Secret
 from atoll.sealer import Sealer
 from storage.importer.source import SourceAddress
 from storage.model.container import ContainerRecord
@@ -175,12 +176,12 @@ class Catalog:
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
 
-    def seal(self, cluster_secret: bytes, name: str, secret: str) -> str:
+    def seal(self, cluster_secret: Secret, name: str, secret: str) -> str:
         """Encrypt the secret of an import's source."""
         sealer = Sealer(cluster_secret, _CONTEXT, self._engine.world.random)
         return b64encode(sealer.seal(secret.encode(), name.encode())).decode("ascii")
 
-    def unseal(self, cluster_secret: bytes, job: Import) -> str:
+    def unseal(self, cluster_secret: Secret, job: Import) -> str:
         """Return the secret of an import's source."""
         sealer = Sealer(cluster_secret, _CONTEXT, self._engine.world.random)
         return sealer.open(b64decode(job.sealed_secret), job.name.encode()).decode()

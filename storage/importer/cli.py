@@ -333,7 +333,7 @@ def _on_cloud(data: Path, perform: Callable[[Operations, Running], Awaitable[T]]
     async def on_node(running: Running) -> T:
         store, cluster, world = running.node.store, running.node.cluster, running.world
         secret, key_file = (
-            bytes.fromhex(cluster.token_secret),
+            running.node.secret,
             running.config[S3Settings].kms_key_file,
         )
         store.keys = keyring = open_keyring(cluster.encryption_secrets, key_file, world)

@@ -11,6 +11,7 @@ from contextlib import nullcontext, suppress
 from functools import partial
 from typing import Final
 
+from atoll.cluster_secret import Secret
 from atoll.world import wall_s
 from storage.importer.copier import MD5, Copier
 from storage.importer.deletions import DeletionLog
@@ -61,7 +62,7 @@ class FallThrough:
     They raise `SourceError`, and so answer 503, if they need a source that fails.
     """
 
-    def __init__(self, store: Store, keyring: Keyring, cluster_secret: bytes) -> None:
+    def __init__(self, store: Store, keyring: Keyring, cluster_secret: Secret) -> None:
         self._store = store
         self._sources = Sources(store, cluster_secret)
         self._copier = Copier(store, keyring)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from atoll.cluster_secret import Secret
 from atoll.world import World
 from storage.importer.catalog import Catalog
 from storage.importer.s3_source import S3Source
@@ -22,7 +23,7 @@ def open_source(world: World, address: SourceAddress, secret: str) -> Source:
 class Sources:
     """The open sources of one process."""
 
-    def __init__(self, engine: Engine, cluster_secret: bytes) -> None:
+    def __init__(self, engine: Engine, cluster_secret: Secret) -> None:
         self._world = engine.world
         self._catalog = Catalog(engine)
         self._cluster_secret = cluster_secret

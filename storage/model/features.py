@@ -64,6 +64,9 @@ VOLUME_FAILOVER = ReleaseFeature(
 )
 WATCHES = ReleaseFeature("watches", "0.4.0", Scope.CLUSTER, "watches of buckets")
 VOLUME_ENCRYPTION = ReleaseFeature("volume-encryption", "0.4.0", Scope.CLUSTER, "encrypted volumes")
+KEY_ROTATION = ReleaseFeature(
+    "key-rotation", "0.4.0", Scope.CLUSTER, "key rotations and expiring join tokens"
+)
 
 FEATURES = declared_in(globals())  # declare features above this line
 CLUSTER_FEATURES = tuple(one for one in FEATURES if one.scope is Scope.CLUSTER)

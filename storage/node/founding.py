@@ -2,14 +2,10 @@
 
 from __future__ import annotations
 
-import base64
-import json
-from dataclasses import asdict, dataclass, replace
-from typing import Any
+from dataclasses import dataclass, replace
 
-from atoll.cluster import Cluster, create_cluster, parse_cluster, write_cluster
+from atoll.cluster import Cluster, create_cluster, write_cluster
 from atoll.config import Config, DeviceSettings
-from atoll.config.settings import address_error
 from atoll.errors import OperatorError, RefusedError
 from atoll.feature_record import activate_all
 from atoll.world import World
@@ -180,48 +176,3 @@ def format_devices(
 
 def _node_id(world: World) -> str:
     return world.random.randbytes(16).hex()
-
-
-def join_token(cluster: Cluster, seed: str = "") -> str:
-    """Return what a node needs in order to join, as one word.
-
-    Args:
-        seed: the address of the node to ask.
-    """
-    text = json.dumps({**asdict(cluster), "seed": seed}, separators=(",", ":"))
-    return base64.urlsafe_b64encode(text.encode()).decode()
-
-
-def read_token(token: str) -> Cluster:
-    """Return the cluster that a join token belongs to.
-
-    Raises:
-        OperatorError: it is not a join token.
-    """
-    try:
-        cluster = parse_cluster(_token_fields(token))
-        for secret in (cluster.cluster_id, cluster.hash_salt, cluster.token_secret):
-            bytes.fromhex(secret)
-    except (ValueError, KeyError, TypeError) as error:
-        message = "the token is not valid; copy all of what atoll cluster token shows"
-        raise OperatorError(message) from error
-    return cluster
-
-
-def read_seed(token: str) -> str:
-    """Return the address of the node that printed a valid token.
-
-    Raises:
-        OperatorError: the token has none.
-    """
-    seed = _token_fields(token).get("seed")
-    if not isinstance(seed, str) or address_error(seed):
-        raise OperatorError(
-            "the token has no address: it is from an earlier release, or from a cloud that atoll "
-            "cluster init did not create; run: atoll node join HOST:PORT --token TOKEN"
-        )
-    return seed
-
-
-def _token_fields(token: str) -> Any:
-    return json.loads(base64.urlsafe_b64decode(token.strip()))

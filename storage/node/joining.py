@@ -16,14 +16,17 @@ from atoll.config.settings import DEVICE_CLASSES
 from atoll.errors import OperatorError
 from atoll.feature_record import FeatureRecord
 from atoll.features import find_obstacle
-from atoll.world import World
+from atoll.node_tls import NodesSettings, newcomer_tls
+from atoll.world import World, wall_s
 from atoll.world.tls import TlsContext
 from ring import RingInputError
 from storage.device.space import DeviceSpace
-from storage.model.features import HEALING, JOIN_CLASSES
+from storage.model.features import HEALING, JOIN_CLASSES, KEY_ROTATION
 from storage.node.change import NodeFacts, find_late
 from storage.node.decisions import Decisions
+from storage.node.enrollment import fetch_secrets
 from storage.node.founding import NewNode
+from storage.node.join_token import LIFETIME_S, LegacyToken, Ticket, issue_ticket
 from storage.node.report import Report, facts_of_all, spaces_of
 from storage.node.roster import change_roster, check_name
 from storage.placement.device_classes import meta_with
@@ -66,6 +69,7 @@ class Welcome(NamedTuple):
         rings: the new rings, which include its devices.
         users: the file of static users.
         features: those that the cluster is known to use.
+        can_enroll: whether the node that accepted it speaks `storage.node.enrollment`.
     """
 
     number: int
@@ -73,6 +77,7 @@ class Welcome(NamedTuple):
     rings: RingsFile
     users: bytes
     features: FeatureRecord
+    can_enroll: bool
 
 
 async def take_in(
@@ -139,8 +144,10 @@ def may_extend(rings: Rings, nodes: Mapping[str, NodeFacts | None]) -> bool:
     """
     if rings.file.stage is not Stage.FILLING:
         return False
-    current = [one for one in rings.by_name[ACCOUNTS].devices if one]
     intended = {one.id for one in rings.target[ACCOUNTS].devices if one and one.weight}
+    # Each extension lists the earlier newcomers as leaving in the current rings; they have no vote.
+    listed = filter(None, rings.by_name[ACCOUNTS].devices)
+    current = [one for one in listed if not (one.leaving and one.id in intended)]
     owners = [nodes.get(rpc_address(one)) for one in current]
     return (
         all(one.id in intended for one in current)  # nothing is being drained or repaired
@@ -216,6 +223,29 @@ def parse_space(data: bytes) -> DeviceSpace | None:
         raise CallRefusedError(f"the space of the node is malformed: {error}") from error
 
 
+async def join_cluster(
+    world: World,
+    token: Ticket | LegacyToken,
+    seed: str,
+    node: NewNode,
+    tell: Callable[[str], None],
+    settings: NodesSettings,
+    space: DeviceSpace | None,
+    name: str,
+) -> tuple[Cluster, NodeIdentity, Welcome]:
+    """Like `ask_to_join`, with a token; also return the cluster's current secrets."""
+    if isinstance(token, Ticket):
+        cluster = await fetch_secrets(world, token, seed)
+    else:
+        cluster = token.cluster
+    tls = newcomer_tls(settings, cluster, world)
+    identity, welcome = await ask_to_join(world, cluster, seed, node, tell, tls, space, name)
+    if welcome.can_enroll:  # master keys may have been added before this node was a member
+        ticket = issue_ticket(cluster, int(wall_s(world.clock)) + LIFETIME_S)
+        cluster = await fetch_secrets(world, ticket, seed)
+    return cluster, identity, welcome
+
+
 async def ask_to_join(
     world: World,
     cluster: Cluster,
@@ -274,7 +304,8 @@ async def _request(peer: Peer, node: NewNode, data: bytes, tell: Callable[[str],
         else:
             number, devices, users = reply.value
             rings = RingsFile.load(bytes(reply.data))
-            return Welcome(number, devices, rings, users, FeatureRecord(hello.required))
+            can_enroll = announced_in(hello).has(KEY_ROTATION)
+            return Welcome(number, devices, rings, users, FeatureRecord(hello.required), can_enroll)
 
 
 def _explain(seed: str, error: RpcError) -> str:
@@ -282,7 +313,7 @@ def _explain(seed: str, error: RpcError) -> str:
         return str(error)
     if "TLS:" in str(error):
         return (
-            f"{error}; the token may be another cluster's, or the settings of [nodes] differ from "
-            f"those of {seed}"
+            f"{error}; the token may be another cluster's or from before a rotation of the keys, "
+            f"or the settings of [nodes] differ from those of {seed}"
         )
     return f"{seed} does not answer: {error}; atoll up must be running there"

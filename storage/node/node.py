@@ -12,7 +12,11 @@ from typing import Any
 import trio
 
 import native
-from atoll.cluster import Cluster, read_cluster
+from atoll.cluster import Cluster, require_cluster
+from atoll.cluster_secret import (
+    ClusterSecret,
+    Secret,
+)
 from atoll.config import Config, DeviceSettings, SupervisorSettings
 from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError, RefusedError
@@ -34,6 +38,7 @@ from storage.model.timestamp import ZERO, HybridClock, process_id
 from storage.node.clock_watch import ClockWatch
 from storage.node.features import ClusterFeatures, Survey
 from storage.node.following import RingFollower
+from storage.node.join_token import ROTATING
 from storage.node.joining import (
     JOIN,
     JOIN_DEADLINE_S,
@@ -99,7 +104,7 @@ class Node:
     """Everything that a process of this node works with.
 
     Attributes:
-        cluster: the cluster's identity and secrets.
+        cluster: the cluster's identity and secrets, when the node was opened.
         clock: the clock of this process; draws timestamps.
         devices: this node's devices that were usable when it was opened, by number.
         replicas: all devices of the cluster, by number.
@@ -128,6 +133,11 @@ class Node:
     folder: StorageFolder
     past: CommitHistory
     features: ClusterFeatures
+
+    @property
+    def secret(self) -> Secret:
+        """The cluster's secret, which follows rotations."""
+        return self.peers.secret
 
     @property
     def latencies(self) -> Latencies:
@@ -202,9 +212,7 @@ async def open_node(
     """
     check_kernels()
     folder = StorageFolder(data)
-    cluster = read_cluster(world.disk, data)
-    if cluster is None:
-        raise RefusedError(f"{data}: there is no cluster")
+    cluster, secret = require_cluster(world.disk, data), ClusterSecret(data, world)
     identity = read_node(world.disk, data)
     rings = read_rings(world.disk, folder.rings)
     placement = rings.placement()
@@ -219,9 +227,8 @@ async def open_node(
         await local.open_all(rings, config[SupervisorSettings].hang_s_max)
         tls = native_tls(with_node_certificate(config, data, world)[NodesSettings], world.clock)
         rpc, required = rpc or RpcSettings(), partial(_required, record, local)
-        peers = Peers(
-            world, cluster, identity, replicas, rpc, epochs, tls, past, local.look_back, required
-        )
+        checks = past, local.look_back, required
+        peers = Peers(world, cluster, identity, replicas, rpc, epochs, tls, *checks, secret)
         peers.follow(rings)
         followers = local.follow, peers.follow
         follower = RingFollower(
@@ -352,6 +359,8 @@ async def _join(
     newcomer, rings = parse_node(arguments[0]), node.follower.rings
     cluster_id, space = node.cluster.cluster_id, parse_space(bytes(data))
     try:
+        if require_cluster(world.disk, node.folder.root).is_rotating:
+            raise OperatorError(ROTATING)
         reports = await ask_nodes(node.identity, rings, node.peers, ask)
         with trio.fail_after(JOIN_DEADLINE_S):  # before the admission expires
             with node.epochs.request():

@@ -10,6 +10,11 @@ from typing import Any
 import trio
 
 from atoll.cluster import Cluster
+from atoll.cluster_secret import (
+    Derived,
+    Secret,
+    Versions,
+)
 from atoll.log import get_logger
 from atoll.ticking import note_activity, rest
 from atoll.world import World
@@ -91,6 +96,7 @@ class Peers:
         look_back: is called when a node has reported the past of our devices, before we work with
             it.
         required: returns the names of the features without which a node is refused.
+        secret: follows rotations; None for a command that is over in a moment.
     """
 
     def __init__(
@@ -105,6 +111,7 @@ class Peers:
         past: CommitHistory | None = None,
         look_back: Callable[[], None] = lambda: None,
         required: Callable[[], frozenset[str]] = frozenset,
+        secret: Secret | None = None,
     ) -> None:
         self._required = required
         self._tls = tls
@@ -123,7 +130,8 @@ class Peers:
         self._meetings = trio.lowlevel.ParkingLot()
         self.links: dict[int, Meter] = {}  # by device
         self.known: dict[str, Known] = {}
-        self.identity = Identity(self._hello, handshake_key(bytes.fromhex(cluster.token_secret)))
+        self.secret = secret or Versions.of(cluster).current
+        self.identity = Identity(self._hello, Derived(self.secret, handshake_key))
 
     def _hello(self) -> Hello:
         return Hello(

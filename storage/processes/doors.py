@@ -85,7 +85,7 @@ class Doors:
         self._context = context
         self._node = node
         self._usage = usage
-        secret = bytes.fromhex(node.cluster.token_secret)
+        secret = node.secret
         self._others = [
             load(path)(context.data, secret, context.config, context.world) for path in USERS
         ]
@@ -121,7 +121,7 @@ def _open(
     """Read the files; return the application that uses them, its S3 part, and the first user."""
     world, config = context.world, context.config
     swift_settings, s3_settings = _api_settings(config)
-    secret = bytes.fromhex(node.cluster.token_secret)
+    secret = node.secret
     users = read_users_file(StorageFolder(context.data).users, world)
     suspended = Suspensions(others, users.values())
     fixed = StaticUsers(users, secret, world.clock, suspended=suspended)
@@ -195,7 +195,7 @@ def _open_iam(
 ) -> tuple[Principals, IamApp]:
     """Return what finds all keys, and IAM with the actions that review access."""
     world, (swift, s3) = context.world, _api_settings(context.config)
-    secret = bytes.fromhex(node.cluster.token_secret)
+    secret = node.secret
     fixed_keys, directories = (
         AccessKeys(node.store, users, secret, world),
         DirectoryStore(node.store),

@@ -121,7 +121,7 @@ async def _work(context: RoleContext, changed: trio.Event) -> None:
     await fail_deadly(context)
     async with open_node(context.world, context.data, context.config, KEEPER_SLOT) as node:
         node.store.keys = keyring = _read_keys(context, node.cluster.encryption_secrets)
-        secret = bytes.fromhex(node.cluster.token_secret)
+        secret = node.secret
         node.store.imports = FallThrough(node.store, keyring, secret)
         keeper = Keeper(context, node)
         context.status = keeper.status
@@ -134,9 +134,7 @@ async def _work(context: RoleContext, changed: trio.Event) -> None:
             "audit-ages": keeper.audit_ages.run,
             "quotas": node.store.quotas.run,
             "rings": keeper.move_rings,
-            "certificate": partial(
-                keep_renewed, context.config, node.cluster, context.data, context.world
-            ),
+            "certificate": partial(keep_renewed, context.config, context.data, context.world),
             "backup": keeper.offsite.run,
             "commit-counts": keeper.remember,
             "roster": keeper.registrar.run,
@@ -470,7 +468,7 @@ class Keeper:
         keyring = open_keyring(node.cluster.encryption_secrets, key_file, self._world)
         importer = runner.Importer(
             Copier(node.store, keyring, spend, node.epochs.request),
-            Sources(node.store, bytes.fromhex(node.cluster.token_secret)),
+            Sources(node.store, node.secret),
             self._count,
             self._metrics.gauge(IMPORTS).set_all,
         )

@@ -7,6 +7,7 @@ from typing import Final
 
 from atoll.aws.routing import RELAY_HEADER, refuse_service, send_error, signed_service, vouch_for
 from atoll.certificates import trust_in
+from atoll.cluster_secret import Secret, versions_of
 from atoll.config import Config, ServerSettings
 from atoll.control.addresses import address_of_services
 from atoll.control.location import has_home, settle
@@ -39,7 +40,7 @@ class Relay:
     """
 
     def __init__(
-        self, iam: App, config: Config, secret: bytes, world: World, data: Path | None = None
+        self, iam: App, config: Config, secret: Secret, world: World, data: Path | None = None
     ) -> None:
         self._iam = iam
         self._config = config
@@ -80,7 +81,8 @@ class Relay:
             # Control trusts these headers from this machine, but they are the client's.
             if name not in dropped and not name.startswith("x-forwarded-")
         ]
-        passed.append((RELAY_HEADER.decode(), vouch_for(scope, self._secret).decode()))
+        voucher = vouch_for(scope, versions_of(self._secret).current)
+        passed.append((RELAY_HEADER.decode(), voucher.decode()))
         query = scope["query_string"].decode("latin-1")
         if self._data is not None:
             self._url = address_of_services(settle(self._config, self._world.disk, self._data))

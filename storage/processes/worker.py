@@ -51,6 +51,8 @@ from storage.metrics import (
     REQUESTS_SHED,
     SENT_BYTES,
 )
+from storage.node.enrollment import serve_enrollment
+from storage.node.key_delivery import delivery_handlers
 from storage.node.node import Node, node_handlers, open_node
 from storage.node.report import ask_supervisor
 from storage.node.running import Running
@@ -193,8 +195,10 @@ async def _serve_nodes(context: RoleContext, node: Node, listener: Listener) -> 
     ask = ask_supervisor(context.world, DataFolder(context.data))
     handlers = node_handlers(node, context.world, ask, partial(survey, node))
     handlers |= replacement_handlers(Running(context.world, context.data, context.config, node))
+    handlers |= delivery_handlers(context.world, context.data)
     tls = native_tls(context.config[NodesSettings], context.world.clock)
-    server = RpcServer(context.world, node.peers.identity, handlers, RpcSettings(), tls)
+    enroll = partial(serve_enrollment, context.world, context.data)
+    server = RpcServer(context.world, node.peers.identity, handlers, RpcSettings(), tls, enroll)
     await server.serve(listener, context.stopping)
 
 

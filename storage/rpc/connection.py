@@ -19,8 +19,9 @@ from storage.rpc.errors import (
     error_of,
 )
 from storage.rpc.hello import Hello
-from storage.rpc.message import CALL, CANCEL, ERROR, GOODBYE, PING, PONG, RESULT, Message
+from storage.rpc.message import CALL, CANCEL, ERROR, GOODBYE, PING, PONG, PROOF, RESULT, Message
 from storage.rpc.settings import RpcSettings
+from storage.rpc.trust import Trust
 from storage.rpc.wire import Wire, until_end
 
 EXTENSION_S_MAX: Final = 3.0
@@ -123,8 +124,11 @@ class Connection:
         used_at: when the last call was sent, by trio's clock.
     """
 
-    def __init__(self, wire: Wire, hello: Hello, address: str, settings: RpcSettings) -> None:
+    def __init__(
+        self, wire: Wire, hello: Hello, trust: Trust, address: str, settings: RpcSettings
+    ) -> None:
         self._wire = wire
+        self._trust = trust
         self._address = address
         self._settings = settings
         self._calls: dict[int, Call] = {}
@@ -277,6 +281,9 @@ class Connection:
             if now - min(self._wire.sent_at, self._wire.heard_at) >= settings.heartbeat_s:
                 self._wire.post(PING)
             self._wire.check(settings.silence_s_max)
+            self._trust.check()
+            if proof := self._trust.offer():
+                self._wire.post(PROOF, 0, proof)
 
     async def _receive(self) -> None:
         while True:
@@ -298,6 +305,8 @@ class Connection:
             call.end(error)
         elif kind == GOODBYE:
             self.retire()
+        elif kind == PROOF:
+            self._trust.confirm(message.head)
         elif kind != PONG:
             raise ProtocolError(f"a message of kind {kind} from a server")
 

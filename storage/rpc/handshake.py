@@ -6,25 +6,24 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, NoReturn
 
+from atoll.cluster_secret import (
+    Derived,
+)
 from atoll.world import Random
 from storage.rpc.errors import PeerRefusedError, ProtocolError
 from storage.rpc.hello import (
-    CALLER,
     NONCE_SIZE_BYTES,
-    SERVER,
     Hello,
     find_difference,
-    is_proven,
     pack_hello,
-    prove,
     unpack_hello,
 )
 from storage.rpc.message import HELLO, PROOF, REFUSED, Message
+from storage.rpc.trust import ANOTHER_KEY, Trust
 from storage.rpc.wire import Wire
 
 HANDSHAKE_BYTES_MAX = 64 * 1024
 REASON_CHARACTERS_MAX = 1024
-ANOTHER_KEY = "it has another cluster key"
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +36,7 @@ class Identity:
     """
 
     hello: Callable[[], Hello]
-    key: bytes
+    key: bytes | Derived[bytes]
 
 
 class Handshake:
@@ -47,11 +46,16 @@ class Handshake:
         wire: new, with `HANDSHAKE_BYTES_MAX` as its limit.
         random: for the nonce.
         address: the address of the other side, for messages.
+
+    Attributes:
+        trust: what the other side has proved.
     """
 
     def __init__(self, wire: Wire, identity: Identity, random: Random, address: str) -> None:
         self._wire = wire
-        self._key = identity.key
+        key = identity.key
+        self._keys: Derived[bytes] = Derived(key, bytes) if isinstance(key, bytes) else key
+        self.trust = Trust(self._keys, b"", b"")
         nonce = random.randbytes(NONCE_SIZE_BYTES)
         self._ours = identity.hello()._replace(nonce=nonce)
         self._address = address
@@ -72,8 +76,9 @@ class Handshake:
         await self._send(HELLO, data=ours)
         theirs = bytes((await self._hear(HELLO)).data)
         hello = await self._check(theirs, node_id)
-        await self._send(PROOF, prove(self._key, CALLER, ours, theirs))
-        await self._check_proof(prove(self._key, SERVER, ours, theirs))
+        self.trust = Trust(self._keys, ours, theirs)
+        await self._send(PROOF, self.trust.offer())
+        await self._check_proof(self.trust.confirm)
         self._wire.allow(message_bytes_max)
         return hello
 
@@ -89,9 +94,10 @@ class Handshake:
         theirs = bytes((await self._hear(HELLO)).data)
         hello = await self._check(theirs, None)
         await self._send(HELLO, data=ours)
-        await self._check_proof(prove(self._key, CALLER, theirs, ours))
+        self.trust = Trust(self._keys, theirs, ours)
+        proof = await self._check_proof(self.trust.answer)
         self._wire.allow(message_bytes_max)
-        await self._send(PROOF, prove(self._key, SERVER, theirs, ours))
+        await self._send(PROOF, proof)
         return hello
 
     async def _check(self, theirs: bytes, node_id: str | None) -> Hello:
@@ -101,9 +107,13 @@ class Handshake:
             await self._refuse(difference)
         return hello
 
-    async def _check_proof(self, wanted: bytes) -> None:
-        if not is_proven((await self._hear(PROOF)).head, wanted):
+    async def _check_proof(self, verify: Callable[[object], bytes | None]) -> bytes | None:
+        message = await self._hear(PROOF)
+        try:
+            answer = verify(message.head)
+        except ConnectionRefusedError:
             await self._refuse(ANOTHER_KEY)
+        return answer
 
     async def _hear(self, kind: int) -> Message:
         message = await self._wire.next()

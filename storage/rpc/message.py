@@ -15,7 +15,7 @@ CANCEL       nothing: the caller does not wait any more  client
 PING, PONG   nothing                                     client, server
 GOODBYE      nothing: send no more calls                 server
 HELLO        see `hello`                                 both, first
-PROOF        see `hello`                                 both, second
+PROOF        see `hello` and `trust`                     both, second, and for each new key
 REFUSED      the reason                                  both, instead of HELLO or PROOF
 ===========  ==========================================  ============================
 

@@ -173,7 +173,7 @@ class _Dial:
                 with trio.CancelScope(shield=True):
                     await stream.aclose()
                 raise
-            return Connection(wire, hello, self.address, self.settings)
+            return Connection(wire, hello, shake.trust, self.address, self.settings)
         raise TimeoutError(f"no handshake within {self.settings.handshake_s:g} s")
 
 

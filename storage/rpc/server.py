@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import errno
 from collections import deque
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -24,7 +24,7 @@ from storage.rpc.errors import (
     error_number,
 )
 from storage.rpc.handshake import HANDSHAKE_BYTES_MAX, Handshake, Identity
-from storage.rpc.message import CALL, CANCEL, ERROR, GOODBYE, PING, PONG, RESULT, Message
+from storage.rpc.message import CALL, CANCEL, ERROR, GOODBYE, PING, PONG, PROOF, RESULT, Message
 from storage.rpc.session import Session
 from storage.rpc.settings import RpcSettings
 from storage.rpc.tls import RpcTls, secure
@@ -70,6 +70,7 @@ class RpcServer:
         handlers: by name of the method.
         settings: limits.
         tls: if given, connections use TLS.
+        divert: sees each connection first; returns whether it has served it in another protocol.
 
     Attributes:
         connections: number of open connections.
@@ -82,7 +83,9 @@ class RpcServer:
         handlers: Mapping[str, Handler],
         settings: RpcSettings,
         tls: RpcTls | None = None,
+        divert: Callable[[Stream], Awaitable[bool]] | None = None,
     ) -> None:
+        self._divert = divert
         self._world = world
         self._identity = identity
         self._handlers = handlers
@@ -158,12 +161,15 @@ class RpcServer:
         served: _Served | None = None
         try:
             with trio.move_on_after(settings.handshake_s):
+                if self._divert is not None and await self._divert(stream):
+                    return None
                 if self._tls is not None:
                     stream = await secure(stream, self._tls, server_side=True)
                 wire = Wire(stream, HANDSHAKE_BYTES_MAX)
                 shake = Handshake(wire, self._identity, self._world.random, "a node")
                 hello = await shake.serve(settings.message_bytes_max)
-                served = _Served(wire, Session(hello, wire, settings), self._handlers, settings)
+                session = Session(hello, shake.trust, wire, settings)
+                served = _Served(wire, session, self._handlers, settings)
         except (OSError, ProtocolError, PeerRefusedError) as error:
             reason = str(error) or type(error).__name__
         finally:
@@ -240,6 +246,7 @@ class _Served:
         while True:
             await self._wire.rest(settings.heartbeat_s)
             self._wire.check(CALLER_PATIENCE * settings.silence_s_max)
+            self.session.trust.check()
 
     async def _receive(self) -> None:
         wire, queued_bytes_max = self._wire, self._settings.bytes_in_flight_max
@@ -263,6 +270,8 @@ class _Served:
                 self._cancel(job)
         elif kind == PING:
             self._wire.post(PONG)
+        elif kind == PROOF:
+            self._wire.post(PROOF, 0, self.session.trust.answer(message.head))
         else:
             raise ProtocolError(f"a message of kind {kind} from a caller")
 

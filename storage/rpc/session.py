@@ -10,6 +10,7 @@ import trio
 from storage.rpc.errors import CallRefusedError
 from storage.rpc.hello import Hello
 from storage.rpc.settings import RpcSettings
+from storage.rpc.trust import Trust
 from storage.rpc.wire import Wire
 
 
@@ -31,8 +32,9 @@ class Session:
         settings: limits.
     """
 
-    def __init__(self, hello: Hello, wire: Wire, settings: RpcSettings) -> None:
+    def __init__(self, hello: Hello, trust: Trust, wire: Wire, settings: RpcSettings) -> None:
         self.hello = hello
+        self.trust = trust
         self._wire = wire
         self._answer_bytes_max = settings.bytes_in_flight_max
         self._reserved_bytes = 0

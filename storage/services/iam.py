@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 from atoll.aws.principal import via_keys
 from atoll.aws.regions import Region
 from atoll.aws.signer import Credentials
+from atoll.cluster_secret import Secret
 from atoll.failures import ForbiddenError, UnauthenticatedError
 from atoll.http import Scope
 from atoll.world import World, wall_s
@@ -83,7 +84,7 @@ class Iam:
         engine: Engine,
         users: Mapping[str, User],
         other_keys: Keys,
-        secret: bytes,
+        secret: Secret,
         region: Region,
         world: World,
     ) -> None:
@@ -101,7 +102,8 @@ class Iam:
             UnauthenticatedError: the key or token is not valid.
         """
         key = await self._find_key(access_key, token)
-        session = (token and self._principals.tokens.read(access_key, token)) or session_of_key(key)
+        tokens = self._principals.issuer_of(access_key, token or "")
+        session = (token and tokens.read(access_key, token)) or session_of_key(key)
         is_managed = session.origin is not Origin.FIXED
         if not is_managed:  # the user's roles decide instead
             key = key._replace(identity_policies=None)
@@ -149,7 +151,11 @@ class Iam:
             session = session._replace(context={**session.context, **via_keys((*chain, via))})
         # The start stays, so that revoking the original session revokes this one, too.
         session = session._replace(expires_s=now_s + duration_s, issued_s=session.issued_s or now_s)
-        return Credentials(*self._principals.tokens.issue(session))
+        return Credentials(*self._principals.tokens.current.issue(session))
+
+    def is_current(self, credentials: Credentials) -> bool:
+        """Return whether credentials are from the cluster's current secret."""
+        return self._principals.tokens.current.secret(credentials.access_key) == credentials.secret
 
     async def find_role(self, project_id: str, arn: str) -> IamRole | None:
         """Return a project's role by its ARN."""

@@ -25,4 +25,4 @@ def prepare_reads(running: Running) -> None:
     if isinstance(store.imports, FallThrough):
         store.imports.set_keyring(keyring)
     else:
-        store.imports = FallThrough(store, keyring, bytes.fromhex(cluster.token_secret))
+        store.imports = FallThrough(store, keyring, running.node.secret)

@@ -27,6 +27,7 @@ from storage.volume.cluster import Cluster
 from storage.volume.errors import ERRORS, VolumeError
 
 GREETING: Final = b"ATOLLCHN\x01\0\0\0"
+TICKET: Final = "channel.ticket"
 HALF_BYTES: Final = 32
 TICKETS_MAX: Final = 1024
 HANDSHAKE_S: Final = 1.0
@@ -67,7 +68,7 @@ class Channels:
         self._cluster = cluster
         self._random = random
         self._tickets: dict[bytes, tuple[bytes, Service, tuple[Any, ...]]] = {}
-        cluster.methods["channel.ticket"] = self._issue
+        cluster.methods[TICKET] = self._issue
 
     async def open(self, node: str, service: str, *arguments: object) -> NativeStream | None:
         """Return a channel, which the caller closes; or None, and then it has to use calls."""
@@ -83,6 +84,10 @@ class Channels:
         else:
             self.nursery.start_soon(self._keep_idle, node, stream)
             await trio.lowlevel.checkpoint()
+
+    def revoke_tickets(self) -> None:
+        """Invalidate the tickets that have not been used yet."""
+        self._tickets.clear()
 
     async def _keep_idle(self, node: str, stream: NativeStream) -> None:
         with trio.CancelScope() as scope:
@@ -108,7 +113,7 @@ class Channels:
                 if (stream := idle or await self._cluster.connect(node)) is None:
                     return None
                 stack.push_async_callback(stream.aclose)
-                reply = await self._cluster.call(node, "channel.ticket", request)
+                reply = await self._cluster.call(node, TICKET, request)
                 first, second = reply.value
                 await stream.send(first)
                 if hmac.compare_digest(await stream.receive_exactly(HALF_BYTES), second):

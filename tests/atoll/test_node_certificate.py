@@ -117,7 +117,7 @@ async def test_a_running_node_renews_in_time(tmp_path, autojump_clock):
         renew(CLUSTER, path, world)
         assert path.read_bytes() == before
         world.clock.shift += 2 * DAY
-        nursery.start_soon(keep_renewed, config, CLUSTER, tmp_path, world)
+        nursery.start_soon(keep_renewed, config, tmp_path, world)
         while path.read_bytes() == before:
             await trio.sleep(RENEWAL_INTERVAL_S)
         nursery.cancel_scope.cancel()

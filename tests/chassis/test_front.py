@@ -140,7 +140,7 @@ async def test_only_nodes_of_the_cluster_can_vouch_for_a_client(tmp_path):
         nodes.activate(nodes.all[0])
         await nodes.all[1].election.read()
         for credential in (issue(bytes(32), NODE_ROLE, "b"), issue(SECRET, "net", "b")):
-            uplink = Uplink(WORLD, nodes.all[1].election, credential, None)
+            uplink = Uplink(WORLD, nodes.all[1].election, lambda own=credential: own, None)
             with pytest.raises(ConnectionError):
                 async with uplink.forward(Client("127.0.0.1", 1, 0, is_administrator=True)):
                     pass

@@ -105,7 +105,7 @@ class Standby:
 
     def uplink(self):
         """Return another node's connection to this one."""
-        return Uplink(WORLD, self, issue(SECRET, NODE_ROLE, "three"), None)
+        return Uplink(WORLD, self, lambda: issue(SECRET, NODE_ROLE, "three"), None)
 
 
 @pytest.fixture

@@ -17,7 +17,7 @@ from atoll.world import real_world
 from benchmarks.load import free_port
 from storage.data_folder import StorageFolder
 from storage.device.folder import DeviceFolder
-from storage.node.founding import join_token
+from storage.node.join_token import legacy_token
 from tests.cloud.running_cloud import RunningCloud, wait_for
 from tests.cloud.swift_client import SwiftClient, log_in
 from tests.tiers import needs
@@ -183,7 +183,7 @@ def test_strangers_are_refused_on_both_sides(nodes: list[RunningCloud], uses_tls
     assert first.atoll("cluster", "init", "--address", seed, *flags).returncode == 0
     assert "there is a node already" in first.atoll("cluster", "init", "--address", seed).stderr
     first.start(*FLAGS)
-    other = join_token(replace(create_cluster(real_world()), uses_tls=uses_tls))
+    other = legacy_token(replace(create_cluster(real_world()), uses_tls=uses_tls))
     for token, reason in ((other, refusal), ("nonsense", "the token is not valid")):
         refused = stranger.atoll(
             "node", "join", seed, "--token", token, "--address", free_address()

@@ -6,8 +6,11 @@ from pathlib import Path
 
 import pytest
 
+from atoll.cluster import read_cluster
 from atoll.releases import RELEASES
 from atoll.sql.safety_copy import copy_folder
+from atoll.world import real_world
+from storage.node.join_token import legacy_token
 from tests.cloud.journal import Writer
 from tests.cloud.running_cloud import ATOLL, RunningCloud, wait_for
 from tests.cloud.swift_client import SwiftClient, log_in
@@ -87,7 +90,8 @@ def check_cannot_start(node, release, flags):
 
 
 def test_a_new_cluster_refuses_older_nodes(nodes):
-    join = found(nodes[0], "--no-tls")
+    *join, _ = found(nodes[0], "--no-tls")
+    join.append(legacy_token(read_cluster(real_world().disk, nodes[0].folder.root)))
     stored.client(nodes[0], "iam").create_instance_profile(InstanceProfileName="web")
     for release in ("0.2.0", "0.3.0"):
         refusal = refusal_of(nodes[1], release, join)

@@ -9,7 +9,7 @@ from pathlib import Path
 import trio
 
 from atoll.bus import BusSettings
-from atoll.cluster import secret_of
+from atoll.cluster_secret import ClusterSecret
 from atoll.control.backups.repository import Repository
 from atoll.control.chassis import Chassis
 from atoll.control.commit_log import ActiveLog
@@ -124,7 +124,7 @@ def copy_tables(context: RoleContext, chassis: Chassis, url: str) -> None:
     duty = BackupDuty(
         world,
         data,
-        Repository(account, secret_of(data, world), world),
+        Repository(account, ClusterSecret(data, world), world),
         LocationRecords(account),
         Home(chassis.epoch, url, context.config[BusSettings].listen),
         chassis.is_first_epoch,

@@ -21,6 +21,7 @@ from pathlib import Path
 import trio
 from blake3 import blake3
 
+from atoll.cluster_secret import Secret, versions_of
 from atoll.control.backups.retention import superfluous
 from atoll.failures import NotFoundError
 from atoll.object_store import Account, ConditionError, StoredObject, once, read_whole
@@ -73,11 +74,12 @@ class Repository:
         world: provides disk, threads and random numbers.
     """
 
-    def __init__(self, account: Account, secret: bytes, world: World) -> None:
+    def __init__(self, account: Account, secret: Secret, world: World) -> None:
         self._account = account
         self._world = world
         self._sealer = Sealer(secret, _CONTEXT, world.random)
-        self._digest_key = blake3(secret, derive_key_context=f"{_CONTEXT}, names").digest()
+        current = versions_of(secret).current  # a copy lists its pieces, so their names may change
+        self._digest_key = blake3(current, derive_key_context=f"{_CONTEXT}, names").digest()
         self._copies: dict[str, Copy] = {}
 
     async def names(self) -> list[str]:

@@ -20,7 +20,7 @@ from pathlib import Path
 
 import trio
 
-from atoll.cluster import secret_of
+from atoll.cluster_secret import ClusterSecret
 from atoll.config import Config
 from atoll.control.backups.merging import format_report, merge_tables
 from atoll.control.backups.newest import clear, fetch_newest
@@ -83,7 +83,7 @@ class Site:
 
     def repository(self) -> Repository:
         """Return the copies in the store."""
-        secret = secret_of(self.data, self.world)
+        secret = ClusterSecret(self.data, self.world)
         return Repository(self.store.service(SERVICE), secret, self.world)
 
 

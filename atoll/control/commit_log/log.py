@@ -11,7 +11,7 @@ from pathlib import Path
 
 import trio
 
-from atoll.cluster import secret_of
+from atoll.cluster_secret import ClusterSecret
 from atoll.config import Config
 from atoll.control.backups.repository import Repository, time_of
 from atoll.control.commit_log.active import ActiveLog
@@ -56,7 +56,7 @@ class CommitLog:
 
     @cached_property
     def _slots(self) -> LogSlots:
-        secret = secret_of(self._data, self._world)
+        secret = ClusterSecret(self._data, self._world)
         return LogSlots(self._store.service(SERVICE), secret, self._world, self._slot_count)
 
     @cached_property
@@ -64,7 +64,7 @@ class CommitLog:
         return LogFollower(self._slots, self._copies(), self._folder, self._world)
 
     def _copies(self) -> Repository:
-        secret = secret_of(self._data, self._world)
+        secret = ClusterSecret(self._data, self._world)
         return Repository(self._store.service(SERVICE), secret, self._world)
 
     async def is_ready(self) -> bool:

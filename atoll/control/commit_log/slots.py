@@ -11,6 +11,7 @@ from contextlib import suppress
 
 import trio
 
+from atoll.cluster_secret import Secret
 from atoll.control.commit_log.entry import CONTEXT, SLOTS, LogEntry, decode, encode
 from atoll.control.commit_log.errors import DamagedLogError, FencedError, TrimmedError
 from atoll.failures import NotFoundError, UnavailableError
@@ -30,7 +31,7 @@ log = get_logger()
 class LogSlots:
     """The entries in the store. Methods raise UnavailableError if it does not respond."""
 
-    def __init__(self, account: Account, secret: bytes, world: World, count: int = SLOTS) -> None:
+    def __init__(self, account: Account, secret: Secret, world: World, count: int = SLOTS) -> None:
         self.count = count
         self._account = account
         self._world = world

@@ -9,7 +9,7 @@ from typing import Final
 
 import trio
 
-from atoll.cluster import secret_of
+from atoll.cluster_secret import ClusterSecret
 from atoll.control.backups.repository import Repository
 from atoll.control.commit_log import CommitLog
 from atoll.control.commit_log.lineage import read_lineage
@@ -117,7 +117,7 @@ class Candidacy:
         if await self.log.is_ready():
             return True
         world, data = self._context.world, self._context.data
-        copies = await Repository(self._account, secret_of(data, world), world).names()
+        copies = await Repository(self._account, ClusterSecret(data, world), world).names()
         lineage = await world.threads.run(read_lineage, data / FOLDER)
         if lineage is None:
             home = read_home(world.disk, data)

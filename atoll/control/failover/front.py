@@ -24,7 +24,7 @@ from atoll.bus.entrance import ACCEPT_BACK_OFF_S, CONNECTIONS_MAX, LISTENER_SHUT
 from atoll.bus.handshake import HANDSHAKE_S, receive_step, send_step, welcome
 from atoll.bus.hub import Hub
 from atoll.catalog import NodeUrls
-from atoll.cluster import secret_of
+from atoll.cluster_secret import ClusterSecret
 from atoll.config import ServerSettings
 from atoll.control.agents import ROOT
 from atoll.control.failover.splice import LINGER_S, End, splice
@@ -75,18 +75,21 @@ class LocalServices:
     peers: list[Presence] = field(default_factory=list)
 
     async def run(self, task: Callable[[], Awaitable[object]]) -> None:
-        """Run a connection's task so that it cannot outlast the lease."""
-        done = trio.Event()
+        """Run a connection's task so that it cannot outlast the lease. On cancel: it ends too."""
+        done, scope = trio.Event(), trio.CancelScope()
 
         async def run_task() -> None:
             try:
-                with suppress(OSError):
+                with suppress(OSError), scope:
                     await task()
             finally:
                 done.set()
 
         self.nursery.start_soon(run_task)
-        await done.wait()
+        try:
+            await done.wait()
+        finally:
+            scope.cancel()
 
 
 class Front:
@@ -130,7 +133,9 @@ class Front:
     async def serve_bus(self, sockets: Sequence[socket.socket]) -> None:
         """Serve this machine's agents, and other machines on `sockets`, for ever."""
         world, data = self._context.world, self._context.data
-        entrance = Entrance(world, secret_of(data, world), (*AGENTS, NODE_ROLE), self._serve_peer)
+        entrance = Entrance(
+            world, ClusterSecret(data, world), (*AGENTS, NODE_ROLE), self._serve_peer
+        )
         here = await world.network.listen(str(DataFolder(data).bus))
         tls = self._context.config[NodesSettings].server(world.clock)
         async with trio.open_nursery() as nursery:
@@ -245,7 +250,7 @@ class Front:
 
     async def _serve_forwarded(self, peer: BusPeer, client: Client) -> None:
         """Relay through a pair of sockets, so that the server can lend the connection."""
-        peer.stop_counting()  # the other node limits its clients; they must not keep agents out
+        peer.exempt()  # the other node limits its clients; they must not keep agents out
         ours, theirs = socket.socketpair()
         async with aclosing(SocketStream(ours)) as stream:
             with theirs, trio.fail_after(HANDSHAKE_S):

@@ -10,7 +10,7 @@ from typing import Final
 import trio
 
 from atoll.bus.credentials import issue
-from atoll.cluster import secret_of
+from atoll.cluster_secret import ClusterSecret, Derived
 from atoll.config import ServerSettings
 from atoll.control.addresses import origin_of, url_of_services
 from atoll.control.failover.election import Election
@@ -50,9 +50,10 @@ class ClusterNode:
         self.port: int = context.sockets[0].getsockname()[1]
         self.is_candidate = self._has_several_nodes = False
         self.election = Election(store.service(SERVICE))
-        credential = issue(secret_of(context.data, world), NODE_ROLE, self.name)
+        secret = ClusterSecret(context.data, world)
+        credential = Derived(secret, lambda version: issue(version, NODE_ROLE, self.name))
         tls = config[NodesSettings].client(world.clock)
-        self.uplink = Uplink(world, self.election, credential, tls)
+        self.uplink = Uplink(world, self.election, lambda: credential.current, tls)
         self.front = Front(context, self.uplink)
         doors = 2 if config[ControlSettings].admin_listen else 1
         self.client_sockets = context.sockets[:doors]

@@ -13,7 +13,7 @@ import trio
 from atoll.bus import BusSettings
 from atoll.bus.hub import Hub
 from atoll.bus.memory import MemoryBus
-from atoll.cluster import secret_of
+from atoll.cluster_secret import ClusterSecret
 from atoll.control.addresses import url_of_services
 from atoll.control.chassis import Standby
 from atoll.control.commit_log import FencedError, NotReadyError
@@ -192,7 +192,7 @@ class _Candidate:
         bus, world = running.chassis.bus, self._context.world
         if not isinstance(bus, MemoryBus):
             return None
-        return Hub(world, bus.queues, secret_of(self._context.data, world), AGENTS)
+        return Hub(world, bus.queues, ClusterSecret(self._context.data, world), AGENTS)
 
     async def _announce(self, epoch: int) -> None:
         """Record the location for nodes that were set up with a fixed address."""

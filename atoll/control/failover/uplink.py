@@ -82,7 +82,11 @@ class Uplink:
     """
 
     def __init__(
-        self, world: World, election: Election, credential: Credential, tls: TlsContext | None
+        self,
+        world: World,
+        election: Election,
+        credential: Callable[[], Credential],
+        tls: TlsContext | None,
     ) -> None:
         self.is_up = False
         self.problem = ""
@@ -162,7 +166,7 @@ class Uplink:
 
     @asynccontextmanager
     async def _request(self, verb: str, body: Body) -> AsyncIterator[tuple[End, Wire]]:
-        async with self.connect(self._credential) as (end, wire):
+        async with self.connect(self._credential()) as (end, wire):
             with _within_handshake():
                 await send_step(wire, verb, body)
                 if await receive_step(wire) != ["ok"]:

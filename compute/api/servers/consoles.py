@@ -108,7 +108,7 @@ async def open_console(compute: Compute, call: Call[Any]) -> ResponseBody:
     if console is None or console != body.get("protocol", console):
         raise InvalidError(f"Unavailable console type {body['type']}.")
     url = console_url(
-        compute.metadata_key, origin(call.request), console, server["id"], compute.now_s()
+        compute.console_keys.current, origin(call.request), console, server["id"], compute.now_s()
     )
     return {"remote_console" if "protocol" in body else "console": {**body, "url": url}}
 
@@ -116,7 +116,7 @@ async def open_console(compute: Compute, call: Call[Any]) -> ResponseBody:
 async def get_console_token(compute: Compute, call: Call[None]) -> ResponseBody:
     """Show the server and host that a console token gives access to."""
     caller = caller_of(call)
-    access = read_token(compute.metadata_key, call.path["token"], compute.now_s())
+    access = read_token(compute.console_keys.current, call.path["token"], compute.now_s())
     if access is None:
         raise NotFoundError("Token not found")
     server = await compute.read(caller, servers.find, access.server_id)

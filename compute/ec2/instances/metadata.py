@@ -115,7 +115,8 @@ class InstanceDocuments:
         except ForbiddenError as error:
             document = _status("AssumeRoleUnauthorizedAccess", now_s, Message=str(error))
         else:
-            if grant not in self._sessions or now_s >= self._sessions[grant][0] + RENEWAL_S:
+            cached = self._sessions.get(grant)
+            if not cached or now_s >= cached[0] + RENEWAL_S or not iam.is_current(cached[1]):
                 self._sessions[grant] = now_s, iam.credentials(grant, SESSION_S)
             self._sessions.move_to_end(grant)
             document = _credentials(*self._sessions[grant])

@@ -8,8 +8,10 @@ take effect at once, in all processes.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 from typing import Final
 
+from atoll.cluster_secret import Derived, Secret
 from atoll.sealer import Sealer
 from atoll.world import Random, World, wall_s
 from storage.auth.authenticator import Identity
@@ -55,7 +57,7 @@ class Principals:
         keys: Keys,
         users: Mapping[str, FixedUser],
         directories: DirectoryStore,
-        secret: bytes,
+        secret: Secret,
         world: World,
         suspended: Suspensions = NO_SUSPENSIONS,
     ) -> None:
@@ -64,7 +66,7 @@ class Principals:
         self._fixed = {user.name: identity_of(user) for user in users.values()}
         self._directories = directories
         self._clock = world.clock
-        self.tokens = SessionTokens(secret, world.random)
+        self.tokens = Derived(secret, partial(SessionTokens, random=world.random))
         self.sealer = key_sealer(secret, world.random)
 
     async def find(self, access_key: str) -> AccessKey | None:
@@ -102,13 +104,19 @@ class Principals:
         )
         return key._replace(identity=identity, session_policies=(limits.policy,))
 
+    def issuer_of(self, access_key: str, token: str) -> SessionTokens:
+        """Return what can read a token, if it is valid. During a rotation there are two."""
+        accepted = self.tokens.accepted
+        return accepted[0] if accepted[0].read(access_key, token) else accepted[-1]
+
     async def open(self, access_key: str, token: str) -> AccessKey | None:
         """Return the key of a session, or None if key and token are not a valid pair.
 
         Raises:
             TokenExpiredError: they were a valid pair, but the session has expired.
         """
-        session = self.tokens.read(access_key, token)
+        tokens = self.issuer_of(access_key, token)
+        session = tokens.read(access_key, token)
         if session is None or session.account in self.suspended:
             return None
         if session.expires_s <= int(wall_s(self._clock)):
@@ -116,24 +124,33 @@ class Principals:
         if SIGNER in session.context:
             signer_id, fingerprint = session.context[SIGNER]
             signer = await self.find(signer_id)
-            if signer is None or self.tokens.fingerprint(signer.secret) != fingerprint:
+            if signer is None or tokens.fingerprint(signer.secret) != fingerprint:
                 return None
         snapshot = await self._directories.get(session.account)
         if parent_key(session):  # not cached: its rights do not depend on the directory
             parent = await self.other_keys.find(parent_key(session))
             if parent is None or parent.identity.user != session.name:
                 return None
-            return self._of_session(snapshot, session, access_key, _federated(parent, session))
+            return self._of_session(
+                snapshot, tokens, session, access_key, _federated(parent, session)
+            )
         known = snapshot.bearers.get(token)
         if known is not None:
             return known
-        found = self._of_session(snapshot, session, access_key, self._bearer(snapshot, session))
+        found = self._of_session(
+            snapshot, tokens, session, access_key, self._bearer(snapshot, session)
+        )
         if found is not None and len(snapshot.bearers) < BEARERS_KNOWN_MAX:
             snapshot.bearers[token] = found
         return found
 
     def _of_session(
-        self, snapshot: Snapshot, session: Session, access_key: str, bearer: AccessKey | None
+        self,
+        snapshot: Snapshot,
+        tokens: SessionTokens,
+        session: Session,
+        access_key: str,
+        bearer: AccessKey | None,
     ) -> AccessKey | None:
         if bearer is None:
             return None
@@ -146,7 +163,7 @@ class Principals:
             identity = identity._replace(is_reseller_admin=False, is_reseller_reader=False)
         return bearer._replace(
             access_key=access_key,
-            secret=self.tokens.secret(access_key),
+            secret=tokens.secret(access_key),
             identity=identity,
             session_policies=limits if is_limited else None,
             issued_s=session.issued_s,
@@ -207,7 +224,7 @@ class Principals:
         )
 
 
-def key_sealer(secret: bytes, random: Random) -> Sealer:
+def key_sealer(secret: Secret, random: Random) -> Sealer:
     """Return what encrypts the secrets of IAM's access keys, given the cluster's secret."""
     return Sealer(secret, _CONTEXT, random)
 

@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Final, NamedTuple, TypeAlias
 
 from atoll.aws.xml import Content
+from atoll.cluster_secret import Derived
 from atoll.oidc import Providers
 from storage.auth.keys import AccessKey
 from storage.auth.suspensions import NO_SUSPENSIONS, Suspensions
@@ -94,7 +95,7 @@ class Sts:
     def __init__(
         self,
         directories: DirectoryStore,
-        tokens: SessionTokens,
+        tokens: Derived[SessionTokens],
         providers: Providers,
         suspended: Suspensions = NO_SUSPENSIONS,
         *,
@@ -188,7 +189,7 @@ class Sts:
         for text in texts:
             check_document(text)
         # No policy can revoke the sessions of the root user, so a new password must.
-        signer = ask.key.access_key, self._tokens.fingerprint(ask.key.secret)
+        signer = ask.key.access_key, self._tokens.current.fingerprint(ask.key.secret)
         context: dict[str, Sequence[str]] = {ISSUER: ("GetSessionToken",), SIGNER: signer}
         session = session._replace(policies=texts, policy_arns=arns, context=context)
         user: Fields = [("AssumedRoleId", user_id(ask.key)), ("Arn", caller_of_key(ask.key).arn)]
@@ -247,7 +248,7 @@ class Sts:
         if session.account in self._suspended:
             raise IamError("AccessDenied", "The account's project is disabled or deleted.")
         try:
-            return self._tokens.issue(session)
+            return self._tokens.current.issue(session)
         except TokenTooLongError as error:
             raise IamError(
                 "PackedPolicyTooLarge", "The session's policies are too long."

@@ -6,14 +6,20 @@ who asks, and that wakes a process that had no volumes so far.
 
 from __future__ import annotations
 
+import os
+import socket
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from functools import partial
 from typing import Any, Final
+from weakref import WeakSet
 
 import trio
 from typing_extensions import Buffer
 
+from atoll.cluster_secret import (
+    watch_retirements,
+)
 from atoll.log import get_logger
 from atoll.node_tls import NodesSettings
 from atoll.ticking import note_activity, rest
@@ -24,13 +30,14 @@ from storage.model.features import VOLUME_CHANNELS
 from storage.node.node import Node
 from storage.node.peers import VOLUME_PORT
 from storage.rpc.connection import Reply
-from storage.rpc.errors import RpcError
+from storage.rpc.errors import CallRefusedError, RpcError
 from storage.rpc.peer import Peer
 from storage.rpc.server import Handler, RpcServer
 from storage.rpc.session import Session
 from storage.rpc.settings import RpcSettings
 from storage.rpc.tls import native_tls
-from storage.volume.channels import GREETING, HANDSHAKE_S, Channels, connect
+from storage.rpc.trust import RETIRED_KEY
+from storage.volume.channels import GREETING, HANDSHAKE_S, TICKET, Channels, connect
 from storage.volume.cluster import Method
 from storage.volume.errors import ERRORS, UnreachableError, error_named
 
@@ -56,6 +63,7 @@ class Links:
         self._node = node
         self._tls = native_tls(tls, world.clock)
         self._peers: dict[str, tuple[Peer, Peer]] = {}
+        self._streams: WeakSet[NativeStream | SocketStream] = WeakSet()
 
     def up(self) -> list[str]:
         """Return the other nodes that answer."""
@@ -93,7 +101,20 @@ class Links:
         hello = self._peers[node][0].hello if node in self._peers else None
         if hello is None or VOLUME_CHANNELS.name not in hello.features:
             return None
-        return await connect(self._world.network, self._addresses[node], self._native_tls())
+        stream = await connect(self._world.network, self._addresses[node], self._native_tls())
+        self._streams.add(stream)
+        return stream
+
+    async def _serve_channel(self, channels: Channels, stream: SocketStream) -> None:
+        self._streams.add(stream)
+        await channels.serve(stream, self._native_tls())
+
+    def _break_channels(self, channels: Channels) -> None:
+        """End what a retired key may have opened. Members open new channels when they need them."""
+        channels.revoke_tickets()
+        for stream in list(self._streams):
+            with suppress(OSError), socket.socket(fileno=os.dup(stream.descriptor())) as copy:
+                copy.shutdown(socket.SHUT_RDWR)  # only its owner may close it
 
     async def run(
         self, listener: Listener, methods: Mapping[str, Method], channels: Channels
@@ -106,7 +127,9 @@ class Links:
         server = RpcServer(self._world, peers.identity, handlers, _SETTINGS, tls)
         followed: set[str] = set()
         async with trio.open_nursery() as nursery:
-            calls = _Calls(listener, lambda new: channels.serve(new, self._native_tls()), nursery)
+            calls = _Calls(listener, partial(self._serve_channel, channels), nursery)
+            on_retired = partial(self._break_channels, channels)
+            nursery.start_soon(watch_retirements, peers.secret, on_retired)
             nursery.start_soon(server.serve, calls, trio.Event())
             while True:
                 for node in peers.known.keys() - followed:
@@ -190,10 +213,16 @@ class _Calls:
 
 
 async def _answer(
-    name: str, method: Method, _: Session, arguments: tuple[Any, ...], data: bytes | memoryview
+    name: str,
+    method: Method,
+    session: Session,
+    arguments: tuple[Any, ...],
+    data: bytes | memoryview,
 ) -> Reply:
     if name not in _PERIODIC_CALLS:
         note_activity()
+    if name == TICKET and not session.trust.is_valid:  # a channel outlasts this connection
+        raise CallRefusedError(RETIRED_KEY)
     try:
         reply = await method(data, *arguments)
     except ERRORS as error:

@@ -7,6 +7,7 @@ from contextlib import aclosing, asynccontextmanager
 from dataclasses import replace
 from typing import Final
 
+from atoll.cluster_secret import Secret
 from atoll.sealer import Sealer, UnsealError
 from atoll.world import World, wall_s
 from storage.model.features import BACKUP_PATCHES
@@ -35,7 +36,7 @@ class OffsiteCatalog:
         self,
         world: World,
         objects: Objects,
-        cluster_secret: bytes,
+        cluster_secret: Secret,
         uses_patches: Callable[[], bool] = lambda: False,
     ) -> None:
         self._uses_patches = uses_patches
@@ -50,7 +51,7 @@ class OffsiteCatalog:
         return cls(
             world,
             StoreObjects(node, VOLUMES),
-            bytes.fromhex(node.cluster.token_secret),
+            node.secret,
             lambda: node.store.features.is_active(BACKUP_PATCHES),
         )
 

@@ -17,9 +17,9 @@ from storage.fleet.node_cli import cluster_group, node_group
 from storage.node import endpoints
 from storage.node.change import NodeFacts
 from storage.node.endpoints import node_address
-from storage.node.founding import join_token, read_seed, read_token
+from storage.node.join_token import legacy_token, read_token
 from storage.node.joining import may_extend
-from storage.node.planning import remove_devices
+from storage.node.planning import plan_change, remove_devices
 from storage.placement.node_file import default_settings
 from storage.placement.rings import open_rings
 from storage.placement.rings_file import Stage
@@ -27,7 +27,7 @@ from tests.storage.fleet.fleet_samples import add, address, begin, first_rings
 
 WORLD = real_world()
 CLUSTER = create_cluster(WORLD)
-RELEASED_FIELDS = {name: value for name, value in asdict(CLUSTER).items() if name != "uses_tls"}
+RELEASED_FIELDS = {name: value for name, value in asdict(CLUSTER).items() if value}
 RELEASED_TOKEN = base64.urlsafe_b64encode(json.dumps(RELEASED_FIELDS).encode()).decode()
 
 
@@ -67,10 +67,9 @@ def test_the_first_node_asks_for_its_address_only_if_there_is_a_choice(monkeypat
 def test_init_prints_the_join_line(run, tmp_path):
     data = tmp_path / "data"
     token = run(cluster_group, "init", "--address", "127.0.0.7").split("atoll node join ")[1]
-    assert token == run(cluster_group, "token")
-    assert read_token(token) == read_cluster(WORLD.disk, data)
-    assert read_token(token).uses_tls
-    assert read_seed(token) == "127.0.0.7:6201"
+    assert read_token(token).cluster_id.hex() == read_cluster(WORLD.disk, data).cluster_id
+    assert read_cluster(WORLD.disk, data).uses_tls
+    assert read_token(token).seed == "127.0.0.7:6201"
     assert default_settings(WORLD.disk, data)["server.listen"] == "127.0.0.7:8080"
     assert (
         "--listen"
@@ -79,7 +78,7 @@ def test_init_prints_the_join_line(run, tmp_path):
     )
 
     run(node_group, "address", "127.0.0.8:6201")
-    assert read_seed(run(cluster_group, "token")) == "127.0.0.8:6201"
+    assert read_token(run(cluster_group, "token")).seed == "127.0.0.8:6201"
     assert default_settings(WORLD.disk, data)["server.listen"] == "127.0.0.8:8080"
 
 
@@ -87,18 +86,18 @@ def test_the_released_init_keeps_its_output_and_listening_address(run, tmp_path)
     output = run(cluster_group, "init", "--address", "127.0.0.1:6201")
     assert "server.listen" not in default_settings(WORLD.disk, tmp_path / "data")
     assert output.splitlines()[0].endswith(" --listen 0.0.0.0:8080")
-    assert output.endswith(f"atoll node join 127.0.0.1:6201 --token {run(cluster_group, 'token')}")
+    assert read_token(output.partition("atoll node join 127.0.0.1:6201 --token ")[2])
 
 
 def test_flags_take_tls_and_roles_away(run, tmp_path):
     flags = ("--name", "one", "--no-tls", "--no-compute")
-    output = run(cluster_group, "init", "--address", "127.0.0.1", *flags)
+    run(cluster_group, "init", "--address", "127.0.0.1", *flags)
     assert read_member(WORLD.disk, tmp_path / "data") == Member("one", is_host=False)
-    assert not read_token(output.split()[-1]).uses_tls
+    assert not read_cluster(WORLD.disk, tmp_path / "data").uses_tls
 
 
 def test_a_released_token_joins_without_tls():
-    assert read_token(RELEASED_TOKEN) == CLUSTER
+    assert read_token(RELEASED_TOKEN).cluster == CLUSTER
     assert not CLUSTER.uses_tls
 
 
@@ -111,10 +110,10 @@ def test_a_released_token_joins_without_tls():
         (cluster_group, ["init", "--address", "127.0.0.1", "--listen", "80"], "--listen must be"),
         (node_group, ["join"], "token is missing"),
         (node_group, ["join", "127.0.0.1:6201"], "token is missing"),
-        (node_group, ["join", join_token(CLUSTER, "127.0.0.1:1")[:-9]], "token is not valid"),
+        (node_group, ["join", legacy_token(CLUSTER, "127.0.0.1:1")[:-9]], "token is not valid"),
         (node_group, ["join", "127.0.0.1:1", "--token", "t", "--no-standby"], "need the form"),
         (node_group, ["join", RELEASED_TOKEN], "join HOST:PORT --token TOKEN"),
-        (node_group, ["join", join_token(CLUSTER, "127.0.0.1:6201")], "on another machine"),
+        (node_group, ["join", legacy_token(CLUSTER, "127.0.0.1:6201")], "on another machine"),
     ],
 )
 def test_bad_input_creates_nothing(run, tmp_path, group, words, message):
@@ -137,3 +136,14 @@ def test_a_node_joins_within_a_change_only_if_that_just_adds_devices():
     voting = open_rings(replace(growing.file, stage=Stage.JOINING, joined=1), "test")
     for rings in (at_rest, voting, begin(at_rest, remove_devices([3]))):
         assert not may_extend(rings, facts(rings, 0, 1, 2, 3, 4))
+
+
+def test_any_number_of_nodes_join_before_one_of_them_starts():
+    rings = begin(first_rings(3), lambda builder: add(builder, 3))
+    for number in range(4, 7):
+        running = NodeFacts(epoch=rings.file.epoch, complete={}, held={})
+        assert may_extend(rings, {address(device): running for device in range(3)})
+        plan = plan_change(
+            rings, "c", lambda builder, n=number: add(builder, n), 0, supersedes=True
+        )
+        rings = open_rings(plan.file, "the next rings")

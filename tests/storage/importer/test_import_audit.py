@@ -29,11 +29,11 @@ from tests.storage.importer.test_import_identities import archive, policy, servi
 
 @pytest.fixture
 async def running(both, tmp_path, monkeypatch):
-    store, cluster = both.operations.store, SimpleNamespace(token_secret="00" * 32)
+    store = both.operations.store
     monkeypatch.setattr(log, "_output", log._output)
     monkeypatch.setenv("SUDO_USER", "ann")
     keep_quiet(store.world)
-    node = SimpleNamespace(store=store, epochs=Epochs(), cluster=cluster)
+    node = SimpleNamespace(store=store, epochs=Epochs(), secret=bytes(32))
     yield SimpleNamespace(world=store.world, data=tmp_path, node=node)
     log._output.file._file.close()
 
