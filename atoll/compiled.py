@@ -22,6 +22,7 @@ MODULES = (
     "atoll.aws.sigv4",
     "atoll.branch",
     "atoll.cohort",
+    "atoll.fairness.shares",
     "atoll.http.admission",
     "atoll.http.burst",
     "atoll.http.chunked",

@@ -15,17 +15,23 @@ import itertools
 import json
 import math
 import statistics
+from collections.abc import Callable
+from concurrent.futures import ProcessPoolExecutor
+from functools import partial
 from typing import NamedTuple
 
 from benchmarks.cloud import Cloud
 from benchmarks.load import HOST, KIB, MIB
 from benchmarks.open_loop import SHED, OpenLoop, Outcome
+from benchmarks.quiet_tenant import QuietTenant
 from benchmarks.report import Row, row
 from benchmarks.store import scratch_folder
 
 FACTOR = 10
 RATIO_MIN = 0.7
 CONNECTIONS_MAX = 3000
+QUIET_RATIO_MAX = 3
+QUIET_WARM_UP_S = 8
 SIZES = {"4 KiB": 4 * KIB, "1 MiB": MIB}
 _numbers = itertools.count()
 
@@ -51,7 +57,10 @@ def run(quick: bool) -> list[Row]:
             cloud = Cloud(folder / "data", ("--nodes", "4"))
             try:
                 cloud.start()
-                rows += _rows(name, overload(cloud, size_bytes, 5 if quick else 10))
+                result = overload(cloud, size_bytes, 5 if quick else 10)
+                rows += _rows(name, result)
+                if size_bytes < MIB:
+                    rows += quiet_rows(cloud, size_bytes, result.peak_per_s, 10 if quick else 20)
             finally:
                 cloud.stop()
     return rows
@@ -59,8 +68,43 @@ def run(quick: bool) -> list[Row]:
 
 def overload(cloud: Cloud, size_bytes: int, duration_s: float) -> Overload:
     """Find the peak rate of a running cloud of several nodes, and then overload it."""
+    load = _uploads(cloud, size_bytes)
+    counts = (8, 32) if size_bytes >= MIB else (32, 128)
+    peak_per_s = max(load(count).run(math.inf, 2, duration_s / 2).served_per_s for count in counts)
+    return Overload(peak_per_s, load(CONNECTIONS_MAX).run(FACTOR * peak_per_s, 5, duration_s))
+
+
+def quiet_rows(cloud: Cloud, size_bytes: int, peak_per_s: float, duration_s: float) -> list[Row]:
+    """Time another account's requests alone, and then beside the overload."""
+    tenant = QuietTenant.create(cloud, _ports(cloud))
+    alone = tenant.latencies_s(QUIET_WARM_UP_S, duration_s)
+    with ProcessPoolExecutor(1) as pool:  # a thread would wait for the load generator's GIL
+        beside = pool.submit(tenant.latencies_s, QUIET_WARM_UP_S, duration_s)
+        load = _uploads(cloud, size_bytes)(CONNECTIONS_MAX)
+        flood = load.run(FACTOR * peak_per_s, QUIET_WARM_UP_S, duration_s)
+    rows = []
+    for method, latencies_s in beside.result().items():
+        (median, tail), (usual, usual_tail) = map(_percentiles_ms, (latencies_s, alone[method]))
+        name = f"a quiet tenant's {method} beside the overload against alone, median ms"
+        target, ok = f"ratio <= {QUIET_RATIO_MAX}", tail <= QUIET_RATIO_MAX * usual_tail
+        rows.append(row(name, median, usual))
+        rows.append(row("99th percentile, ms", tail, usual_tail, target=target, ok=ok))
+    name = "the flooding tenant's requests/s served meanwhile against the peak"
+    return [*rows, row(name, flood.served_per_s, peak_per_s)]
+
+
+def _percentiles_ms(latencies_s: list[float]) -> tuple[float, float]:
+    cuts = statistics.quantiles(latencies_s, n=100, method="inclusive")
+    return 1000 * cuts[49], 1000 * cuts[98]
+
+
+def _ports(cloud: Cloud) -> list[int]:
     nodes = json.loads((cloud.data / "nodes.json").read_text())["nodes"]
-    ports = [int(node["listen"].rpartition(":")[2]) for node in nodes]
+    return [int(node["listen"].rpartition(":")[2]) for node in nodes]
+
+
+def _uploads(cloud: Cloud, size_bytes: int) -> Callable[[int], OpenLoop]:
+    """Return a function from the connections for each node to a load generator."""
     prefix = cloud.create("overload")
     headers = {"Host": HOST, "Content-Length": str(size_bytes), **cloud.worker.headers}
     if size_bytes >= MIB:
@@ -70,12 +114,7 @@ def overload(cloud: Cloud, size_bytes: int, duration_s: float) -> Overload:
     def head() -> bytes:
         return f"PUT {prefix}{next(_numbers)} HTTP/1.1\r\n{lines}\r\n".encode()
 
-    def load(connections: int) -> OpenLoop:
-        return OpenLoop(ports, head, bytes(size_bytes), connections)
-
-    counts = (8, 32) if size_bytes >= MIB else (32, 128)
-    peak_per_s = max(load(count).run(math.inf, 2, duration_s / 2).served_per_s for count in counts)
-    return Overload(peak_per_s, load(CONNECTIONS_MAX).run(FACTOR * peak_per_s, 5, duration_s))
+    return partial(OpenLoop, _ports(cloud), head, bytes(size_bytes))
 
 
 def _rows(name: str, result: Overload) -> list[Row]:

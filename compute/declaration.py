@@ -14,6 +14,7 @@ from atoll.cluster import read_cluster
 from atoll.cluster_secret import ClusterSecret
 from atoll.errors import RefusedError
 from atoll.failures import InvalidError
+from atoll.fairness.limiter import urgently
 from atoll.sql.transaction import SYSTEM
 from atoll.web import CatalogEntry, Duty, Service, ServiceContext
 from atoll.web.errors import FAULT_NAMES, fault_body
@@ -55,7 +56,8 @@ async def handle_report(compute: Compute, message: Message) -> Body:
         report = parse(message.body)
     except ValueError as error:
         raise InvalidError(f"Invalid host report: {error}") from error
-    return await compute.handle_report(report, announcement_in(message.body["host"]))
+    with urgently():
+        return await compute.handle_report(report, announcement_in(message.body["host"]))
 
 
 async def _handle_extension(compute: Compute, message: Message) -> None:

@@ -13,6 +13,7 @@ from atoll.bus import Body, Message
 from atoll.cluster import read_cluster
 from atoll.errors import RefusedError
 from atoll.failures import InvalidError
+from atoll.fairness.limiter import urgently
 from atoll.sql.transaction import SYSTEM
 from atoll.web import CatalogEntry, Duty, Service, ServiceContext
 from atoll.web.errors import fault_body
@@ -134,7 +135,8 @@ async def handle_report(state: Volumes, message: Message) -> Body:
         report = Report.model_validate(message.body)
     except ValueError as error:
         raise InvalidError(f"Invalid report from a volume agent: {error}") from error
-    return (await state.handle_report(report)).model_dump(mode="json")
+    with urgently():
+        return (await state.handle_report(report)).model_dump(mode="json")
 
 
 async def relay_image(state: Volumes, message: Message) -> Body:

@@ -16,6 +16,7 @@ from blake3 import blake3
 from atoll.agent import liveness
 from atoll.bus import Body, Bus, Message
 from atoll.failures import Failure
+from atoll.fairness.limiter import urgently
 from atoll.sql import Database, DatabaseError
 from atoll.sql.clock import now_ms
 
@@ -65,7 +66,7 @@ class Contact:
         async with trio.open_nursery() as nursery:
             await nursery.start(bus.serve, address, _respond)
             while True:
-                with suppress(DatabaseError, Failure):
+                with urgently(), suppress(DatabaseError, Failure):
                     await bus.call(address, {}, deadline_s=GAP_S_MAX)
                     await database.read(now_ms)
                     self.record_probe()

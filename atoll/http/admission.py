@@ -1,19 +1,21 @@
 """Admission control: limits the requests that a server works on, and sheds what it cannot serve.
 
-A request needs a slot before the application sees it, and waits in a queue if none is free. As in
-CoDel (Nichols and Jacobson, "Controlling Queue Delay"), the sign of overload is not the length of
-the queue but a delay that persists. Without a queue, no clock is read and no timer runs.
+A request needs a slot before the application sees it, and waits in its tenant's queue if none is
+free. As in CoDel (Nichols and Jacobson, "Controlling Queue Delay"), the sign of overload is not the
+length of a queue but a delay that persists. Without a queue, no tenant is identified, no clock is
+read and no timer runs.
 """
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
 from typing import Final, Protocol
 
 import trio
 
+from atoll.fairness.shares import NO_TENANT, Shares
+from atoll.fairness.window import Window
 from atoll.http.asgi import Scope
 
 SHED: Final = "atoll.shed"
@@ -37,6 +39,8 @@ STALLS_MAX: Final = 3
 """A fast client is found stalled now and then, for example just after `100 Continue`."""
 LEASE_TICKS: Final = 100
 LEASE_BYTES: Final = 4 * 1024 * 1024
+QUIET_S: Final = 5.0
+"""For how long after a request of a tenant without a queue the others are restricted."""
 
 
 class Client(Protocol):
@@ -54,6 +58,7 @@ class Ticket:
 
     Attributes:
         slots: how many its current request needs.
+        tenant: whose share they count against.
         ticks: for how many ticks it has held them while others waited.
         stalls: at how many of these it waited for its client.
         moved_bytes: what its client had moved at the first of these ticks.
@@ -65,6 +70,7 @@ class Ticket:
         self.admission = admission
         self.client = client
         self.slots = 1
+        self.tenant = NO_TENANT
         self.ticks = 0
         self.stalls = 0
         self.moved_bytes = 0
@@ -83,22 +89,31 @@ def release_slot() -> None:
 
 
 class Admission:
-    """The slots of one server, and the queue for them.
+    """The slots of one server, and the queues for them.
 
     Args:
         is_exempt: tells whether a request never waits and is never shed.
+        identify: returns the tenant of a request.
 
     Attributes:
         shed_count: how many requests were shed.
     """
 
-    def __init__(self, is_exempt: Callable[[Scope], bool], slots: int = SLOTS) -> None:
+    def __init__(
+        self,
+        is_exempt: Callable[[Scope], bool],
+        slots: int = SLOTS,
+        identify: Callable[[Scope], Awaitable[str]] | None = None,
+    ) -> None:
         self.shed_count = 0
         self._is_exempt = is_exempt
-        self._free = slots
+        self._identify = identify
+        self._slots = slots
+        self._shares: Shares[Ticket] = Shares(slots)
         self._holders: set[Ticket] = set()
-        self._queue: deque[Ticket] = deque()
-        self._refused: deque[Ticket] = deque()
+        self._refused: Shares[Ticket] = Shares(1)
+        self._window: Window | None = None
+        self._quiet_until = 0.0
         self._has_queue = trio.Event()
         self._prompt_at = 0.0
         self._shedding_until = 0.0
@@ -117,7 +132,8 @@ class Admission:
         """
         is_large = body_bytes is None or body_bytes > LARGE_BODY_BYTES
         ticket.slots = LARGE_BODY_SLOTS if is_large else 1
-        if self._free <= 0:
+        ticket.tenant = NO_TENANT
+        if self._shares.free <= 0 or self._window is not None:
             return False
         self._grant(ticket)
         return True
@@ -129,15 +145,24 @@ class Admission:
         """
         if self._is_exempt(scope):
             return
-        turn = ticket.turn = trio.Event()
+        if self._identify is not None:
+            ticket.tenant = await self._identify(scope)
+        shares, tenant = self._shares, ticket.tenant
         ticket.queued_at = trio.current_time()
-        self._queue.append(ticket)
+        if shares.queues and tenant not in shares.queues:
+            self._quiet_until = ticket.queued_at + QUIET_S
+        if shares.is_open_to(tenant):
+            self._grant(ticket)
+            return
+        turn = ticket.turn = trio.Event()
+        shares.push(tenant, ticket)
         self._has_queue.set()
         try:
             await turn.wait()
         finally:
             if not turn.is_set():
-                (self._queue if ticket in self._queue else self._refused).remove(ticket)
+                shares.discard(tenant, ticket)
+                self._refused.discard(tenant, ticket)
         if ticket not in self._holders:
             self.shed_count += 1
             scope[SHED] = True
@@ -147,14 +172,19 @@ class Admission:
         if ticket not in self._holders:
             return
         self._holders.remove(ticket)
-        self._free += ticket.slots
-        while self._queue and self._free > 0:
-            waiter = self._queue.popleft()
+        self._shares.release(ticket.tenant, ticket.slots)
+        if self._window is not None:
+            self._window.released += ticket.slots
+        if self._shares.queues:
+            self._admit_waiters()
+
+    def _admit_waiters(self) -> None:
+        while (waiter := self._shares.pop()) is not None:
             self._grant(waiter)
             _wake(waiter)
 
     def _grant(self, ticket: Ticket) -> None:
-        self._free -= ticket.slots
+        self._shares.take(ticket.tenant, ticket.slots)
         ticket.ticks = ticket.stalls = 0
         self._holders.add(ticket)
 
@@ -163,10 +193,16 @@ class Admission:
         while True:
             await self._has_queue.wait()
             self._prompt_at = trio.current_time()
-            while self._queue or self._refused:
+            window = self._window = Window(self._slots, self._prompt_at)
+            while self._shares.queues or self._refused.queues:
                 await trio.sleep(TICK_S)
+                now = trio.current_time()
+                has_quiet_tenant = now < self._quiet_until
+                self._shares.tenant_max = window.update(now, has_quiet_tenant=has_quiet_tenant)
+                self._admit_waiters()
                 self._reclaim()
-                self._shed(trio.current_time())
+                self._shed(now)
+            self._window, self._shares.tenant_max = None, self._slots
             self._has_queue = trio.Event()
 
     def _reclaim(self) -> None:
@@ -191,16 +227,19 @@ class Admission:
 
     def _shed(self, now: float) -> None:
         """Refuse the requests that have waited for too long, unless this is only a burst."""
-        queue, overdue_at = self._queue, now - DELAY_S_MAX
-        if not queue or queue[0].queued_at > overdue_at:
+        overdue_at = now - DELAY_S_MAX
+        late = [queue for queue in self._shares.queues.values() if queue[0].queued_at <= overdue_at]
+        if not late:
             self._prompt_at = now
         elif now - self._prompt_at >= BURST_S_MAX or now < self._shedding_until:
             self._shedding_until = now + BURST_S_MAX
-            while queue and queue[0].queued_at <= overdue_at:
-                self._refused.append(queue.popleft())
+            for queue in late:
+                while queue and queue[0].queued_at <= overdue_at:
+                    overdue = queue[0]
+                    self._shares.discard(overdue.tenant, overdue)
+                    self._refused.push(overdue.tenant, overdue)
         budget = REFUSALS_PER_TICK
-        while self._refused and budget > 0:
-            ticket = self._refused.popleft()
+        while budget > 0 and (ticket := self._refused.pop()) is not None:
             budget -= LARGE_BODY_REFUSALS if ticket.slots > 1 else 1
             _wake(ticket)
 

@@ -15,6 +15,7 @@ import trio
 from sqlalchemy import Connection, insert, select
 
 from atoll.failures import UnavailableError
+from atoll.fairness.limiter import urgently
 from atoll.locks import Locks, NamedLocks
 from atoll.saga.leases import Leases, LeaseTimers
 from atoll.saga.model import locks
@@ -62,7 +63,7 @@ class SharedLocks:
             await trio.sleep(RENEWAL_S)
             started_s = trio.current_time()
             names = [*self._timers.keys, *([_LEADER] if started_s < self._leads_until_s else [])]
-            with suppress(DatabaseError):  # the leases outlast a short outage
+            with urgently(), suppress(DatabaseError):  # the leases outlast a short outage
                 renewed = await self._database.write(self._renew, names) if names else []
                 self._timers.extend(renewed, started_s)
                 if _LEADER in renewed:

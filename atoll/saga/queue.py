@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import math
+import sys
 from collections.abc import Awaitable, Callable, Collection
 from typing import Generic, TypeVar
 
 import trio
 
+from atoll.fairness.limiter import FairLimiter
 from atoll.log import get_logger
 
 T = TypeVar("T")
@@ -40,14 +42,16 @@ class LeaseQueue(Generic[T]):
             take: leases the next job of a key; None if there is none, or another process has it.
             advance: does one step and stores its result; returns the job's next state, or None if
                 there is nothing more to do now or the lease was lost.
-            concurrency: how many keys are worked on at once in the background.
+            concurrency: how many keys are worked on at once in the background. One tenant gets at
+                most three quarters of them, because the work may take long.
             on_idle: called whenever the background work on a key has ended without an error.
         """
         self._name = name
         self._poll = poll
         self._take = take
         self._advance = advance
-        self._limiter = trio.CapacityLimiter(concurrency)
+        slots = int(min(concurrency, sys.maxsize))
+        self._limiter = FairLimiter(slots, tenant_max=slots - slots // 4)
         self._on_idle = on_idle
         self._is_pending: dict[str, bool] = {}
 
@@ -93,7 +97,7 @@ class LeaseQueue(Generic[T]):
 
     async def _run_in_background(self, key: str) -> None:
         try:
-            async with self._limiter:
+            with await self._limiter.acquire():
                 while self._is_pending[key]:  # set again by a `start` that `take` may have missed
                     self._is_pending[key] = False
                     await self._drain(await self._take(key))

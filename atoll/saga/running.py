@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any
@@ -9,17 +10,18 @@ from typing import Any
 import trio
 from sqlalchemy import Connection, insert, select
 
-from atoll.failures import Failure, UnavailableError
+from atoll.failures import Failure, TooManyError, UnavailableError
 from atoll.invariant import invariant
 from atoll.log import get_logger
 from atoll.saga.declaration import Course, Facts, Progress, Saga
 from atoll.saga.leases import Leases
 from atoll.saga.model import sagas
 from atoll.saga.queue import LeaseQueue
-from atoll.sql import Database
+from atoll.sql import BusyError, Database
 from atoll.world import World
 
 STEP_DEADLINE_S = 60.0
+RETRY_S = 1.0
 _LEASE_MS = int(2 * STEP_DEADLINE_S * 1000)
 
 log = get_logger()
@@ -61,6 +63,18 @@ class _Entry:
 
     def columns(self) -> dict[str, object]:
         return {"name": self.saga.name, "facts": dict(self.facts), **self.progress.columns()}
+
+
+async def _run_with_retries(entry: _Entry, state: object) -> Facts:
+    """Run the next step. Overload is no reason to turn back, so retry it until the deadline."""
+    with trio.fail_after(STEP_DEADLINE_S):
+        while True:
+            try:
+                return await run_step(
+                    entry.saga, entry.progress, state, entry.facts, deadline_s=math.inf
+                )
+            except (TooManyError, BusyError):
+                await trio.sleep(RETRY_S)
 
 
 class Sagas:
@@ -152,7 +166,7 @@ class Sagas:
             return None
         state = self._known[saga.name][1]
         try:
-            added = await run_step(saga, before, state, entry.facts, deadline_s=STEP_DEADLINE_S)
+            added = await _run_with_retries(entry, state)
             entry = replace(entry, facts={**entry.facts, **added}, progress=before.succeeded(saga))
         except Exception as error:
             is_clean = isinstance(error, Failure) and not isinstance(error, UnavailableError)

@@ -10,6 +10,7 @@ from typing import TypeVar, TypeVarTuple, cast
 import trio
 from sqlalchemy import Connection, Engine
 
+from atoll.fairness.limiter import FairLimiter, keeping_turn
 from atoll.sql.engines import Engines
 from atoll.sql.errors import BusyError, ClosedError, DatabaseError, RepeatError, translated_errors
 from atoll.sql.journal import Committer
@@ -55,8 +56,8 @@ class Database:
         self._deadline_s = deadline_s
         self._connections = connections
         self._is_closed = False
-        self._readers = (trio.Semaphore(connections),)
-        self._writers = (trio.Semaphore(1), *(self._readers if engines.is_shared else ()))
+        self._readers = (FairLimiter(connections),)
+        self._writers = (FairLimiter(1), *(self._readers if engines.is_shared else ()))
 
     async def read(self, work: Callable[[Connection, *Arguments], T], *arguments: *Arguments) -> T:
         """Return the result of `work` on a snapshot of the tables.
@@ -118,8 +119,7 @@ class Database:
         with trio.CancelScope(shield=True), ExitStack() as held:
             with trio.move_on_after(self._deadline_s):
                 for turn in turns:
-                    await turn.acquire()
-                    held.callback(turn.release)
+                    held.enter_context(await turn.acquire())
             await self._world.threads.run(self._engines.dispose)
 
     async def _commit(self, function: Callable[[Connection], T]) -> T:
@@ -143,15 +143,15 @@ class Database:
         if self._is_closed:
             raise ClosedError("the database is closed")
         self._group_members.unpark_all()
-        return await cast(Committer, committer).write(function)
+        with keeping_turn():
+            return await cast(Committer, committer).write(function)
 
-    async def _run(self, turns: Iterable[trio.Semaphore], transact: Callable[[], T]) -> T:
-        with ExitStack() as held:
+    async def _run(self, turns: Iterable[FairLimiter], transact: Callable[[], T]) -> T:
+        with keeping_turn(), ExitStack() as held:
             try:
                 with trio.fail_after(self._deadline_s):
                     for turn in turns:
-                        await turn.acquire()
-                        held.callback(turn.release)
+                        held.enter_context(await turn.acquire())
             except trio.TooSlowError as error:
                 raise BusyError(f"no turn within {self._deadline_s:g} s") from error
             if self._is_closed:  # a new connection would be closed by nobody

@@ -9,7 +9,6 @@
 from __future__ import annotations
 
 import sqlite3
-from collections import deque
 from collections.abc import Callable, Sequence
 from contextvars import copy_context
 from dataclasses import dataclass, field
@@ -19,6 +18,8 @@ from typing import Any, TypeVar, cast
 import trio
 from sqlalchemy import Connection, Engine
 
+from atoll.fairness.limiter import current_tenant
+from atoll.fairness.shares import Shares
 from atoll.sql.changes import (
     LogPosition,
     RowRecorder,
@@ -133,7 +134,7 @@ class GroupCommitter:
         self._file = file
         self._threads = threads
         self._deadline_s = deadline_s
-        self._queue: deque[_Member] = deque()
+        self._waiting = Shares[_Member](1)
         self._is_running = False
 
     @property
@@ -154,13 +155,13 @@ class GroupCommitter:
             self._is_running = True
         context = copy_context()
         member = _Member(lambda connection: context.run(function, connection))
-        self._queue.append(member)
+        self._waiting.push(current_tenant(), member)
         try:
             with trio.fail_after(self._deadline_s):
                 await member.is_started.wait()
         except (trio.TooSlowError, trio.Cancelled) as error:
             if not member.is_started.is_set():
-                self._queue.remove(member)
+                self._waiting.discard(current_tenant(), member)
                 if isinstance(error, trio.Cancelled):
                     raise
                 raise BusyError(f"no turn within {self._deadline_s:g} s") from error
@@ -178,13 +179,12 @@ class GroupCommitter:
 
     async def _run(self) -> None:
         try:
-            while self._queue:
+            while self._waiting.queues:
                 async with self._journal.turn(self._file):
                     await self._commit_group()
         finally:
             self._is_running = False
-            while self._queue:
-                member = self._queue.popleft()
+            while member := self._waiting.pop():
                 member.error = ClosedError("the commit log has ended")
                 member.is_started.set()
                 member.is_done.set()
@@ -194,8 +194,7 @@ class GroupCommitter:
         failure: str | None = "the commit log has ended; the commit may still take effect"
         until = trio.current_time() + GROUP_S_MAX
         try:
-            while self._queue and trio.current_time() <= until:
-                member = self._queue.popleft()
+            while trio.current_time() <= until and (member := self._waiting.pop()):
                 members.append(member)
                 member.is_started.set()
                 member.result, member.error = await self._threads.run(tx.run, member.function)

@@ -1,8 +1,8 @@
 """Serves one service as an ASGI application: passes requests to handlers and encodes their results.
 
-A request passes these steps: route, microversion, caller, permission, rate, body, handler. If a
-step before the handler fails, nothing has changed. Errors are reported in the service's own format,
-and the service's dialect encodes everything (`atoll.web.dialect`).
+A request passes these steps: route, microversion, caller, permission, rate, body, turn, handler. If
+a step before the handler fails, nothing has changed. Errors are reported in the service's own
+format, and the service's dialect encodes everything (`atoll.web.dialect`).
 """
 
 from __future__ import annotations
@@ -32,6 +32,7 @@ from atoll.log import get_logger, request_id
 from atoll.policy import NOBODY, Caller, Rule, permits, require
 from atoll.sql import DatabaseError
 from atoll.sql.outbox import Companion
+from atoll.web.admission import ProjectAdmission
 from atoll.web.call import Call, origin
 from atoll.web.errors import HttpError, Problem, UnknownActionError, problem_of
 from atoll.web.microversion import NONE, Microversion, check_fields
@@ -104,6 +105,7 @@ class ServiceApp(Generic[S]):
         self._login_path = login_path
         self._table = RouteTable(service.routes)
         self._rates = RateLimiter(world.clock)
+        self._admission = ProjectAdmission()
         unknown = {route.permission for route in service.routes} - set(rules)
         invariant(not unknown, "every permission has a rule", unknown=sorted(unknown))
 
@@ -212,9 +214,11 @@ class ServiceApp(Generic[S]):
         if versions:
             check_fields(call.body, version)
         try:
-            with trio.fail_after(route.limits.deadline_s), self._accompanied(request, trace, id_):
-                await self._apply_policies(call, route.action)
-                result = await route.handler(self.state, call)
+            async with self._admission.turn(trace.caller):
+                deadline = trio.fail_after(route.limits.deadline_s)
+                with deadline, self._accompanied(request, trace, id_):
+                    await self._apply_policies(call, route.action)
+                    result = await route.handler(self.state, call)
         finally:
             trace.caller = call.caller  # when somebody logs in, the caller is known only now
         if not call.is_judged and not permits(rule, call.caller, {}):

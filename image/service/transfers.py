@@ -20,6 +20,7 @@ from typing import Final, TypeAlias
 import trio
 
 from atoll.failures import Failure, TooLargeError, UnavailableError
+from atoll.fairness.limiter import urgently
 from atoll.jobs.client import Jobs
 from atoll.jobs.job import JobData
 from atoll.log import get_logger
@@ -244,7 +245,7 @@ class Data:
         async def keep() -> None:
             while True:
                 await trio.sleep(RENEWAL_INTERVAL_S)
-                with suppress(DatabaseError):  # the lease outlasts a short outage
+                with urgently(), suppress(DatabaseError):  # the lease outlasts a short outage
                     if not await self.runner.write(SYSTEM, renew):
                         raise uploads.GoneError
 

@@ -48,7 +48,7 @@ RETRY_S: Final = 60.0
 POLL_S, POLL_S_MAX = 0.1, 2.0
 """The first and the longest interval between two polls of a resource."""
 _RETRYABLE: Final = frozenset((429, 503))
-_INVALID, _CONFLICT, _GONE = 400, 409, 404
+_INVALID, _CONFLICT, _GONE, _THROTTLED = 400, 409, 404, 429
 _COPIED_IN: Final = "final_snapshot_revision"
 """Memory key: the deletion that has copied the data. It may change after that deletion fails."""
 
@@ -369,7 +369,9 @@ class ResourceWorker:
                 return await function()
             except (RefusedError, UnavailableError) as error:
                 is_later = isinstance(error, UnavailableError) or error.status in retryable
-                if not is_later or trio.current_time() > until_s:
+                if isinstance(error, RefusedError) and error.status == _THROTTLED:
+                    until_s = trio.current_time() + RETRY_S  # only the stack's timeout ends this
+                elif not is_later or trio.current_time() > until_s:
                     raise
             await trio.sleep(pause_s)
             pause_s = min(pause_s * 1.5, POLL_S_MAX)

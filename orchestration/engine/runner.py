@@ -12,6 +12,7 @@ import trio
 from sqlalchemy import select
 
 from atoll.failures import Failure, InvalidError
+from atoll.fairness.limiter import working_for
 from atoll.log import get_logger
 from atoll.saga import LeaseQueue
 from atoll.sql import DatabaseError
@@ -103,7 +104,8 @@ class Runner:
             action = StackAction(self._orchestration, self._holder, stack, definition, trio.Event())
             self._actions[stack_id] = action
             try:
-                await action.run()
+                with working_for(stack["project_id"]):
+                    await action.run()
             except LeaseLostError:
                 log.debug("lost the lease of a stack action", stack=stack_id)
             finally:

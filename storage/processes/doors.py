@@ -41,6 +41,7 @@ from storage.node.node import Node
 from storage.node.report import ask_supervisor
 from storage.processes.front import Front
 from storage.processes.relay import Relay
+from storage.processes.tenants import Tenants
 from storage.proxy.engine import Engine
 from storage.proxy.multipart.multipart import Multipart, MultipartSettings
 from storage.ratelimit.limiter import REGION_BYTES, RateLimiter
@@ -90,15 +91,19 @@ class Doors:
             load(path)(context.data, secret, context.config, context.world) for path in USERS
         ]
         self._rate_limits = _rate_limits(node.store, context, node.cluster.hash_salt)
-        self.app, self._s3, self._first_user = self._open()
+        self.app, self._s3, self._first_user, self._tenants = self._open()
         context.reloads.append(self._read_again)
 
     async def _read_again(self) -> None:
         """Read the files again for new requests. Watches end, because their keys may be gone."""
         former = self._s3.services
-        self.app, self._s3, self._first_user = self._open()
+        self.app, self._s3, self._first_user, self._tenants = self._open()
         former.superseded.set()
         await trio.lowlevel.checkpoint()
+
+    async def tenant_of(self, scope: Scope) -> str:
+        """Return the account whose share a request uses under overload."""
+        return await self._tenants.identify(scope)
 
     async def provide_buckets(self) -> None:
         """Create the buckets of `provision.buckets`; raises RefusedError."""
@@ -107,7 +112,7 @@ class Doors:
                 raise RefusedError("users.toml has no user who could own the configured buckets")
             await provide_buckets(self._s3.services, identity_of(self._first_user), buckets)
 
-    def _open(self) -> tuple[App, S3App, User | None]:
+    def _open(self) -> tuple[App, S3App, User | None, Tenants]:
         return _open(self._context, self._node, self._others, self._rate_limits, self._usage)
 
 
@@ -117,8 +122,8 @@ def _open(
     others: Sequence[Any],
     rate_limits: RateLimits | None,
     usage: KeyUsage | None,
-) -> tuple[App, S3App, User | None]:
-    """Read the files; return the application that uses them, its S3 part, and the first user."""
+) -> tuple[App, S3App, User | None, Tenants]:
+    """Read the files; return the application, its S3 part, the first user, and the tenants."""
     world, config = context.world, context.config
     swift_settings, s3_settings = _api_settings(config)
     secret = node.secret
@@ -131,9 +136,10 @@ def _open(
     node.store.imports = FallThrough(node.store, keyring, secret)
     configurations = Configurations(node.store)
     veto = Veto(configurations, s3_settings)
+    tokens = Authenticators([fixed, *others])
     swift = SwiftApp(
         node.store,
-        Authenticators([fixed, *others]),
+        tokens,
         swift_settings,
         world,
         veto,
@@ -176,7 +182,7 @@ def _open(
         minio=MinioApp(s3, iam, principals.other_keys, cluster, first.account if first else ""),
         volumes=_volume_api(world, node),
     )
-    return _with_aliases(front, swift_settings, world), s3, first
+    return _with_aliases(front, swift_settings, world), s3, first, Tenants(s3, tokens)
 
 
 def _local_view(context: RoleContext, node: Node) -> LocalView:

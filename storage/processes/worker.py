@@ -99,7 +99,8 @@ async def main(context: RoleContext) -> None:
         spool = Spool(world, StorageFolder(context.data).access_logs, context.index, server.workers)
         access_logs = Gatherer(world, node.store, config[S3Settings].region, spool)
         served = ServedRequests(node.store, f"{node.identity.node_id}-{context.index}")
-        observer = _Observer(context, access_logs, served, node, usage)
+        admission = Admission(is_monitoring, identify=doors.tenant_of)
+        observer = _Observer(context, access_logs, served, node, usage, admission)
         context.status = observer.status
         context.status_pause = node.follower.shorten
         async with trio.open_nursery() as nursery:
@@ -124,7 +125,7 @@ async def main(context: RoleContext) -> None:
                 front_sockets,
                 on_response=observer.on_response,
                 lends=False,
-                admission=observer.admission,
+                admission=admission,
             )
             await trail.flush(LAST_AUDIT_S)
             if usage is not None:
@@ -212,6 +213,7 @@ class _Observer:
         served: ServedRequests,
         node: Node,
         usage: KeyUsage | None,
+        admission: Admission,
     ) -> None:
         self._usage = usage
         self._traffic = Traffic(
@@ -231,7 +233,7 @@ class _Observer:
         self._answered: dict[tuple[str, int], int] = {}
         self._received_bytes = 0
         self._sent_bytes = 0
-        self.admission = Admission(is_monitoring)
+        self._admission = admission
         self.access_log = open_access_log(context.world.clock, context.name)
 
     def status(self) -> Mapping[str, object]:
@@ -239,7 +241,7 @@ class _Observer:
         if self._is_counting:
             for (method, status), count in self._answered.items():
                 self._requests[method, str(status)] = count
-            self._shed[()] = self.admission.shed_count
+            self._shed[()] = self._admission.shed_count
             self._received[()] = self._received_bytes
             self._sent[()] = self._sent_bytes
         return {

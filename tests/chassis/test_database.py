@@ -10,6 +10,7 @@ from sqlalchemy import Connection, Table, func, insert, select, update
 from sqlalchemy.exc import DBAPIError, IntegrityError
 
 from atoll.failures import InvalidError
+from atoll.fairness.limiter import urgently, working_for
 from atoll.sql import (
     BusyError,
     ClosedError,
@@ -215,3 +216,20 @@ async def test_a_connection_that_breaks_is_the_databases_fault(database: Databas
         await database.write(lose)
     await database.write(add_shelf, "b")
     assert await database.read(names) == ["b"]
+
+
+async def test_reports_go_first_and_projects_take_turns(database: Database) -> None:
+    release, order = trio.Event(), []
+
+    async def write(name):
+        with urgently() if name == "report" else working_for(name):
+            await database.write(lambda _: order.append(name))
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(database.write, lambda _: trio.from_thread.run(release.wait))
+        for name in ("flood", "flood", "flood", "quiet", "report"):
+            await trio.testing.wait_all_tasks_blocked()
+            nursery.start_soon(write, name)
+        await trio.testing.wait_all_tasks_blocked()
+        release.set()
+    assert order == ["report", "flood", "quiet", "flood", "flood"]

@@ -7,11 +7,12 @@ import pytest
 import trio
 from sqlalchemy import Connection, update
 
+from atoll.failures import TooManyError
 from atoll.saga import Facts, Saga, Sagas, Step
 from atoll.saga.declaration import Course, Progress
 from atoll.saga.model import SCHEMA, sagas
 from atoll.saga.running import OngoingError
-from atoll.sql import DatabaseSettings, open_database
+from atoll.sql import BusyError, DatabaseSettings, open_database
 from atoll.world import real_world
 from tests.chassis.saga_trial import try_saga
 
@@ -138,3 +139,19 @@ async def test_a_saga_changes_hands_once_its_holder_is_silent(
             may_end.set()
         assert outcome == ["open_shelf goes on elsewhere."]
         assert state == {"shelf 1", "books on shelf 1"}
+
+
+async def test_a_step_that_meets_overload_is_retried(tmp_path, monkeypatch):
+    errors, world = [TooManyError("too many", 1), BusyError("no turn")], set()
+
+    async def take(state, facts):
+        if errors:
+            raise errors.pop()
+        return await take_shelf(state, facts)
+
+    monkeypatch.setattr("atoll.saga.running.RETRY_S", 0)
+    async with open_database(SCHEMA, DatabaseSettings(), tmp_path, real_world()) as database:
+        runner = Sagas(database, real_world(), "here")
+        runner.know(Saga("take", (Step("take", take, return_shelf),)), world)
+        await runner.run("take", {"id": 7})
+    assert world == {"shelf 7"}

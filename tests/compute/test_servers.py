@@ -193,7 +193,6 @@ async def test_many_builds_take_turns_and_none_waits_for_a_slow_one(
         await trio.sleep_forever()
 
     monkeypatch.setattr(cloud.compute.clients.networks, "plug", plug)
-    monkeypatch.setattr(base, "TURN_S", 1.0)
     cloud.limits.given["alice"] = {"instances": -1}
     await cloud.simulate("large", vcpus=64)
     asked_s, image = trio.current_time(), cloud.shelf.new_image()

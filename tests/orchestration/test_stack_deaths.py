@@ -17,6 +17,7 @@ from orchestration.engine import runner
 from orchestration.facade import Orchestration
 from orchestration.resources import registry
 from orchestration.resources.nested import Stack
+from orchestration.resources.resource_type import RefusedError
 from tests.orchestration.heat_cloud import Heat, heat_cloud
 from tests.orchestration.realm import Fate, Realm, ThingType, live
 
@@ -123,6 +124,20 @@ async def test_a_busy_database_fails_nothing(
 ) -> None:
     monkeypatch.setattr(runner, "POLL_S", 0.05)
     monkeypatch.setattr(mortal.state._runner, "database", Moody(mortal.state._runner.database))
+    path = await mortal.heat.tenant.create("s", FIRST)
+    assert await mortal.settle(path, 0) == "CREATE_COMPLETE"
+
+
+async def test_a_throttled_stack_waits_for_longer_than_an_outage_may_last(mortal, monkeypatch):
+    create, refusals = ThingType.create, [RefusedError(429, "too many") for _ in range(3)]
+
+    async def throttled(self, job):
+        if refusals:
+            raise refusals.pop()
+        return await create(self, job)
+
+    monkeypatch.setattr(ThingType, "create", throttled)
+    monkeypatch.setattr("orchestration.engine.resource_action.RETRY_S", -1)
     path = await mortal.heat.tenant.create("s", FIRST)
     assert await mortal.settle(path, 0) == "CREATE_COMPLETE"
 

@@ -8,6 +8,7 @@ import trio
 
 from atoll.bus import Bus
 from atoll.failures import Failure, UnavailableError
+from atoll.fairness.limiter import urgently
 from atoll.log import get_logger
 from atoll.sql.database import DatabaseError
 from atoll.sql.transaction import SYSTEM
@@ -32,7 +33,8 @@ async def run(tables: VolumeRunner, images: Images, bus: Bus, upload: UploadRow)
     async def renew() -> None:
         while True:
             await trio.sleep(RENEWAL_S)
-            await tables.write(SYSTEM, uploads.renew, upload["id"])
+            with urgently():
+                await tables.write(SYSTEM, uploads.renew, upload["id"])
 
     try:
         async with trio.open_nursery() as nursery:

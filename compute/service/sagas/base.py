@@ -9,15 +9,15 @@ step is an event in the server's action log, with its error message.
 from __future__ import annotations
 
 import math
-from collections.abc import AsyncIterator, Callable, Iterable
-from contextlib import asynccontextmanager
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import NamedTuple
 
 import trio
 from sqlalchemy import select
 
-from atoll.failures import ConflictError, Failure
+from atoll.failures import ConflictError, Failure, TooManyError
+from atoll.fairness.limiter import FairLimiter, urgently, working_for
 from atoll.log import get_logger
 from atoll.reconciler import Report
 from atoll.saga import Facts, LeaseQueue, Leases, LeaseTimers, Progress, Saga, run_step
@@ -39,7 +39,7 @@ TRIES_MAX = 12
 SERVERS_AT_ONCE = 256
 TURNS, TURN_S = 12, 2.0
 """At most `TURNS` steps run at once, which bounds the database queue that API requests wait in.
-A step that takes longer than `TURN_S` is waiting for a host, and continues without its turn.
+A step that takes `TURN_S` outside of the databases is waiting for a host, and loses its turn.
 """
 
 log = get_logger()
@@ -150,7 +150,7 @@ class Runner:
         self._leases = Leases(SAGAS, holder, LEASE_MS)
         self._timers = LeaseTimers(LEASE_MS / 1000 if compute.database.is_shared else math.inf)
         self._nursery = nursery
-        self._turns = trio.Semaphore(TURNS)
+        self._turns = FairLimiter(TURNS, lease_s=TURN_S)
         self._queue = LeaseQueue(
             "server saga",
             poll=self._poll,
@@ -165,7 +165,8 @@ class Runner:
 
     async def resume(self) -> Report:
         """Renew the leases of the sagas that run here, and start those that are waiting."""
-        await self._queue.resume(self._nursery)
+        with urgently():
+            await self._queue.resume(self._nursery)
         return {"servers": len(self._queue.running)}
 
     async def _poll(self) -> set[str]:
@@ -181,13 +182,13 @@ class Runner:
         return tx.column(select(SAGAS.c.server_id).filter_by(holder=self._leases.holder))
 
     async def _take_first(self, server_id: str) -> _Leased | None:
-        async with self._turn():
+        with await self._turns.acquire():
             return await self._lease(self._take, server_id)
 
     async def _advance(self, leased: _Leased) -> _Leased | None:
         row, server, started_s = leased
-        with self._timers.limit(server["id"], started_s):
-            async with self._turn():
+        with self._timers.limit(server["id"], started_s), working_for(server["project_id"]):
+            with await self._turns.acquire():
                 return await self._lease(self._save, row, await self._step(row, server))
         log.warning("the lease of a server's saga has expired", server_id=server["id"])
         return None
@@ -198,21 +199,6 @@ class Runner:
         started_s = trio.current_time()
         taken = await self._compute.write(SYSTEM, function, *arguments)
         return None if taken is None else _Leased(*taken, started_s)
-
-    @asynccontextmanager
-    async def _turn(self) -> AsyncIterator[None]:
-        async def pass_on() -> None:
-            with trio.move_on_after(TURN_S):
-                await is_over.wait()
-            self._turns.release()
-
-        is_over = trio.Event()
-        await self._turns.acquire()
-        self._nursery.start_soon(pass_on)
-        try:
-            yield
-        finally:
-            is_over.set()
 
     def _take(self, tx: Transaction, server_id: str) -> tuple[SagaRow, ServerRow] | None:
         """Lease a server's oldest saga, and return it with the server; None if that fails."""
@@ -229,11 +215,11 @@ class Runner:
         try:
             added = await run_step(saga, progress, job, row["facts"], deadline_s=STEP_DEADLINE_S)
             return _Outcome(event, began_ms, added)
+        except (DatabaseError, TooManyError):
+            raise  # the step itself has not failed, and `resume` repeats it
         except Failure as failure:
             log.info("a step failed", server_id=server["id"], step=event, reason=str(failure))
             return _Outcome(event, began_ms, {}, failure)
-        except DatabaseError:
-            raise  # the database failed, not the step
         except Exception as error:
             log.error("a step of a server's saga failed", error, server_id=server["id"], step=event)
             return _Outcome(event, began_ms, {}, Failure())

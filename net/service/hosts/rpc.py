@@ -14,6 +14,7 @@ import trio
 from atoll.agent import liveness
 from atoll.bus import Body, Message
 from atoll.failures import Failure, UnavailableError
+from atoll.fairness.limiter import urgently
 from atoll.log import get_logger
 from atoll.sql.transaction import SYSTEM
 from net.facade import Net
@@ -33,6 +34,11 @@ async def answer(net: Net, message: Message) -> Body | None:
     net.last_heard_s[host] = trio.current_time()
     if "metadata" in body:
         return await forward_request(net, body["metadata"])
+    with urgently():
+        return await _answer_host(net, host, body)
+
+
+async def _answer_host(net: Net, host: str, body: Body) -> Body | None:
     if "beat" in body:
         if unreachable := body["beat"]["unreachable"]:
             await _suspect(net, unreachable, host)

@@ -24,19 +24,24 @@ class FastClient:
         return False
 
 
+async def tenant_of(scope):
+    return scope["tenant"]
+
+
 class Model:
     """A server that records when each request was served or shed."""
 
     def __init__(self, nursery):
-        self.admission = Admission(is_monitoring, slots=4)
+        self.admission = Admission(is_monitoring, slots=4, identify=tenant_of)
         self.served, self.shed = [], []
         self._nursery = nursery
 
     def send(self, handler, client=None):
-        self._nursery.start_soon(self._request, handler, client or FastClient())
+        self._nursery.start_soon(self.request, handler, client or FastClient())
 
-    async def _request(self, handler, client):
+    async def request(self, handler, client, tenant=""):
         ticket, scope = self.admission.open(client), {"raw_path": b"/a", "method": "GET"}
+        scope["tenant"] = tenant
         arrived = trio.current_time()
         try:
             if not self.admission.try_enter(ticket, 0):
@@ -55,8 +60,8 @@ async def model():
         nursery.start_soon(server.admission.run)
         yield server
         nursery.cancel_scope.cancel()
-    assert server.admission._free == 4
-    assert not server.admission._queue
+    assert server.admission._shares.free == 4
+    assert not server.admission._shares.queues
 
 
 QUICK = partial(trio.sleep, 0.2)  # with four slots, 20 requests a second
@@ -74,6 +79,27 @@ async def test_tenfold_load_is_served_at_full_rate_and_the_rest_is_shed(autojump
         server.send(QUICK)
         await trio.sleep(0.01)
         assert server.served[-1] == 0
+
+
+async def test_a_quiet_tenant_does_not_queue_behind_a_flood(autojump_clock):
+    async def flood():
+        for _ in range(1500):
+            server.send(QUICK)
+            await trio.sleep(1 / 200)
+
+    async def handle():
+        waits_s.append(trio.current_time() - sent_at)
+
+    waits_s = []
+    async with model() as server, trio.open_nursery() as nursery:
+        nursery.start_soon(flood)
+        for _ in range(10):
+            await trio.sleep(0.53)
+            sent_at = trio.current_time()
+            await server.request(handle, FastClient(), "quiet")
+    assert server.shed
+    assert len(waits_s) == 10
+    assert max(waits_s) <= 0.2
 
 
 async def test_a_burst_is_not_shed(autojump_clock):

@@ -103,7 +103,7 @@ async def test_a_watch_ends_with_its_key_or_link(s3, autojump_clock, cause):
             await trio.sleep(7)
             assert nursery.child_tasks
             if cause == "reload":
-                await Doors._read_again(SimpleNamespace(_s3=s3.app, _open=lambda: [None] * 3))
+                await Doors._read_again(SimpleNamespace(_s3=s3.app, _open=lambda: [None] * 4))
             else:
                 advance(s3, 61)
 

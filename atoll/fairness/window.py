@@ -1,0 +1,56 @@
+"""Finds the fewest slots for each tenant at which an overloaded server keeps most of its rate.
+
+Going first in the queue is not enough for a quiet tenant: once admitted, its request waits behind
+all running ones, at the CPU and at the disks. How few may run depends on the hardware. Hard disks
+and distant nodes need many, so the number is found by trial.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+RATE_SHARE_MIN: Final = 0.75
+"""The part of the unrestricted rate that must remain."""
+STEP: Final = 1.3
+TRIAL_S_MIN: Final = 0.25
+TRIAL_SLOTS_MIN: Final = 32
+"""A trial lasts until this many slots were released, or its rate would be mostly noise."""
+BASELINE_TRIALS: Final = 6
+BASELINE_AGE_S_MAX: Final = 120.0
+"""The unrestricted rate is then measured again, because the kind of requests may have changed."""
+
+
+class Window:
+    """The search during one period of overload.
+
+    Attributes:
+        released: the caller adds the slots that requests release.
+    """
+
+    def __init__(self, slots: int, now_s: float) -> None:
+        self.released = 0
+        self._slots = float(slots)
+        self._size = float(slots)
+        self._baseline: list[float] = []
+        self._baseline_at = now_s
+        self._trial_at = now_s
+
+    def update(self, now_s: float, *, has_quiet_tenant: bool) -> int:
+        """Return how many slots one tenant may hold from now on."""
+        elapsed_s = now_s - self._trial_at
+        if elapsed_s >= TRIAL_S_MIN and self.released >= TRIAL_SLOTS_MIN:
+            self._end_trial(self.released / elapsed_s, now_s)
+            self.released, self._trial_at = 0, now_s
+        if now_s - self._baseline_at > BASELINE_AGE_S_MAX:
+            self._baseline = []
+        if not has_quiet_tenant or len(self._baseline) < BASELINE_TRIALS:
+            self._size = self._slots
+        return round(self._size)
+
+    def _end_trial(self, rate: float, now_s: float) -> None:
+        if self._size == self._slots:
+            self._baseline, self._baseline_at = [*self._baseline, rate][-BASELINE_TRIALS:], now_s
+        if rate * len(self._baseline) >= RATE_SHARE_MIN * sum(self._baseline):
+            self._size = max(self._size / STEP, 1.0)
+        else:
+            self._size = min(self._size * STEP, self._slots)

@@ -1,0 +1,49 @@
+"""Admits the requests of a service by project, so that the one who overloads it waits alone."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, nullcontext
+from typing import Final
+
+import trio
+
+from atoll.failures import TooManyError
+from atoll.fairness.limiter import FairLimiter, Turn, is_in_turn, working_for
+from atoll.policy import Caller
+
+SLOTS: Final = 32
+PROJECT_SLOTS: Final = 8
+LEASE_S: Final = 0.1
+WAIT_S_MAX: Final = 20.0
+BACKLOG_MAX: Final = 512
+"""Leaves most of the server's connections to other projects."""
+RETRY_AFTER_S: Final = 2.0
+
+
+class ProjectAdmission:
+    """The slots for one service's requests."""
+
+    def __init__(self) -> None:
+        self._limiter = FairLimiter(SLOTS, tenant_max=PROJECT_SLOTS, lease_s=LEASE_S)
+
+    @asynccontextmanager
+    async def turn(self, caller: Caller) -> AsyncIterator[None]:
+        """Run a block in the share of a caller's project.
+
+        A request that is part of another does not wait again, so none is refused halfway.
+
+        Raises:
+            TooManyError: the project's queue is too long. The block did not run.
+        """
+        tenant = caller.project_id or caller.user_id
+        with working_for(tenant):
+            with await self._acquire() if tenant and not is_in_turn() else nullcontext():
+                yield
+
+    async def _acquire(self) -> Turn:
+        if self._limiter.backlog() < BACKLOG_MAX:
+            with trio.move_on_after(WAIT_S_MAX):
+                return await self._limiter.acquire()
+        message = "Too many requests of this project are waiting. Send fewer at once."
+        raise TooManyError(message, RETRY_AFTER_S)
