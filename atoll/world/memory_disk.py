@@ -211,6 +211,8 @@ class MemoryFile:
 
     def read_into(self, buffer: Buffer, offset: int, *, wait: bool = True) -> int:
         """Fill the buffer from the offset."""
+        if not (wait or self._disk.is_cached(self._path)):
+            raise BlockingIOError
         self._disk.before("read", self._path)
         view = memoryview(buffer).cast("B")
         data = self._content.written[offset : offset + len(view)]
@@ -326,6 +328,7 @@ class MemoryDisk:
     def __init__(self, size_bytes: int = 1 << 30) -> None:
         self._platter = _Platter(size_bytes)
         self.before: Callable[[str, Path], None] = _no_fault
+        self.is_cached: Callable[[Path], bool] = lambda _: True
         self.open_files = 0
 
     def seen_by(self, before: Callable[[str, Path], None]) -> MemoryDisk:

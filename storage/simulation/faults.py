@@ -70,6 +70,10 @@ INDEX_DISK_LOST = "the disk of an index is lost"
 INDEX_SET_BACK = "the disk of an index is set back"
 INDEX_KINDS = {INDEX_DISK_LOST: "a device is emptied", INDEX_SET_BACK: "a device is set back"}
 """The same for `storage.simulation.index_disks`."""
+SLOW_DEVICE = "a device stays slow"
+SLOW_LINK = "a link stays slow"
+SLOW_KINDS = {SLOW_DEVICE: "disk is slow", SLOW_LINK: "a connection breaks"}
+"""The same for `storage.simulation.slowness`."""
 DATA = StorageFolder(Path("/data"))
 _DEVICES = DATA.devices.name
 _INDEX = "index"
@@ -104,6 +108,7 @@ class FaultInjector:
         kinds: the faults that may happen in this run.
         counts: how often each fault happened.
         is_quiet: whether no faults may happen now.
+        slow_s: how much longer blocking work takes on some devices, even while it is quiet.
         cut_power: cuts the power of a process's machine; set by the simulation.
         writer_step: may cause further faults in disk processes; set by the simulation.
         check_commit: checks the changes of a device before their commit; set by the simulation.
@@ -113,12 +118,13 @@ class FaultInjector:
         self._random = random
         self.note = note
         self.kinds = {kind for kind in KINDS if random.random() < 0.5}
-        special = PACK_KINDS | INDEX_KINDS
+        special = PACK_KINDS | INDEX_KINDS | SLOW_KINDS
         self.kinds |= {kind for kind, general in special.items() if general in self.kinds}
         self.counts = Counter(dict.fromkeys((*KINDS, *special), 0))
         self.writer_step: Callable[[Process, str, Path], None] = lambda *_: None
         self.check_commit: Callable[[int, list[Change]], None] = lambda *_: None
         self.is_quiet = True
+        self.slow_s: dict[int, float] = {}
         self._troubles = dict.fromkeys(range(devices), "")
         self.cut_power: Callable[[Process], None] = _nobody
         self._step_rate = (0.0005, 0.002, 0.01)[random.randrange(3)]
@@ -159,6 +165,8 @@ class FaultInjector:
 
     def step(self, process: Process, operation: str, path: Path) -> None:
         """Possibly make a disk operation fail, or kill the process that requests it."""
+        if self.slow_s:
+            process.delay_s = max(process.delay_s, self.slow_s.get(device_of(path), 0.0))
         if self.is_quiet:
             return
         if self.happens("power goes out at a step", self._step_rate / 25):
@@ -196,6 +204,10 @@ class FaultInjector:
             raise IndexFailedError("injected")
         if step == "commit" and self.strikes(device, "disk is full", 0.5):
             raise IndexFullError("injected")
+
+    def is_cached(self, path: Path) -> bool:
+        """Tell whether the page cache has a file; it has none of a slow device."""
+        return not self.slow_s or device_of(path) not in self.slow_s
 
     def _kill(self, process: Process) -> None:
         process.die()

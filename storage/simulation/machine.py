@@ -263,7 +263,9 @@ class Machine:
             if operation == "open" and "payload" in path.parts and device_of(path) in self.lost:
                 self.lost_payload_opens += 1
 
-        return self.disk.seen_by(before)
+        view = self.disk.seen_by(before)
+        view.is_cached = self._faults.is_cached
+        return view
 
     @property
     def rings(self) -> Rings:

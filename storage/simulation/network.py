@@ -58,19 +58,23 @@ class Internet:
     Attributes:
         hosts: by address.
         cut: pairs of hosts (from, to) between which nothing passes.
+        slow_s: the additional delay between some such pairs.
     """
 
     def __init__(self, random: Random, delay_s: float) -> None:
         self.random = random
         self.hosts: dict[str, Host] = {}
         self.cut: set[tuple[Host, Host]] = set()
+        self.slow_s: dict[tuple[Host, Host], float] = {}
         self._delay_s = delay_s
         self._waiting = trio.lowlevel.ParkingLot()
         self._open: dict[Pipe, None] = {}
 
     def delay_s(self, source: Host, target: Host) -> float:
         """Return how long the next bytes are in transit."""
-        return 0.0 if source is target else self.random.random() * self._delay_s
+        if source is target:
+            return 0.0
+        return self.random.random() * self._delay_s + self.slow_s.get((source, target), 0.0)
 
     def is_cut(self, source: Host, target: Host) -> bool:
         """Tell whether the link in this direction is cut."""

@@ -56,6 +56,7 @@ class Process:
         world: the process's access to everything outside.
         is_dead: whether it has died.
         died: is set when it dies.
+        delay_s: how long slow devices delay the blocking work that is running.
         left_open: how many connections and files it had not closed when it ended normally.
     """
 
@@ -73,6 +74,7 @@ class Process:
         self.name = name
         self.device = device
         self.is_dead = False
+        self.delay_s = 0.0
         self.died = trio.Event()
         self._faults = faults
         self._scope = trio.CancelScope()
@@ -169,14 +171,26 @@ class _Threads:
 
     async def run(self, work: Callable[..., T], *arguments: object) -> T:
         """Do the work after a delay, and return after another delay."""
+        return await self._run(work, arguments, is_shielded=True)
+
+    async def run_apart(self, work: Callable[..., T], *arguments: object) -> T:
+        """Like `run`, but the caller may stop waiting for a slow device."""
+        return await self._run(work, arguments, is_shielded=False)
+
+    async def _run(
+        self, work: Callable[..., T], arguments: tuple[object, ...], *, is_shielded: bool
+    ) -> T:
         await trio.lowlevel.checkpoint_if_cancelled()
         await self._pause()
+        self._process.delay_s = 0.0
         result = work(*arguments)
+        if delay_s := self._process.delay_s:
+            with trio.CancelScope(shield=is_shielded, deadline=trio.current_time() + delay_s):
+                await self._process.died.wait()
+            self._process.check()
         if not self._faults.is_quiet:  # otherwise nobody can die here
             await self._pause()
         return result
-
-    run_apart = run
 
     def limited(self, _threads_max: int) -> _Threads:
         """Return this object, because the number of threads is not limited here."""

@@ -26,6 +26,7 @@ from storage.simulation.pack_faults import PackFaults
 from storage.simulation.quiet import Quiet
 from storage.simulation.reshards import Reshards
 from storage.simulation.seeded import run_seeded
+from storage.simulation.slowness import Slowness
 from storage.simulation.transitions import Transitions
 from storage.simulation.workload import Client, count_clients, draw_mixture
 
@@ -204,6 +205,7 @@ class _Run:
         async with trio.open_nursery() as faults:
             faults.start_soon(self._faults.trouble)
             faults.start_soon(self._disasters.run)
+            faults.start_soon(Slowness(self._cluster, self._random).run)
             faults.start_soon(self._operators.run)
             if self._report.shape.has_tiers:
                 faults.start_soon(lambda: self._transitions.run(is_slow=self._deaths.are_possible))
