@@ -57,6 +57,7 @@ MODULES = (
     "storage.device.packed_snapshot",
     "storage.device.payload",
     "storage.device.tails",
+    "storage.device.timing",
     "storage.device.transaction",
     "storage.model.account",
     "storage.model.attachments",

@@ -104,6 +104,21 @@ class BlockChannel:
         """How many requests have ended."""
         return int(self.pointer.responses)
 
+    def waits_s(self, count: int) -> list[float]:
+        """Return how long the latest responses took after their predecessors; at most `count`."""
+        ring, stop = self.pointer.waits_us, self.responses
+        return [ring[at % len(ring)] / 1e6 for at in range(stop - min(count, len(ring)), stop)]
+
+    def take_hedges(self) -> tuple[int, float]:
+        """Return how many requests were given up since the last call, and the longest wait."""
+        hedges, self.pointer.hedges = self.pointer.hedges, 0
+        return hedges, self.pointer.stall_us / 1e6
+
+    def set_limits(self, patience_s: float, *, is_avoided: bool) -> None:
+        """Fail the reads in flight after so long without a response; if avoided, all new ones."""
+        self.pointer.patience_us = int(patience_s * 1e6)
+        self.pointer.is_avoided = is_avoided
+
     def connect(self, stream: NativeStream) -> None:
         """Use a stream, which has to stay open until `disconnect`."""
         invariant(not self.is_connected, "a channel has one connection")

@@ -116,6 +116,33 @@ DEVICE_DOWN = Metric(
     "1 if a device of this node has failed or cannot be read.",
     ("device",),
 )
+DEVICE_LATENCY = Metric(
+    "atoll_device_latency_seconds",
+    "gauge",
+    "Mean time of a device's recent reads, writes or commits. The leading node reports all.",
+    ("device", "operation"),
+)
+DEVICE_SLOW = Metric(
+    "atoll_device_slow",
+    "gauge",
+    "1 if a device is much slower than the others of its class.",
+    ("device",),
+)
+LINK_LATENCY = Metric(
+    "atoll_link_round_trip_seconds",
+    "gauge",
+    "Shortest recent round trip between two nodes. The leading node reports all.",
+    ("node", "peer"),
+)
+LINK_SLOW = Metric(
+    "atoll_link_slow",
+    "gauge",
+    "1 if a link is much slower than comparable ones.",
+    ("node", "peer"),
+)
+HEDGED_READS = Metric(
+    "atoll_hedged_reads_total", "counter", "Reads that went to another device because one was late."
+)
 DEVICE_FILLING = Metric(
     "atoll_device_filling",
     "gauge",
@@ -226,6 +253,11 @@ METRICS = (
     REPAIR_RUNNING,
     REPAIR_HELD,
     DEVICE_DOWN,
+    DEVICE_LATENCY,
+    DEVICE_SLOW,
+    LINK_LATENCY,
+    LINK_SLOW,
+    HEDGED_READS,
     DEVICE_FILLING,
     DEVICE_SIZE,
     DEVICE_FREE,

@@ -119,6 +119,9 @@ class StorageSettings:
         low=0,
         high=3600,
     )
+    distant_zones: tuple[int, ...] = setting(
+        (), "Zones that are far from the others, so that health expects slower links to them."
+    )
     volume_encryption: bool = setting(
         False,
         "Whether new volumes are encrypted by default: those of `atoll volume`, Cinder and EC2, "

@@ -44,6 +44,22 @@ groups:
           summary: "Device {{ $labels.device }} on {{ $labels.instance }} is down."
           runbook: docs/how-to/troubleshoot.md#atolldevicedown
 
+      - alert: AtollDeviceSlow
+        expr: atoll_device_slow == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Device {{ $labels.device }} is much slower than the others of its class."
+          runbook: docs/how-to/troubleshoot.md#atolldeviceslow
+
+      - alert: AtollLinkSlow
+        expr: atoll_link_slow == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The link between {{ $labels.node }} and {{ $labels.peer }} is slow."
+          runbook: docs/how-to/troubleshoot.md#atolllinkslow
+
       - alert: AtollDeviceNearlyFull
         expr: atoll_device_nearly_full == 1 or atoll_device_index_nearly_full == 1
         for: 10m

@@ -19,6 +19,7 @@
 enum {
     BLOCK_NAME_BYTES = 320,     /* at most, of a file's name below its device's folder */
     BLOCK_PART_BYTES = 1 << 18, /* at most, of one request */
+    BLOCK_WAITS = 32,
     BLOCK_BUCKETS = 4096
 };
 
@@ -85,6 +86,14 @@ struct block_channel {
     size_t out_length, out_capacity;
     struct block_channel *next_unsent;
     int is_unsent;
+    /* Hedging. A wait lasts from a request, or from the preceding response if that is later. */
+    int is_avoided;                /* requests fail at once */
+    int64_t patience_us;           /* after so long a wait, the reads in flight fail; 0: never */
+    int64_t waits_us[BLOCK_WAITS]; /* a ring, indexed by `responses` */
+    uint64_t hedges;               /* requests that have failed for that reason */
+    int64_t stall_us;              /* the longest wait for one of them */
+    int64_t since_us, timer_us;    /* when this wait began, and when the timer expires, or 0 */
+    int timer;
 };
 
 /* The caller keeps the connection, and disconnects before closing it. Returns 0 or -1. */

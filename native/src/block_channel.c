@@ -4,8 +4,11 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/epoll.h>
+#include <sys/timerfd.h>
+#include <unistd.h>
 
 #include "block.h"
+#include "clock.h"
 
 enum {
     HEADER_BYTES = sizeof(uint32_t),
@@ -15,36 +18,85 @@ enum {
 
 struct block_part {
     struct block_part *next;
-    struct block_read *read;
+    struct block_read *read; /* NULL once it was given up */
     uint8_t *data;
     uint32_t length, header;
     size_t received; /* with the header */
 };
 
+static uint8_t discarded[BLOCK_PART_BYTES]; /* for responses that come too late; never read */
+
 static void settle_first(struct block_channel *channel)
 {
     struct block_part *part = channel->first;
-    if (part->received < HEADER_BYTES + part->length)
-        block_read_fail(part->read, part->data, part->length);
+    int64_t wait_us = now_us() - channel->since_us;
+    channel->since_us += wait_us;
+    channel->waits_us[channel->responses++ % BLOCK_WAITS] = wait_us;
     channel->first = part->next;
-    channel->responses++;
-    block_read_settle(part->read);
+    if (part->read) {
+        if (part->received < HEADER_BYTES + part->length)
+            block_read_fail(part->read, part->data, part->length);
+        block_read_settle(part->read);
+    } else if (wait_us > channel->stall_us) {
+        channel->stall_us = wait_us;
+    }
     free(part);
+}
+
+static void set_timer(struct block_channel *channel, int64_t at_us)
+{
+    struct itimerspec time = {.it_value = {at_us / 1000000, at_us % 1000000 * 1000}};
+    channel->timer_us = at_us;
+    timerfd_settime(channel->timer, TFD_TIMER_ABSTIME, &time, NULL);
+}
+
+/* Fails the reads in flight, so that their callers turn to other devices. The connection stays. */
+static void give_up(struct block_channel *channel)
+{
+    channel->stall_us = now_us() - channel->since_us;
+    for (struct block_part *part = channel->first; part; part = part->next) {
+        block_read_fail(part->read, part->data, part->length);
+        block_read_settle(part->read);
+        part->read = NULL;
+        part->data = discarded;
+        channel->hedges++;
+    }
+}
+
+/* Responses do not move the timer, so it costs one system call in each period of patience. */
+static void check_timer(struct block_channel *channel, int64_t time_us)
+{
+    if (!channel->timer_us || time_us < channel->timer_us)
+        return;
+    int64_t due_us = channel->since_us + channel->patience_us;
+    int is_waiting = channel->first && channel->patience_us;
+    if (is_waiting && due_us <= time_us)
+        give_up(channel);
+    set_timer(channel, is_waiting && due_us > time_us ? due_us : 0);
 }
 
 int block_channel_connect(struct block_channel *channel, struct connection *connection)
 {
     struct epoll_event event = {.events = EPOLLIN, .data.ptr = channel};
-    if (epoll_ctl(channel->client->epoll, EPOLL_CTL_ADD, connection_socket(connection), &event))
+    if ((channel->timer = timerfd_create(CLOCK_MONOTONIC, TFD_CLOEXEC)) < 0)
         return -1;
+    if (epoll_ctl(channel->client->epoll, EPOLL_CTL_ADD, channel->timer, &event) ||
+        epoll_ctl(channel->client->epoll, EPOLL_CTL_ADD, connection_socket(connection), &event)) {
+        close(channel->timer);
+        return -1;
+    }
     channel->connection = connection;
     return 0;
 }
 
 void block_channel_disconnect(struct block_channel *channel)
 {
-    if (channel->connection)
+    if (channel->connection) {
         epoll_ctl(channel->client->epoll, EPOLL_CTL_DEL, connection_socket(channel->connection), NULL);
+        epoll_ctl(channel->client->epoll, EPOLL_CTL_DEL, channel->timer, NULL);
+        close(channel->timer);
+    }
+    channel->timer_us = 0;
     channel->connection = NULL;
     free(channel->out);
     channel->out = NULL;
@@ -72,10 +124,16 @@ int block_channel_request(struct block_channel *channel, const char *name, uint6
     uint16_t name_length = (uint16_t)strlen(name);
     struct block_request request = {htole64(offset), htole32(length), htole16(name_length), htole16(hint)};
     struct block_part *part;
+    if (channel->is_avoided || (channel->first && !channel->first->read))
+        return -1;
     if (!channel->connection || reserve(channel, sizeof request + name_length) ||
         !(part = malloc(sizeof *part)))
         return -1;
     *part = (struct block_part){.read = read, .data = data, .length = length};
+    if (!channel->first)
+        channel->since_us = now_us();
+    if (channel->patience_us && !channel->timer_us)
+        set_timer(channel, channel->since_us + channel->patience_us);
     *(channel->first ? &channel->last->next : &channel->first) = part;
     channel->last = part;
     memcpy(mempcpy(channel->out + channel->out_length, &request, sizeof request), name, name_length);
@@ -175,7 +233,12 @@ void block_client_receive(struct block_client *client)
 {
     struct epoll_event events[EVENTS];
     for (int i = epoll_wait(client->epoll, events, EVENTS, 0); i > 0; i--) {
-        receive_responses(events[i - 1].data.ptr);
-        send_requests(events[i - 1].data.ptr);
+        struct block_channel *channel = events[i - 1].data.ptr;
+        if (!channel->connection) /* its other event has found it broken */
+            continue;
+        int64_t time_us = now_us(); /* first, so that a pause of this process makes nobody late */
+        receive_responses(channel);
+        send_requests(channel);
+        check_timer(channel, time_us);
     }
 }

@@ -7,6 +7,7 @@ from typing import Protocol
 
 from storage.device.comparison import Copy
 from storage.duties.duty import Duty
+from storage.model.latency import Meter
 from storage.model.mutation import Authority, Mutation, Outcome, PutObject, Status
 from storage.model.object import Location, State, Where, object_prefix
 from storage.proxy.payloads.copying import Taker as PayloadTaker
@@ -29,6 +30,7 @@ async def copy_record(
     target: Taker,
     duty: Duty,
     authority: Authority = Authority.PEER,
+    meter: Meter | None = None,
 ) -> bool:
     """Copy one version of a name, with its payload if the source has it undamaged.
 
@@ -41,6 +43,7 @@ async def copy_record(
         target: the replica that lacks the record or its payload.
         duty: is charged for the copy.
         authority: `MAJORITY` if a majority of the replicas is known to have the record.
+        meter: measures the source's reads of the payload.
 
     Returns:
         Whether the target now holds the record, and its payload if it has one.
@@ -49,7 +52,7 @@ async def copy_record(
         ReplicaFailedError: the source failed.
         DiskError: the target's disk failed.
     """
-    file = await _copy_file(copy, policy, source, target, duty) if has_file(copy) else None
+    file = await _copy_file(copy, policy, source, target, duty, meter) if has_file(copy) else None
     ask = ask_for(copy, policy, file, authority)
     await duty.spend(len(ask.payload))
     try:
@@ -96,10 +99,10 @@ def is_taken(ask: PutObject, outcome: Outcome) -> bool:
 
 
 async def _copy_file(
-    copy: Copy, policy: int, source: Replica, target: Taker, duty: Duty
+    copy: Copy, policy: int, source: Replica, target: Taker, duty: Duty, meter: Meter | None
 ) -> Location | None:
     """Copy a payload file; return None if it is damaged or missing at the source."""
     prefix = object_prefix(policy, copy.name_hash)
     return await copy_payload(
-        prefix, copy.record, source, target, lambda size_bytes: duty.spend(size_bytes, 0)
+        prefix, copy.record, source, target, lambda size_bytes: duty.spend(size_bytes, 0), meter
     )

@@ -17,6 +17,7 @@ from atoll.world import World
 from ring import Device, RingInputError
 from storage.fleet.healing import Guard, Hold, Uptimes, hold_for_devices, hold_for_nodes
 from storage.fleet.mover import PASSING, install_rings, leads
+from storage.fleet.slow_parts import DeviceLatency, LinkLatency, device_latencies, link_latencies
 from storage.fleet.space import find_overfull
 from storage.model.index import IndexFailedError
 from storage.node.change import find_late
@@ -74,6 +75,8 @@ class Healer:
 
     Attributes:
         state: the result of the last round; None unless this node leads.
+        devices: their latencies in the reports of that round.
+        links: likewise.
     """
 
     def __init__(self, world: World, node: Node, ask: Ask, delay_s: float) -> None:
@@ -84,6 +87,8 @@ class Healer:
         self._uptimes = Uptimes()
         self._roster = Roster()
         self._refused: tuple[object, float, Hold] | None = None
+        self.devices: list[DeviceLatency] = []
+        self.links: list[LinkLatency] = []
         self.state: RepairState | None = None
 
     async def run(self) -> None:
@@ -111,6 +116,8 @@ class Healer:
         reports = await ask_nodes(node.identity, rings, node.peers, self._ask)
         if node.follower.rings is not rings:
             return  # the placement no longer belongs to them
+        self.devices = list(device_latencies(rings, reports))
+        self.links = list(link_latencies(rings, reports))
         up, now_s = devices_up(reports.values()), self._world.clock.monotonic_s()
         self._uptimes.observe(rings.devices, up, now_s)
         intended = sorted(rings.intended.items())

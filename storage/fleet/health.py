@@ -98,6 +98,8 @@ def check_fleet(fleet: Mapping[str, Any], clock_drift_s_max: float) -> Iterator[
             yield _duty_failure(name, failure)
     for device in fleet["devices"]:
         yield from _check_device(device)
+    for check, sentence in fleet.get("slow", ()):
+        yield _warning(check, sentence)
     if fleet.get("rings", {}).get("is_adding_replicas"):  # filled devices get their votes later
         message = "replicas are still being added, and do not yet protect against a node's failure"
         yield _warning("adding_replicas", message)

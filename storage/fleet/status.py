@@ -9,6 +9,7 @@ from typing import Any
 from atoll.releases import recognize
 from atoll.status import progress_text
 from storage.fleet.repair_status import repair_findings, repair_status
+from storage.fleet.slow_parts import slow_findings
 from storage.fleet.upgrade_status import upgrade_status, waiting_lines
 from storage.model.policies import Policies
 from storage.node.report import Report, keeper_status, roster_of, space_in
@@ -53,6 +54,7 @@ def fleet_status(
         "repair": repair_status(rings, keepers),
         "upgrade": upgrade_status(reports),
         "devices": devices,
+        "slow": slow_findings(rings, reports),
         "weights_obstacle": max(
             keeper_status(one).get("weights_obstacle", "") for one in reports.values()
         ),

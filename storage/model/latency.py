@@ -6,6 +6,10 @@ import math
 from collections import deque
 from typing import Final
 
+DISK_TIMES: Final = "disk_times"
+"""In a process's measures: rows of device, operation, count and total seconds."""
+ROUND_TRIPS: Final = "round_trips"
+"""In a process's measures: the shortest recent round trip in seconds, by the peer's address."""
 SAMPLES_MAX: Final = 128
 SAMPLES_MIN: Final = 4
 WINDOW_S: Final = 40.0
@@ -86,6 +90,11 @@ class Meter:
             self._limit_s = margin * recent[-1 - len(recent) // 50]
             self._refresh_count = self._count + min(len(recent), REFRESH_SAMPLES)
         return self._limit_s
+
+    def mean_s(self) -> float | None:
+        """Return the mean of the last latencies, however old; None if there are none."""
+        latencies_s = self.recent(-math.inf)
+        return math.fsum(latencies_s) / len(latencies_s) if latencies_s else None
 
     def recent(self, now_s: float) -> list[float]:
         """Return the last latencies within `WINDOW_S`. Other threads may record meanwhile."""

@@ -44,6 +44,7 @@ from storage.processes.feature_duty import follow_record
 from storage.processes.keeper_metrics import (
     report_audits,
     report_duties,
+    report_latencies,
     report_node,
     report_repair,
     report_stock,
@@ -212,6 +213,7 @@ class Keeper:
         """Return what the duties have done, for `atoll status`."""
         actions = {labels[0]: count for labels, count in self._actions.items()}
         report_node(self._metrics, self._node)
+        report_latencies(self._metrics, self._healer)
         report_audits(self._metrics, self.audit_ages)
         report_duties(self._metrics, self.duties)
         report_repair(self._metrics, self._node, self._healer.state, self.registrar.roster)
@@ -238,7 +240,10 @@ class Keeper:
         return {
             **actions,
             **rings,
-            MEASURES: {"verified_s": list(self.audit_ages.verified_s.items())},
+            MEASURES: {
+                "verified_s": list(self.audit_ages.verified_s.items()),
+                "distant_zones": self._settings.distant_zones,
+            },
             "has_shards": self._node.local.has_shards(),
             "durability": self._durability,
             "duties": self.duties.facts(),

@@ -8,7 +8,7 @@ from atoll.metrics import Metrics
 from storage import metrics as table
 from storage.auditor.dates import AuditAges
 from storage.duties.duty import Duties
-from storage.fleet.healer import RepairState
+from storage.fleet.healer import Healer, RepairState
 from storage.fleet.healing import Guard
 from storage.ledger.copy_count import Stock
 from storage.node.node import Node
@@ -35,6 +35,24 @@ def report_repair(metrics: Metrics, node: Node, state: RepairState | None, roste
     held = state.hold.guard if state.hold else None
     metrics.gauge(table.REPAIR_HELD).set_all({(one.value,): int(one is held) for one in Guard})
     metrics.gauge(table.NODES_IN_MAINTENANCE)[()] = len(roster.maintenance)
+
+
+def report_latencies(metrics: Metrics, healer: Healer) -> None:
+    """Set the gauges of all devices and links, if this node leads."""
+    devices, links = (healer.devices, healer.links) if healer.state is not None else ([], [])
+    slow = {one.device for one in devices if one.usual_s is not None}
+    metrics.gauge(table.DEVICE_LATENCY).set_all(
+        {(str(one.device), one.operation): one.latency_s for one in devices}
+    )
+    metrics.gauge(table.DEVICE_SLOW).set_all(
+        {(str(one.device),): int(one.device in slow) for one in devices}
+    )
+    metrics.gauge(table.LINK_LATENCY).set_all(
+        {(one.node, one.peer): one.latency_s for one in links}
+    )
+    metrics.gauge(table.LINK_SLOW).set_all(
+        {(one.node, one.peer): int(one.usual_s is not None) for one in links}
+    )
 
 
 def report_audits(metrics: Metrics, audits: AuditAges) -> None:

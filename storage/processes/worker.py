@@ -41,6 +41,7 @@ from storage.data_folder import StorageFolder
 from storage.device.probe import fail_deadly
 from storage.fleet.remote_replacement import replacement_handlers
 from storage.metrics import (
+    HEDGED_READS,
     METHODS,
     OPERATIONS,
     OTHER_METHOD,
@@ -53,6 +54,7 @@ from storage.metrics import (
 )
 from storage.node.enrollment import serve_enrollment
 from storage.node.key_delivery import delivery_handlers
+from storage.node.measures import latency_measures
 from storage.node.node import Node, node_handlers, open_node
 from storage.node.report import ask_supervisor
 from storage.node.running import Running
@@ -219,11 +221,13 @@ class _Observer:
         self._traffic = Traffic(
             f"{node.identity.node_id}-{context.index}", wall_s(context.world.clock)
         )
+        self._node = node
         self._epochs = node.epochs
         self._access_logs = access_logs
         self._served = served
         self._clock = node.clock
         self._requests = context.metrics.counter(REQUESTS)
+        self._hedges = context.metrics.counter(HEDGED_READS)
         self._shed = context.metrics.counter(REQUESTS_SHED)
         self._seconds = context.metrics.histogram(REQUEST_SECONDS)
         self._received = context.metrics.counter(RECEIVED_BYTES)
@@ -241,6 +245,7 @@ class _Observer:
         if self._is_counting:
             for (method, status), count in self._answered.items():
                 self._requests[method, str(status)] = count
+            self._hedges[()] = self._node.latencies.hedged_reads
             self._shed[()] = self._admission.shed_count
             self._received[()] = self._received_bytes
             self._sent[()] = self._sent_bytes
@@ -248,7 +253,7 @@ class _Observer:
             "requests": sum(self._answered.values()),
             "received_bytes": self._received_bytes,
             "sent_bytes": self._sent_bytes,
-            MEASURES: {"traffic": self._traffic.report()},
+            MEASURES: {"traffic": self._traffic.report(), **latency_measures(self._node)},
             "rings": self._epochs.oldest,
             "clock_ahead_s": self._clock.drift_ms / 1000,
             "timestamps_ahead_s": self._clock.ahead_ms / 1000,

@@ -15,11 +15,17 @@ import trio
 from storage.model.latency import Meter
 from storage.replica.interface import Replica
 
+NO_DEVICE: Final = -1
+"""As a spare: the caller would have to search for one."""
 TIE_RATIO: Final = 1.5
 TIE_S: Final = 0.001
 """Devices within this ratio and margin of each other count as equally fast."""
 SLOW_RATIO: Final = 3.0
 UNMEASURED_DELAY_S: Final = 0.25
+OWN_LIMIT_S_MAX: Final = 0.02
+"""A device that is only compared with itself may have been slow all along."""
+SPARE_LIMIT_S_MAX: Final = 0.5
+"""A spare that was slower may have recovered."""
 UNREACHABLE_DELAY_S: Final = 1.0
 HEDGE_RATIO: Final = 0.015
 """Hedges per request. Each costs up to three more requests."""
@@ -104,14 +110,12 @@ class DeviceLatencies:
 
     def delay_s(self, number: int, spare: int, now_s: float) -> float:
         """Return when a device's answer is late: when a spare would almost surely have answered."""
-        meter = self.meter(number)
         limit_s = self.meter(spare).limit_s(now_s)
         if limit_s is None:
-            limit_s = meter.limit_s(now_s)
-        if limit_s is None:
-            limit_s = UNMEASURED_DELAY_S
-        expected_s = max(self.expected_s(number, now_s), self.expected_s(spare, now_s))
-        return max(limit_s, max(2 * expected_s, self._delay_s_min))
+            own_s = self.meter(number).limit_s(now_s)
+            limit_s = UNMEASURED_DELAY_S if own_s is None else min(own_s, OWN_LIMIT_S_MAX)
+        spare_s = min(max(limit_s, 2 * self.expected_s(spare, now_s)), SPARE_LIMIT_S_MAX)
+        return max(spare_s, max(2 * self.expected_s(number, now_s), self._delay_s_min))
 
     def timed(self, number: int, spare: int | None = None, hedges: int = 0) -> TimedRequest:
         """Return a context that measures a request, and cancels it when it is time to hedge.
@@ -130,7 +134,7 @@ class DeviceLatencies:
     def patience_s(self, number: int, spare: int, delay_s: float) -> float:
         """Return a delay, or a much longer one if the spare is down or the budget is spent."""
         replica = self._replicas.get(spare)
-        if replica is None or not replica.is_reachable:
+        if spare == NO_DEVICE or (replica is not None and not replica.is_reachable):
             return max(BACKOFF * delay_s, UNREACHABLE_DELAY_S)
         if self._budget > 0 or (self.meter(number).is_suspect and not self.meter(spare).is_suspect):
             return delay_s
@@ -168,7 +172,10 @@ class TimedRequest:
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> bool:
-        is_hedged = self._scope is not None and bool(self._scope.__exit__(kind, error, traceback))
+        scope = self._scope
+        is_hedged = False
+        if scope is not None and scope.__exit__(kind, error, traceback):
+            is_hedged = scope.cancelled_caught
         now_s = trio.current_time()
         if is_hedged:
             self._table.count_hedges(1)
@@ -200,3 +207,8 @@ class Latencies:
         self.blocks = DeviceLatencies(replicas, self.links, 0.002)
         self.commits = DeviceLatencies(replicas, self.links, 0.005)
         self.uploads = DeviceLatencies(replicas, self.links, 0.02)
+
+    @property
+    def hedged_reads(self) -> int:
+        """How many reads of the object store were given up for another device."""
+        return self.index.hedges + self.listings.hedges + self.payloads.hedges

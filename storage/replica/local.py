@@ -21,6 +21,7 @@ from storage.device.payload import (
     PayloadDamagedError,
     PayloadFolder,
 )
+from storage.device.timing import DiskTimer
 from storage.model.due import TABLE as DUE
 from storage.model.due import owed_row_key
 from storage.model.fragments import (
@@ -121,10 +122,11 @@ class LocalReplica:
         payloads.index = index
         self._client = client
         self._world = replace(world, threads=world.threads.limited(THREADS_MAX))
-        self._index_reads = CachedReads(world)
-        self._container_reads = CachedReads(world)  # these stay warm when objects are cold
-        self._openings = CachedReads(world)
-        self._upload_steps: dict[bytes, float] = {}
+        self.read_timer = DiskTimer(world.clock)
+        self.write_timer = DiskTimer(world.clock)
+        self._index_reads = CachedReads(world, self.read_timer)
+        self._container_reads = CachedReads(world, self.read_timer)  # warm when objects are cold
+        self._openings = CachedReads(world, self.read_timer)
         self.failed: str | None = None
         self.is_filled = True
 
@@ -266,7 +268,7 @@ class LocalReplica:
             reader = await open_payload(self._payloads, self._openings, name, size_bytes, seal)
         except (DiskError, trio.TooSlowError) as error:
             raise ReplicaFailedError(self._number, str(error) or HANGS) from error
-        return LocalPayload(self._number, reader, self._world)
+        return LocalPayload(self._number, reader, self._world, self.read_timer)
 
     async def create_payload(
         self, write_id: bytes, mode: UploadMode = UploadMode.HASHED
@@ -277,7 +279,7 @@ class LocalReplica:
         if self._hangs():
             raise ReplicaFailedError(self._number, HANGS)
         return LocalUpload(
-            self._payloads, write_id, self._world, self._upload_steps, self._reserve_bytes, mode
+            self._payloads, write_id, self._world, self.write_timer, self._reserve_bytes, mode
         )
 
     async def put_fragment(
@@ -288,8 +290,7 @@ class LocalReplica:
 
     def _hangs(self) -> bool:
         """Tell whether a step of an upload has taken too long."""
-        limit_s = self._world.clock.monotonic_s() - HANG_S_MIN
-        return any(since < limit_s for since in list(self._upload_steps.values()))
+        return any(age_s > HANG_S_MIN for age_s in self.write_timer.running_s())
 
     async def commit(self, group: Sequence[Mutation], deadline_s: float) -> list[Outcome]:
         """Send a group to the disk process. An unfilled device accepts only what is no vote."""

@@ -11,6 +11,7 @@ from typing_extensions import Buffer
 from atoll.world import DiskError, ExhaustedError, World
 from storage.device.payload import PayloadFolder, PayloadReader, PayloadWriter
 from storage.device.space import SEGMENT_BYTES_MAX, check_upload, is_new_data
+from storage.device.timing import DiskTimer
 from storage.model.object import Location, Where
 from storage.replica.interface import ReplicaFailedError, UploadMode
 from storage.replica.page_cache import CachedReads
@@ -40,9 +41,10 @@ async def open_payload(
 class LocalPayload:
     """An open payload file of this node."""
 
-    __slots__ = ("_number", "_reader", "_world")
+    __slots__ = ("_number", "_reader", "_timer", "_world")
 
-    def __init__(self, number: int, reader: PayloadReader, world: World) -> None:
+    def __init__(self, number: int, reader: PayloadReader, world: World, timer: DiskTimer) -> None:
+        self._timer = timer
         self._number = number
         self._reader = reader
         self._world = world
@@ -61,7 +63,7 @@ class LocalPayload:
             except BlockingIOError:
                 pass
             blocks: memoryview = await self._world.threads.run_apart(
-                self._reader.fetch, first_block, count
+                self._timer.run, self._reader.fetch, first_block, count
             )
             return blocks
         except DiskError as error:
@@ -84,13 +86,13 @@ class LocalUpload:
 
     Args:
         world: threads and clock.
-        steps: the steps under way, shared by all uploads: when each began, by the monotonic clock.
+        timer: times the steps of all uploads to the device.
         reserve_bytes: the device's reserve; 0 lets the upload fill the disk.
     """
 
     __slots__ = (
         "_free", "_is_abandoned", "_is_begun", "_mode", "_payloads", "_reserve_bytes",
-        "_size_bytes", "_steps", "_world", "_write_id",
+        "_size_bytes", "_timer", "_world", "_write_id",
     )  # fmt: skip
 
     def __init__(
@@ -98,7 +100,7 @@ class LocalUpload:
         payloads: PayloadFolder,
         write_id: bytes,
         world: World,
-        steps: dict[bytes, float],
+        timer: DiskTimer,
         reserve_bytes: int = 0,
         mode: UploadMode = UploadMode.HASHED,
     ) -> None:
@@ -109,7 +111,7 @@ class LocalUpload:
         self._free: list[PayloadWriter] = []
         self._is_begun = False
         self._is_abandoned = False
-        self._steps = steps
+        self._timer = timer
         self._reserve_bytes = reserve_bytes
         self._size_bytes = 0
 
@@ -131,7 +133,8 @@ class LocalUpload:
         until = trio.current_time() + ROOM_S_MAX
         while True:
             try:
-                return await self._world.threads.run_apart(self._work, step, is_data)
+                timed: Callable[..., T] = self._timer.run
+                return await self._world.threads.run_apart(timed, self._work, step, is_data)
             except ExhaustedError:
                 if self._is_begun or trio.current_time() >= until:
                     raise
@@ -139,7 +142,6 @@ class LocalUpload:
 
     def _work(self, step: Callable[[PayloadWriter], T], is_data: bool) -> T:
         """Run a step in a thread; the first step creates the file."""
-        self._steps[self._write_id] = self._world.clock.monotonic_s()
         try:
             if self._reserve_bytes:
                 payloads = self._payloads
@@ -153,7 +155,6 @@ class LocalUpload:
             finally:
                 self._free.append(writer)
         finally:
-            self._steps.pop(self._write_id, None)
             if self._is_abandoned:
                 self._close()
 

@@ -2,30 +2,38 @@
 
 Nobody can ask beforehand whether a look into a mapped index, or the opening of a file, will wait
 for the disk. And a thread costs several times what a cached read does. But misses come in crowds.
-So after one miss all reads go to threads, until many in a row have needed no disk.
+So after one miss all reads go to threads, until many in a row have needed no disk. While
+the disk is slow, even one more miss would cost too much, so they stay there.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 from typing import Final, TypeVar
 
 import trio
 
 from atoll.world import World
+from storage.device.timing import DiskTimer
 
 HITS_UNTIL_WARM: Final = 64
 MISS_S_MIN: Final = 0.0001
 """A quicker read stalled nobody, so the kernel is not asked about it."""
+SLOW_MISS_S: Final = 0.05
+SLOW_FOR_S: Final = 60.0
+"""After a miss of `SLOW_MISS_S`, reads stay in threads for so long."""
 THREADS_MAX: Final = 8
 DEADLINE_S: Final = 30.0
 T = TypeVar("T")
 
 
 class CachedReads:
-    """Runs reads of one kind, on one device."""
+    """Runs reads of one kind, on one device. The timer gets those that miss the cache."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: World, timer: DiskTimer) -> None:
+        self._meter = timer.meter
+        self._slow_until_s = -math.inf
         self._clock = world.clock
         self._disk = world.disk
         self._threads = world.threads.limited(THREADS_MAX)
@@ -54,6 +62,7 @@ class CachedReads:
             misses = self._disk.misses()
             if misses != self._misses:
                 self._misses, self._hits_needed = misses, HITS_UNTIL_WARM
+                self._record_miss(began_s)
 
     async def apart(self, read: Callable[..., T], *arguments: object) -> T:
         """Read in a thread. On cancel: the thread is left behind.
@@ -64,9 +73,20 @@ class CachedReads:
         answer: T
         with trio.fail_after(DEADLINE_S):
             answer, has_missed = await self._threads.run_apart(self._watch, read, arguments)
-        self._hits_needed = HITS_UNTIL_WARM if has_missed else self._hits_needed - 1
+        stays_cold = has_missed or self._clock.monotonic_s() < self._slow_until_s
+        self._hits_needed = HITS_UNTIL_WARM if stays_cold else self._hits_needed - 1
         return answer
 
     def _watch(self, read: Callable[..., T], arguments: tuple[object, ...]) -> tuple[T, bool]:
-        before = self._disk.misses()
-        return read(*arguments), self._disk.misses() != before
+        before, began_s = self._disk.misses(), self._clock.monotonic_s()
+        answer = read(*arguments)
+        has_missed = self._disk.misses() != before
+        if has_missed:
+            self._record_miss(began_s)
+        return answer, has_missed
+
+    def _record_miss(self, began_s: float) -> None:
+        now_s = self._clock.monotonic_s()
+        self._meter.record(began_s, now_s)
+        if now_s - began_s > SLOW_MISS_S:
+            self._slow_until_s, self._hits_needed = now_s + SLOW_FOR_S, HITS_UNTIL_WARM

@@ -20,6 +20,7 @@ from storage.duties.failures import isolate
 from storage.placement.voters import Placement
 from storage.replica import reads
 from storage.replica.interface import Replica
+from storage.replica.latencies import Latencies
 from storage.replica.local import LocalReplica
 
 DAMAGES_A_ROUND = 256
@@ -64,7 +65,9 @@ class DamageRepair:
         replicas: Mapping[int, Replica],
         local: LocalReplica,
         duty: Duty,
+        latencies: Latencies | None = None,
     ) -> None:
+        self._latencies = (latencies or Latencies(replicas, {})).payloads
         self._clock = clock
         self._placement = placement
         self._replicas = replicas
@@ -104,17 +107,19 @@ class DamageRepair:
         return report
 
     async def _mend(self, damage: Damage) -> bool:
-        """Copy a record with its payload from the first voter that has it undamaged."""
+        """Copy a record with its payload from the fastest voter that has it undamaged."""
         policy, name_hash = damage.policy, damage.name_hash
-        for number in self._placement.object(policy, name_hash):
+        for number in self._latencies.fastest_first(self._placement.object(policy, name_hash)):
             if number == self._local.number:
                 continue
-            source = self._replicas[number]
+            source, meter = self._replicas[number], self._latencies.meter(number)
             with isolate(f"the object with hash {name_hash.hex()} on device {number}"):
                 _, copies = await source.read(reads.BUNDLE, policy, [name_hash])
                 for copy in copies:
                     if copy.record.version_id != damage.version_id or copy.is_hollow:
                         continue
-                    if await copy_record(copy, policy, source, self._local, self._duty):
+                    if await copy_record(
+                        copy, policy, source, self._local, self._duty, meter=meter
+                    ):
                         return True
         return False

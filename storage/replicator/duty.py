@@ -84,7 +84,9 @@ class ReplicationDuty:
             for number, device in node.devices.items()
         }
         self._repairs = {
-            number: DamageRepair(world.clock, node.placement, node.replicas, device.replica, duty)
+            number: DamageRepair(
+                world.clock, node.placement, node.replicas, device.replica, duty, node.latencies
+            )
             for number, device in node.devices.items()
         }
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence, Set
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from itertools import islice
 from typing import Literal
 
@@ -75,6 +75,7 @@ class ObjectRepair:
         self._replicas = replicas
         self._local = local
         self._duty = duty
+        self._latencies = store.records.context.voters.latencies.payloads
         self._filling = Filling(local, duty)
         self._large_files = trio.Semaphore(LARGE_FILES_AT_ONCE)
 
@@ -254,6 +255,27 @@ class ObjectRepair:
         if files:
             await self._copy_files(span, files, decided)
 
+    async def _copy_file(self, span: Span, copy: Copy, authority: Authority) -> bool:
+        """Copy from a much faster voter that has the same record, or else from the peer."""
+
+        async def copy_from(source: Replica, own: Copy) -> bool:
+            meter = self._latencies.meter(source.number)
+            return await copy_record(
+                own, span.policy, source, self._local, self._duty, authority, meter
+            )
+
+        record, others = copy.record, {one.number: one for one in span.others if one.is_reachable}
+        prefix = object_prefix(span.policy, copy.name_hash)
+        for number in self._latencies.fastest_first(others):
+            if self._latencies.is_slower(span.peer.number, number):
+                with suppress(ReplicaFailedError):
+                    found = await others[number].read(reads.VERSION, prefix, record.version_id)
+                    if found is not None and found._replace(location=record.location) == record:
+                        same = copy._replace(record=found)
+                        if has_file(same) and await copy_from(others[number], same):
+                            return True
+        return await copy_from(span.peer, copy)
+
     async def _copy_files(self, span: Span, copies: Sequence[Copy], decided: Set[bytes]) -> None:
         async def pull(copy: Copy) -> None:
             authority = _authority(copy, decided)
@@ -262,9 +284,7 @@ class ObjectRepair:
             item = f"object {record.account}/{record.container}/{record.name}"
             with isolate(item, ReplicaFailedError):
                 async with self._large_files if is_large else nullcontext():
-                    is_whole = await copy_record(
-                        copy, span.policy, span.peer, self._local, self._duty, authority
-                    )
+                    is_whole = await self._copy_file(span, copy, authority)
             _count(span.report, is_whole=is_whole)
 
         await work_off(copies, pull, min(FILES_AT_ONCE, len(copies)))

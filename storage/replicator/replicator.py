@@ -144,14 +144,15 @@ class Replicator:
         return report
 
     def _shares(self) -> dict[int, list[Share]]:
-        """Return the ranges that the device shares, or will share, with each peer."""
+        """Return the ranges that the device shares or will share with each peer, fastest first."""
         keys = (*(kind.ring for kind in Collections), *map(ring_key, self._placement.policies))
         voters, newcomers = self._placement.voters_of_all(), self._placement.newcomers_of_all()
         found: dict[int, list[Share]] = {}
         for ring, *of_ring in zip(keys, voters, newcomers, strict=True):
             for peer, mask in shared_ranges(self._local.number, *of_ring).items():
                 found.setdefault(peer, []).append((ring, mask))
-        return found
+        latencies = self._store.records.context.voters.latencies.payloads
+        return {peer: found[peer] for peer in latencies.fastest_first(found)}
 
     async def _compare(
         self, peer: Replica, shares: list[Share], differing: Differing, report: ReplicationReport

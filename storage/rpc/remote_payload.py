@@ -123,7 +123,7 @@ class RemotePayload:
     async def read_blocks(self, first_block: int, count: int) -> memoryview:
         """Return verified blocks, in the buffer into which they were received.
 
-        On cancel: requests under way are given up in `close`.
+        On cancel: requests go on until `close`, so the read can be resumed.
         """
         self._in_order = self._in_order + 1 if first_block == self._next_block else 0
         self._next_block = first_block + count
@@ -149,7 +149,10 @@ class RemotePayload:
             try:
                 piece = await self._piece(block, count)
                 if piece.data is None:
-                    piece.data = self._checked(piece, await piece.call.wait())
+                    await piece.call.done.wait()  # `Call.wait` would give it up on cancel
+                    if piece.call.error is not None:
+                        raise piece.call.error
+                    piece.data = self._checked(piece, piece.call.reply)
             except (BrokenError, NotSentError):
                 self.close()  # the next attempt uses another connection
                 attempts -= 1

@@ -12,6 +12,7 @@ from typing import Any, Final, NamedTuple, Protocol
 from typing_extensions import Buffer
 
 from native.connection import NativeStream
+from storage.replica.latencies import Latencies
 from storage.rpc.connection import Reply
 from storage.volume.model import Origin
 
@@ -144,6 +145,7 @@ class Cluster(Protocol):
     registers: Objects
     segments: Objects
     lender: Lender
+    latencies: Latencies
     methods: dict[str, Method]
 
     @property

@@ -38,6 +38,7 @@ from storage.metrics import (
 )
 from storage.model.features import GROWING_INDEXES, PACKS
 from storage.model.index import Index, IndexCorruptedError, IndexFailedError, OpenIndex
+from storage.model.latency import DISK_TIMES
 from storage.settings import StorageSettings
 from storage.writer.index_space import IndexSpace
 from storage.writer.leftover_sweep import LeftoverSweep
@@ -153,7 +154,7 @@ async def _serve(
         facts: dict[str, object] = {
             "device": context.index,
             "batches": service.batches,
-            MEASURES: {**disk, "commit_latency_s": service.latency_s or None},
+            MEASURES: disk | _commit_times(context.index, service),
             "groups": service.groups,
             "leftovers_removed": leftovers.removed,
             "is_filled": folder.is_filled(),
@@ -209,6 +210,11 @@ def _manage_space(context: RoleContext, folder: DeviceFolder, index: Index) -> I
         turns = folder.root.parent
     may_grow = partial(LocalRecord(world, context.data).is_active, GROWING_INDEXES)
     return IndexSpace(world, index, settings, may_grow, turns)
+
+
+def _commit_times(number: int, service: DiskService) -> dict[str, object]:
+    totals = number, "commit", *service.timer.totals()
+    return {"commit_latency_s": service.timer.meter.mean_s(), DISK_TIMES: [totals]}
 
 
 def _report_space(

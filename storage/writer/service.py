@@ -15,13 +15,13 @@ import trio
 
 from atoll.ticking import note_activity
 from atoll.world import Listener, Stream, World
+from storage.device.timing import DiskTimer
 from storage.model.attachments import attach
 from storage.model.mutation import GROUP_SIZE_BYTES_MAX, Mutation, pack_outcomes, unpack_group
 from storage.writer.frame import FrameDecoder, FrameError, frame, split_frame
 from storage.writer.outgoing import Outgoing
 from storage.writer.writer import Writer
 
-AVERAGED_BATCHES = 100
 QUICK_GROUPS = 4
 QUICK_BATCH_S_MAX = 0.5
 """Well below `supervisor.hang_s_max`, because a commit in the event loop delays the heartbeat."""
@@ -51,7 +51,7 @@ class DiskService:
     Attributes:
         batches: committed so far.
         groups: answered so far.
-        latency_s: the moving average of the time that a commit takes.
+        timer: times the commits.
     """
 
     def __init__(self, writer: Writer, world: World, quick_s: float = 0.0) -> None:
@@ -69,7 +69,7 @@ class DiskService:
         self._client_left = trio.Event()
         self.batches = 0
         self.groups = 0
-        self.latency_s = 0.0
+        self.timer = DiskTimer(world.clock)
 
     async def serve(self, listener: Listener, stopping: trio.Event) -> None:
         """Serve clients until stopped, and then until the last client has left.
@@ -172,10 +172,12 @@ class DiskService:
         groups, began_s = [one.group for one in batch], self._world.clock.monotonic_s()
         self._lone = None
         if self._is_quick:
-            answers = self._writer.apply(groups)
+            answers = self.timer.run(self._writer.apply, groups)
         else:
             with trio.CancelScope(shield=True):  # the disk cannot be interrupted
-                answers = await self._world.threads.run_apart(self._writer.apply, groups)
+                answers = await self._world.threads.run_apart(
+                    self.timer.run, self._writer.apply, groups
+                )
         spent_s = self._world.clock.monotonic_s() - began_s
         limit_s = self._quick_s * (1 + len(groups) // QUICK_GROUPS)
         self._is_quick = spent_s < min(limit_s, QUICK_BATCH_S_MAX)
@@ -183,7 +185,6 @@ class DiskService:
             self._lone = batch[0].answers
         note_activity()
         self.batches += 1
-        self.latency_s += (spent_s - self.latency_s) / min(self.batches, AVERAGED_BATCHES)
         self.groups += len(batch)
         frames: dict[Outgoing, list[bytes]] = {one.answers: [] for one in batch}
         for one, outcomes in zip(batch, answers, strict=True):

@@ -30,6 +30,8 @@ CONDITIONS = {
     "AtollDeviceDown": {"atoll_device_down": (0, 1)},
     "AtollDeviceFull": {"atoll_device_full": (0, 1)},
     "AtollDeviceNearlyFull": {"atoll_device_nearly_full": (0, 1)},
+    "AtollDeviceSlow": {"atoll_device_slow": (0, 1)},
+    "AtollLinkSlow": {"atoll_link_slow": (0, 1)},
     "AtollDutyFailing": {"atoll_control_duty_failures": (2, 3)},
     "AtollAuditOverdue": {"atoll_device_audit_overdue": (0, 1)},
     "AtollKeeperPaused": {"atoll_keeper_paused": (0, 1)},

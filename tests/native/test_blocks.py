@@ -2,6 +2,7 @@
 
 import os
 import random
+import select
 import socket
 import struct
 from array import array
@@ -155,3 +156,34 @@ def test_many_segments_share_few_descriptors(tmp_path, monkeypatch):
     for segment in segments:
         table.set(segment, None)
     assert count_open() == 0
+
+
+def test_a_late_read_fails_and_its_response_is_discarded():
+    data = random.Random(0).randbytes(BLOCK_BYTES)
+    response = struct.pack("<I", BLOCK_BYTES) + data
+    table = blocks.LocationTable(client := blocks.BlockClient())
+    channel = blocks.BlockChannel(client)
+    table.set(1, blocks.Location([blocks.DeviceFile(channel, "a")], len(data), len(data), 0, None))
+
+    def missing(sent=b""):
+        queue.start(table, 0, array("Q", places_of(data)))
+        far.sendall(sent)
+        while not (read := queue.take()):
+            assert select.select([client.descriptor()], [], [], 30)[0]
+            client.receive()
+        return read.missing
+
+    near, far = socket.socketpair()
+    with near, far, closing(blocks.ReadQueue()) as queue:
+        stream = NativeStream(SocketStream(near))
+        channel.connect(stream)
+        channel.set_limits(0.001, is_avoided=False)
+        assert missing(response[:100]) == [0]
+        channel.set_limits(60, is_avoided=False)
+        assert missing(response[100:]) == [0], "no request queues behind a late one"
+        client.receive()
+        assert channel.take_hedges() == (1, *channel.waits_s(1))
+        assert missing(response) == []
+        channel.set_limits(60, is_avoided=True)
+        assert missing() == [0]
+        channel.disconnect()

@@ -128,7 +128,7 @@ class ContainerRegisters:
         lagging = [number for number, one in found.items() if one != record]
         # A shard's record is derived from one that a majority agreed on, so one copy proves it.
         if len(found) - len(lagging) >= needed or is_shard(record.name):
-            if lagging:
+            if lagging := self._voters.worth_repairing(lagging, numbers):
                 _LAGGING.reached()
                 with trio.move_on_after(REPAIR_PATIENCE_S):
                     await self._tell(name_hash, record, lagging, is_decided=True)

@@ -163,11 +163,26 @@ class Voters:
         """Return the first of these devices that is on this node and not slow, if any."""
         for number in numbers:
             replica = self.replicas[number]
-            if _is_immediate(replica) or (
-                replica.is_local and number in self.latencies.index.without_slow(numbers, 1)
-            ):
+            if replica.is_local and not self.is_slow(number, numbers):
                 return replica
         return None
+
+    def is_slow(self, number: int, numbers: Sequence[int]) -> bool:
+        """Tell whether a voter answers reads much later than a majority does."""
+        if _is_immediate(self.replicas[number]):
+            return False
+        return number not in self.latencies.index.without_slow(numbers, majority(len(numbers)))
+
+    def has_slow(self, numbers: Sequence[int]) -> bool:
+        """Tell whether any of these voters `is_slow`."""
+        return any(self.is_slow(number, numbers) for number in numbers)
+
+    def worth_repairing(self, lagging: list[int], numbers: Sequence[int]) -> list[int]:
+        """Return the lagging voters for whose repair a reader may wait; the keeper has the rest."""
+        if not lagging:
+            return lagging
+        prompt = self.latencies.commits.without_slow(numbers, majority(len(numbers)))
+        return [number for number in lagging if number in prompt]
 
     async def read_only_one(self, number: int, ask: Callable[[Replica], Awaitable[T]]) -> T:
         """Ask the only replica of a name.

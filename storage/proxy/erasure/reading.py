@@ -4,13 +4,13 @@ Pieces are verified, and passed on in the buffers into which they were read. A f
 out damaged is reported and not used again, even in the middle of a read. Its bytes are computed
 from any k others, and only for the blocks that are needed.
 
-Whole segments are read from the k nearest fragments, even if those include parity: decoding a piece
-costs a fraction of receiving it from another node.
+Whole segments are read from the k fastest fragments, even if those include parity: decoding a piece
+costs a fraction of receiving it from another node. A late fragment goes to the end of that order.
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Sequence
 from typing import NamedTuple
 
 import trio
@@ -30,11 +30,10 @@ from storage.proxy.agreement.voters import Voters
 from storage.proxy.erasure.codec import code
 from storage.replica import reads
 from storage.replica.interface import ReplicaFailedError, StoredPayload
+from storage.replica.latencies import NO_DEVICE, TimedRequest
 from storage.writer.client import CommitUnknownError, DeviceUnavailableError
 
 REPORT_DEADLINE_S = 5.0
-PATIENCE_S = 1.0
-"""A device that takes longer is skipped, as long as the others may have enough fragments."""
 HANDOFFS_MAX = 64
 _Work = Callable[[int], Awaitable[object]]
 _Explain = Callable[[], Awaitable[Exception]]
@@ -103,17 +102,25 @@ class FragmentReader:
         self._asked: list[set[int]] = [set() for _ in fragments.devices]
         self._sources: dict[int, tuple[int, StoredPayload]] = {}
         self._lost: set[int] = set()
-        self._late: list[tuple[int, int]] = []
-        self._nearest = sorted(range(layout.fragment_count), key=self._distance)
+        self._latencies = voters.latencies.payloads
+        self._spare: int | None = None
+        self._hedges = 0
+        self._was_late = False
+        self._is_streaming = False
+        self._nearest = self._rank()
         self._only_segment: dict[int, memoryview] = {}
 
-    def _distance(self, number: int) -> tuple[bool, bool]:
-        """Return a sort key: fragments of this node first, those of unreachable devices last."""
-        devices = self._candidates[number]
-        replica = self._voters.replicas.get(devices[0]) if devices else None
-        if replica is None:
-            return True, True
-        return not replica.is_reachable, not replica.is_local
+    def _device(self, number: int) -> int:
+        """Return the device that is asked next for a fragment."""
+        if number in self._sources:
+            return self._sources[number][0]
+        return next(iter(self._candidates[number]), NO_DEVICE)
+
+    def _rank(self) -> list[int]:
+        """Return the fragments' numbers, those of the fastest devices first."""
+        devices = [self._device(number) for number in range(self.layout.fragment_count)]
+        ranked = self._latencies.fastest_first(devices)
+        return sorted(range(len(devices)), key=lambda number: ranked.index(devices[number]))
 
     async def open(self) -> None:
         """Check that k fragments can be read. A single segment is read at once, in the same calls.
@@ -121,21 +128,11 @@ class FragmentReader:
         Raises:
             TooFewFragmentsError: fewer can be read.
         """
-        layout, numbers = self.layout, self._nearest
-        needed = layout.data_count
+        layout = self.layout
         if layout.segments == 1:
             await self._complete(0, Window(0, layout.archive_bytes), self._only_segment, ())
-            return
-        await self._for_each(numbers[:needed], self._source)
-        for number in numbers[needed:]:
-            if len(self._sources) >= needed:
-                return
-            await self._source(number)
-        while len(self._sources) < needed and await self._search():
-            for number in numbers:
-                await self._source(number)
-        if len(self._sources) < needed:
-            raise TooFewFragmentsError
+        else:
+            await self._gather(self._sources, self._source)
 
     async def read(self, segment: int, start: int, stop: int) -> list[memoryview]:
         """Return bytes of a segment, piece by piece. Lost bytes are computed from other fragments.
@@ -152,12 +149,14 @@ class FragmentReader:
         size = layout.piece_bytes_of(segment)
         numbers = range(start // size, (stop - 1) // size + 1)
         have = dict(self._only_segment)
+        self._begin_segment()
         if have or stop - start > size * layout.data_count - BLOCK_SIZE_BYTES:
             windows = dict.fromkeys(numbers, Window(0, size))
             await self._complete(segment, Window(0, size), have, numbers)
         else:
             windows = {n: _blocks(start - n * size, stop - n * size, size) for n in numbers}
-            await self._for_each(numbers, lambda n: self._read(n, segment, windows[n], have))
+            prompt = self._worth_reading(numbers)
+            await self._for_each(prompt, lambda n: self._read(n, segment, windows[n], have))
             if lost := [number for number in numbers if number not in have]:
                 window = Window(
                     min(windows[number].start for number in lost),
@@ -180,6 +179,7 @@ class FragmentReader:
             TooFewFragmentsError: fewer than k fragments can be read.
         """
         have: dict[int, memoryview] = {}
+        self._begin_segment()
         await self._complete(segment, Window(0, self.layout.piece_bytes_of(segment)), have, numbers)
         return [have[number] for number in numbers]
 
@@ -189,18 +189,44 @@ class FragmentReader:
             stored.close()
         self._sources.clear()
 
+    def _begin_segment(self) -> None:
+        self._hedges = int(self._is_streaming)  # a hedge would waste what was read ahead
+        self._is_streaming = True
+        if self._was_late:
+            self._nearest = self._rank()
+
+    def _worth_reading(self, numbers: Sequence[int]) -> list[int]:
+        """Return those data fragments that are faster to read than to decode from others."""
+        needed = self.layout.data_count
+        usable = [n for n in self._nearest if n not in self._lost]
+        if len(usable) <= needed:
+            self._spare = None
+            return list(numbers)
+        self._spare, last = self._device(usable[needed]), self._device(usable[needed - 1])
+        if usable[needed] in numbers:
+            self._spare = last
+        return [n for n in numbers if not self._latencies.is_slower(self._device(n), last)]
+
+    async def _gather(self, done: Collection[int], work: _Work) -> None:
+        """Run `work` for the fastest fragments, until it has added k of them to `done`."""
+        while (missing := self.layout.data_count - len(done)) > 0:
+            untried = [n for n in self._nearest if n not in done and n not in self._lost]
+            has_spare = len(untried) > missing
+            if has_spare:
+                self._spare = self._device(untried[missing])
+            else:  # a search may still find one
+                self._spare = None if self._has_searched else NO_DEVICE
+            await self._for_each(untried[:missing], work)
+            is_stuck = not has_spare and len(done) < self.layout.data_count
+            if is_stuck and not await self._search() and not untried:
+                raise TooFewFragmentsError
+
     async def _complete(
         self, segment: int, window: Window, have: dict[int, memoryview], numbers: Sequence[int]
     ) -> None:
         """Add a range of some pieces to `have`: read that range of any k, and compute the rest."""
         needed = self.layout.data_count
-        while len(have) < needed:
-            untried = [n for n in self._nearest if n not in have and n not in self._lost]
-            if untried:
-                some = untried[: needed - len(have)]
-                await self._for_each(some, lambda n: self._read(n, segment, window, have))
-            elif not await self._search():
-                raise TooFewFragmentsError
+        await self._gather(have, lambda n: self._read(n, segment, window, have))
         if missing := [number for number in numbers if number not in have]:
             (_DEGRADED if self._lost else _NEARER).reached()
             # Not in a thread: handing over a segment would cost more than decoding it.
@@ -211,16 +237,17 @@ class FragmentReader:
     async def _read(
         self, number: int, segment: int, window: Window, have: dict[int, memoryview]
     ) -> None:
-        """Add a range of a piece to `have`, or else add its fragment to the lost ones."""
+        """Add a range of a piece to `have`, unless its fragment is lost or late."""
         first_block = (segment * self.layout.piece_bytes + window.start) // BLOCK_SIZE_BYTES
         count = -(-(window.stop - window.start) // BLOCK_SIZE_BYTES)
         while (source := await self._source(number, 0 if first_block else count)) is not None:
             device, stored = source
             try:
-                with self._patience():
+                with self._timed(device):
                     have[number] = await stored.read_blocks(first_block, count)
                     return
-                self._put_off(number, device)
+                self._put_off(number)  # it stays open: the others may have been deleted
+                return
             except PayloadDamagedError:
                 await self._report(device, number, first_block)
             except ReplicaFailedError:
@@ -230,17 +257,19 @@ class FragmentReader:
             stored.close()
             del self._sources[number]
 
-    def _patience(self) -> trio.CancelScope:
-        """Return a time limit for one device; none after the search: no other device is left."""
-        return trio.CancelScope() if self._has_searched else trio.move_on_after(PATIENCE_S)
+    def _timed(self, device: int) -> TimedRequest:
+        return self._latencies.timed(device, self._spare, self._hedges)
 
-    def _put_off(self, number: int, device: int) -> None:
-        """Skip a slow device, unless the others turn out to have too few fragments."""
+    def _put_off(self, number: int) -> None:
+        """Ask for a late fragment again only after all others."""
         _LATE.reached()
-        self._late.append((number, device))
+        self._was_late = True
+        self._hedges += 1
+        self._nearest.remove(number)
+        self._nearest.append(number)
 
     async def _source(self, number: int, blocks: int = 0) -> tuple[int, StoredPayload] | None:
-        """Return the open archive of a fragment; None if no device has it.
+        """Return the open archive of a fragment; None if no device has it, or one is late.
 
         Args:
             blocks: how many of its first blocks are read next.
@@ -255,12 +284,14 @@ class FragmentReader:
                 self.has_failed = True
                 continue
             try:
-                with self._patience():
+                with self._timed(device):
                     prefix = self._name.prefix
                     stored = await replica.open_fragment(prefix, self._write_id, number, blocks)
                     self._sources[number] = device, stored
                     return self._sources[number]
-                self._put_off(number, device)
+                self._candidates[number].append(device)
+                self._put_off(number)
+                return None
             except FileNotFoundError:
                 continue
             except PayloadDamagedError:
@@ -273,10 +304,8 @@ class FragmentReader:
     async def _search(self) -> bool:
         """Look for lost fragments on all devices that may have them, once.
 
-        Devices that took too long are asked again, this time without a time limit.
-
         Returns:
-            Whether there is any fragment or device left to try.
+            Whether any was found.
         """
         if self._has_searched:
             return False
@@ -284,10 +313,7 @@ class FragmentReader:
         policy, name_hash = self._name.policy, self._name.hash
         own = self._placement.fragments(policy, name_hash)
         others = self._placement.handoffs(policy, name_hash)[:HANDOFFS_MAX]
-        found = bool(self._late)
-        for number, device in self._late:
-            self._candidates[number].append(device)
-            self._lost.discard(number)
+        found = False
 
         async def ask(device: int) -> None:
             nonlocal found
@@ -303,7 +329,7 @@ class FragmentReader:
                 number = fragment.number
                 if not fragment.is_damaged and device not in self._asked[number]:
                     _ELSEWHERE.reached()
-                    self._candidates[number].append(device)
+                    self._candidates[number].insert(0, device)
                     self._lost.discard(number)
                     found = True
 

@@ -45,7 +45,10 @@ async def sampled_counters(
     samples = 0
     for sample in range(SAMPLES_MAX):
         answers = await voters.read(
-            numbers, lambda replica: replica.read(reads.COUNTERS, owner.id), needed=needed
+            numbers,
+            lambda replica: replica.read(reads.COUNTERS, owner.id),
+            needed=needed,
+            skips_slow=True,
         )
         counters = next(iter(answers.values()))
         if len(set(answers.values())) == 1:

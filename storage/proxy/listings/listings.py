@@ -133,14 +133,13 @@ async def _list(
         return [await replica.read(reads.COUNTERS, owner_id) for owner_id in owner_ids]
 
     needed = majority(len(numbers)) if needed is None else needed
-    found = await voters.read(numbers, count, everyone=everyone, needed=needed)
+    found = await voters.read(
+        numbers, count, everyone=everyone, needed=needed, skips_slow=not everyone
+    )
     first, *others = found.values()
-    if all(other == first for other in others):
-        for number in found:
-            try:
-                return await ask(voters.replicas[number])
-            except ReplicaFailedError:
-                continue
+    are_equal = all(other == first for other in others)
+    if are_equal and (pages := await voters.read_listing(list(found), ask)):
+        return pages[0]
     _MERGED.reached()
     replicas = [voters.replicas[number] for number in found]
     enough = len(replicas) if everyone else max(needed, majority(len(numbers)))
@@ -162,7 +161,10 @@ async def exact_counters(
     """
     needed = majority(len(numbers)) if needed is None else needed
     found = await voters.read(
-        numbers, lambda replica: replica.read(reads.COUNTERS, owner.id), needed=needed
+        numbers,
+        lambda replica: replica.read(reads.COUNTERS, owner.id),
+        needed=needed,
+        skips_slow=True,
     )
     if len(set(found.values())) == 1:
         return next(iter(found.values()))
@@ -209,9 +211,9 @@ class _Census:
                 total = total.add(counters)
                 at = stop
             start = at or None
-        if self._lacking:
+        if targets := self._voters.worth_repairing(list(self._lacking), self._numbers):
             _ROWS_LACKING.reached()
-            await self._voters.write(self._lacking, list(self._lacking))
+            await self._voters.write({one: self._lacking[one] for one in targets}, targets)
         return total
 
     async def _merge(self, start: bytes, stop: bytes) -> Counters:

@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Protocol
 
+import trio
 from blake3 import blake3
 from typing_extensions import Buffer
 
 from storage.device.payload import PayloadDamagedError, build_image
 from storage.model.blocks import BLOCK_SIZE_BYTES
+from storage.model.latency import Meter
 from storage.model.mutation import MarkDamaged
 from storage.model.object import (
     POLICY_SIZE_BYTES,
@@ -66,6 +68,7 @@ async def copy_payload(
     source: Replica,
     target: Taker,
     spend: Callable[[int], Awaitable[None]] | None = None,
+    meter: Meter | None = None,
 ) -> Location | None:
     """Copy the payload of a record; return its location on the target, for the record there.
 
@@ -76,6 +79,7 @@ async def copy_payload(
         source: the device that has the payload.
         target: the device that gets it.
         spend: called with the size of each piece; it may wait.
+        meter: gets the source's mean latency for a piece.
 
     Returns:
         None if the source has lost or damaged the payload, if the copy is not what was
@@ -89,11 +93,18 @@ async def copy_payload(
     stored: StoredPayload | None = None
     upload: Upload | None = None
     try:
+        began_s = trio.current_time()
         stored = await source.open_payload(record)
+        waited_s = trio.current_time() - began_s
         upload = await target.create_payload(record.payload_id)
         blocks = -(-record.stored_size_bytes // BLOCK_SIZE_BYTES)
         for block in range(0, blocks, PIECE_BLOCKS):
+            began_s = trio.current_time()
             piece = await stored.read_blocks(block, PIECE_BLOCKS)
+            now_s = trio.current_time()
+            waited_s += now_s - began_s
+            if meter is not None:  # a piece that was read ahead says nothing by itself
+                meter.record(now_s - waited_s / (1 + block // PIECE_BLOCKS), now_s)
             await upload.write(piece)
             if spend is not None:
                 await spend(len(piece))

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence
 
-import trio
-
 from atoll.branch import Branch
 from storage.device.payload import PayloadDamagedError
 from storage.model.blocks import BLOCK_SIZE_BYTES
@@ -16,10 +14,9 @@ from storage.proxy.agreement.voters import Voters
 from storage.proxy.payloads.copying import set_aside
 from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError, StoredPayload
+from storage.replica.latencies import DeviceLatencies, TimedRequest
 
 PIECE_BLOCKS = 8
-PATIENCE_S = 1.0
-"""If a replica takes longer, another one is tried, if there is one."""
 _TAKEN_OVER = Branch("payload: another replica took over while it was read")
 _LATE = Branch("payload: a replica took too long, and another was asked")
 _DAMAGED = Branch("payload: found damaged or gone, and reported")
@@ -52,7 +49,7 @@ class InlinePayload:
 
 
 class FilePayload:
-    """A payload in files. If one replica is damaged, the next one takes over.
+    """A payload in files. If one replica is damaged or late, the next one takes over.
 
     Args:
         search: found the first good replica, and finds the next.
@@ -64,6 +61,7 @@ class FilePayload:
     def __init__(self, search: _Search, stored: StoredPayload) -> None:
         self._search = search
         self._stored = stored
+        self._is_streaming = False
 
     async def read(self, start: int, stop: int) -> AsyncIterator[bytes | memoryview]:
         """Yield the bytes from `start` up to `stop`.
@@ -79,38 +77,53 @@ class FilePayload:
             yield piece[max(0, start - offset) : stop - offset]
 
     async def _read_blocks(self, block: int, count: int) -> memoryview:
+        search = self._search
+        self._stored = search.fastest_open(self._stored)
+        search.hedges = int(self._is_streaming)  # a hedge would waste what was read ahead
+        self._is_streaming = True
         while True:
             error: Exception | None = None
             try:
-                if self._search.is_last:
+                with search.timed():
                     return await self._stored.read_blocks(block, count)
-                with trio.move_on_after(PATIENCE_S):
-                    return await self._stored.read_blocks(block, count)
-            except (PayloadDamagedError, ReplicaFailedError) as failure:
+            except (PayloadDamagedError, ReplicaFailedError, FileNotFoundError) as failure:
                 error = failure
-            found = await self._search.after(error, block)
+            found = await search.after(error, block)
             if isinstance(found, InlinePayload):
                 raise PayloadLostError("replicas differ in kind") from error
-            self.close()
             self._stored = found
 
     def close(self) -> None:
-        """Close the file."""
-        self._stored.close()
+        """Close the files."""
+        self._search.close()
 
 
 class _Search:
-    """Tries the replicas of an object one after the other until one has an undamaged payload."""
+    """Tries the replicas of an object one after the other until one has an undamaged payload.
+
+    A late replica goes to the end of the queue. Its file stays open, because the object may have
+    been deleted on the others.
+
+    Attributes:
+        hedges: see `DeviceLatencies.timed`.
+    """
 
     def __init__(
-        self, record: ObjectRecord, policy: int, name_hash: bytes, replicas: list[Replica]
+        self,
+        record: ObjectRecord,
+        policy: int,
+        name_hash: bytes,
+        replicas: list[Replica],
+        latencies: DeviceLatencies,
     ) -> None:
         self._record = record
         self._policy = policy
         self._name_hash = name_hash
         self._rest = replicas
-        self._late: set[int] = set()
-        self._replica: Replica | None = None
+        self._latencies = latencies
+        self._opened: dict[int, StoredPayload] = {}
+        self._replica = replicas[0]
+        self.hedges = 0
         self._quorum = majority(len(replicas))
         self._without_record = 0
         self._was_replaced = False
@@ -128,14 +141,12 @@ class _Search:
         while self._rest:
             self._replica = self._rest.pop(0)
             try:
-                if self.is_last:
-                    found = await self._open()
-                else:
-                    found = await self._open_in_time()
-                if found is not None:
-                    return found
+                found = self._opened.get(self._replica.number) or await self._open_in_time()
             except ReplicaFailedError:
                 self._has_failed = True
+                continue
+            if found is not None:
+                return found
         # A minority without the record may have missed the write, while its holders are failing.
         if self._was_replaced or self._without_record >= (self._quorum if self._has_failed else 1):
             raise ObjectMissingError(self._record.name)
@@ -143,26 +154,40 @@ class _Search:
             raise UnavailableError(f"no replica shows {self._record.write_id.hex()}")
         raise PayloadLostError(f"no undamaged payload of {self._record.write_id.hex()}")
 
-    @property
-    def is_last(self) -> bool:
-        """Whether the current replica gets no time limit, because no other is left to try.
+    def timed(self) -> TimedRequest:
+        """Return the context for a request to the current replica; the last has no time limit."""
+        spare = self._rest[0].number if self._rest else None
+        return self._latencies.timed(self._replica.number, spare, self.hedges)
 
-        A replica that took too long is asked again after all others, then without a limit.
-        """
-        return not self._rest or self._replica is None or self._replica.number in self._late
+    def fastest_open(self, current: StoredPayload) -> StoredPayload:
+        """Return the file to read next, which is a late replica's once that has recovered."""
+        if len(self._opened) > 1:
+            best = self._latencies.fastest_first(self._opened)[0]
+            for at, replica in enumerate(self._rest):
+                if replica.number == best:
+                    self._rest[at], self._replica = self._replica, replica
+                    return self._opened[best]
+        return current
+
+    def close(self) -> None:
+        """Close all files."""
+        while self._opened:
+            self._opened.popitem()[1].close()
 
     async def _open_in_time(self) -> InlinePayload | StoredPayload | None:
-        with trio.move_on_after(PATIENCE_S):
-            return await self._open()
-        self._put_off()
+        try:
+            with self.timed():
+                return await self._open()
+            self._put_off()
+        except (FileNotFoundError, PayloadDamagedError):
+            await self._report()
         return None
 
     def _put_off(self) -> None:
         """Move the current replica to the end of the queue."""
-        if self._replica is not None:
-            _LATE.reached()
-            self._late.add(self._replica.number)
-            self._rest.append(self._replica)
+        _LATE.reached()
+        self.hedges += 1
+        self._rest.append(self._replica)
 
     async def after(self, error: Exception | None, block: int) -> InlinePayload | StoredPayload:
         """Continue on the next replica after the current one failed or took too long.
@@ -174,38 +199,42 @@ class _Search:
         _TAKEN_OVER.reached()
         if error is None:
             self._put_off()
-        elif isinstance(error, ReplicaFailedError):
-            self._has_failed = True
-        else:
+            return await self.next_good()
+        if failed := self._opened.pop(self._replica.number, None):
+            failed.close()
+        if isinstance(error, PayloadDamagedError):
             await self._report(block)
+        else:
+            self._has_failed = True
         return await self.next_good()
 
     async def _open(self) -> InlinePayload | StoredPayload | None:
-        """Open the payload on the current replica; None if that has no undamaged payload."""
-        if self._record.location.where == Where.INLINE and self._replica is not None:
+        """Open the payload on the current replica; None if that is not known to have it.
+
+        Raises:
+            FileNotFoundError, PayloadDamagedError: its record names a payload that is unusable.
+        """
+        if self._record.location.where == Where.INLINE:
             prefix = object_prefix(self._policy, self._name_hash)
             (newest, *_), whole = await self._replica.read(reads.STANDING_WITH_PAYLOAD, prefix)
             if whole is not None and newest and is_same_payload(newest, self._record):
                 return InlinePayload(whole)  # saves a second request
         own, self._own = self._own or await self._look(), None
-        if own is None or self._replica is None:
+        if own is None:
             return None
         try:
             if own.location.where == Where.INLINE:
                 return InlinePayload(await self._replica.inline_payload(own))
             if own.location.where == Where.FILE:
-                return await self._replica.open_payload(own)
+                stored = self._opened[self._replica.number] = await self._replica.open_payload(own)
+                return stored
         except FileNotFoundError:
-            if await self._look() is not None:  # the file is missing, though the record names it
-                await self._report()
-        except PayloadDamagedError:
-            await self._report()
+            if await self._look() is not None:
+                raise
         return None
 
     async def _look(self) -> ObjectRecord | None:
         """Return the replica's own record of this write, if it still has it."""
-        if self._replica is None:
-            return None
         prefix = object_prefix(self._policy, self._name_hash)
         own = await self._replica.read(reads.VERSION, prefix, self._record.version_id)
         if own is not None and is_same_payload(own, self._record) and own.is_visible:
@@ -217,9 +246,8 @@ class _Search:
     async def _report(self, block: int = 0) -> None:
         """Ask the replica to quarantine its damaged payload."""
         _DAMAGED.reached()
-        if self._replica is not None:
-            prefix = object_prefix(self._policy, self._name_hash)
-            await set_aside(self._replica, prefix, self._record.write_id, block)
+        prefix = object_prefix(self._policy, self._name_hash)
+        await set_aside(self._replica, prefix, self._record.write_id, block)
 
 
 class OpenPayload:
@@ -243,10 +271,10 @@ class OpenPayload:
         policy: int,
         name_hash: bytes,
     ) -> None:
-        replicas = [voters.replicas[number] for number in numbers]
-        if len(replicas) > 1:  # the nearest first, unreachable ones last
-            replicas.sort(key=lambda one: (not one.is_local, not one.is_reachable))
-        self._search = _Search(record, policy, name_hash, replicas)
+        latencies = voters.latencies.payloads
+        ranked = latencies.fastest_first(numbers) if len(numbers) > 1 else numbers
+        replicas = [voters.replicas[number] for number in ranked]
+        self._search = _Search(record, policy, name_hash, replicas, latencies)
         self._payload: InlinePayload | FilePayload | None = None
 
     async def __aenter__(self) -> InlinePayload | FilePayload:

@@ -15,6 +15,7 @@ reader leads a round of its own (`storage.proxy.agreement.ballots`).
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 
 import trio
@@ -149,7 +150,7 @@ class Registers:
         """
         for number in name.voters:
             replica = self._voters.replicas[number]
-            if replica.is_local:
+            if replica.is_local and not self._voters.is_slow(number, name.voters):
                 try:
                     standing = await replica.read(reads.STANDING, name.prefix)
                 except ReplicaFailedError:
@@ -161,7 +162,7 @@ class Registers:
     async def _standing(
         self, name: Name, ask: Callable[[Replica], Awaitable[Standing]]
     ) -> Standing:
-        found = await self._voters.read(name.voters, ask, _stand_alike)
+        found = await self._voters.read(name.voters, ask, _stand_alike, skips_slow=True)
         if _stand_alike(list(found.values())):
             standing = next(iter(found.values()))
             _see_here(standing.head)
@@ -176,7 +177,10 @@ class Registers:
         """
         prefix = name.prefix
         found = await self._voters.read(
-            name.voters, lambda replica: replica.read(reads.VERSION, prefix, version_id), _are_alike
+            name.voters,
+            lambda replica: replica.read(reads.VERSION, prefix, version_id),
+            _are_alike,
+            skips_slow=True,
         )
         if _are_alike(list(found.values())):
             return next(iter(found.values()))
@@ -198,6 +202,7 @@ class Registers:
             lambda replica: replica.read(reads.SIGHT, prefix, version_id),
             _see_alike,
             needed=majority(len(name.voters)),
+            skips_slow=True,
         )
         if _see_alike(list(found.values())):
             sight = next(iter(found.values()))
@@ -234,6 +239,10 @@ class Registers:
 
         See `_compare` for the version.
         """
+        if version_id is not None and self._voters.has_slow(name.voters):
+            with suppress(UnavailableError, OutvotedError):  # the slow ones are needed after all
+                settled = await self._compare(name, version_id, None, skips_slow=True)
+                return _seen(settled, version_id or NULL_VERSION)
         ballot = None
         for attempt in range(self._attempts_max):
             began = trio.current_time()
@@ -247,7 +256,12 @@ class Registers:
         raise UnavailableError("too many writers at once")
 
     async def _compare(
-        self, name: Name, version_id: bytes | None, ballot: Ballot | None
+        self,
+        name: Name,
+        version_id: bytes | None,
+        ballot: Ballot | None,
+        *,
+        skips_slow: bool = False,
     ) -> dict[bytes, ObjectRecord | None]:
         """Make replicas agree on the versions of a name, one by one, newest first.
 
@@ -264,6 +278,7 @@ class Registers:
             name.voters if ballot is None else ballot.voters,
             lambda replica: replica.read(reads.RECORDS, prefix),
             everyone=True,
+            skips_slow=skips_slow,
             needed=majority(len(name.voters)),
         )
         versions: dict[bytes, dict[int, ObjectRecord | None]] = {}
@@ -370,11 +385,10 @@ class Registers:
         hollow = [
             n for n, one in holders.items() if is_inline and one.location.where != Where.INLINE
         ]
-        if older or hollow:
+        if targets := self._voters.worth_repairing([*older, *hollow], name.voters):
             (_LAGGING if older else _HOLLOW).reached()
             with trio.move_on_after(REPAIR_PATIENCE_S):
                 ask = await self._read_repair.copy(name, record, found, Authority.MAJORITY)
-                targets = [*older, *hollow]
                 await self._voters.write({number: [ask] for number in targets}, targets)
         return record
 

@@ -15,6 +15,7 @@ from typing_extensions import Buffer
 from atoll.world import World
 from atoll.world.memory_disk import MemoryDisk
 from native.connection import NativeStream
+from storage.replica.latencies import Latencies
 from storage.rpc.connection import Reply
 from storage.simulation.volumes.objects import ModelLender, ModelObjects
 from storage.volume import channels
@@ -196,6 +197,7 @@ class Process:
         self.nursery = nursery
         self.node, self.boot = machine.site.node, str(machine.boots)
         self.memory: Memory = machine.memory
+        self.latencies = Latencies({}, {})
         self.methods: dict[str, Method] = {}
         self._machine = machine
         self._fleet = fleet = machine.fleet

@@ -37,6 +37,7 @@ class NodeCluster:
             node, VOLUME_SEGMENTS, node.store.policies.default.number
         )
         self.lender: Lender = StoreLender(node)
+        self.latencies = node.latencies
         self.methods: dict[str, Method] = {}
         self._random = world.random
         self._node = node

@@ -22,6 +22,7 @@ from atoll.world.direct import DirectDisk
 from atoll.world.write_steps import WRITE_STEPS
 from storage.metrics import VOLUME_CLIENTS, VOLUME_SEGMENTS, VOLUMES_OPEN, VOLUMES_SHORT
 from storage.model.features import VOLUME_RESERVATIONS
+from storage.node.measures import latency_measures
 from storage.node.node import Node, open_node
 from storage.node.peers import VOLUME_PORT
 from storage.settings import StorageSettings
@@ -140,7 +141,7 @@ def _status(
     )
     return {
         "rings": node.epochs.oldest,
-        MEASURES: {"volumes": list(busiest)},
+        MEASURES: {"volumes": list(busiest), **latency_measures(node)},
         "open": len(volumes.owner.open),
         "clients": exports.clients(),
         "open_segments": {str(device): count for device, count in upkeep.held.items()},

@@ -1,7 +1,7 @@
 """The client of block reads: it finds files on devices, and keeps a channel to each device in use.
 
-A device that cannot be reached or does not respond is avoided for a while. That is never an error
-here: the caller learns which blocks are missing, and reads them through the store.
+A device that is slow, silent or unreachable is avoided for a while. That is never an error here:
+the caller learns which blocks are missing, and reads them through the store.
 """
 
 from __future__ import annotations
@@ -31,11 +31,14 @@ from native.volume_log import find_damaged
 from storage.volume.catalog.register import Copy
 from storage.volume.cluster import Holders, Site
 from storage.volume.errors import ERRORS
+from storage.volume.segments.block_latency import BlockLatency
 from storage.volume.segments.block_server import IDLE_S, LOCATE, SERVICE, BlockServer
 from storage.volume.segments.copies import Copies
 
 DEADLINE_S: Final = 1.0
 """A device hangs if it has answered none of its requests between two checks, this far apart."""
+UPDATES: Final = 4
+"""How often a channel in use is measured between two such checks."""
 RETRY_S: Final = 2.0
 RETRY_S_MAX: Final = 60.0
 """For a device that hangs again and again. The first time, it may only be busy."""
@@ -64,6 +67,7 @@ class Devices:
     def __init__(self, copies: Copies, nursery: trio.Nursery) -> None:
         self.client = BlockClient()
         self.is_native = isinstance(copies.world.disk, RealDisk)
+        self.latency = BlockLatency(copies.cluster.latencies.blocks)
         self._copies = copies
         self._cluster = copies.cluster
         self._nursery = nursery
@@ -77,7 +81,15 @@ class Devices:
             nursery.start_soon(self._dispatch)
 
     def is_avoided(self, site: Site) -> bool:
-        """Return whether a device has failed recently."""
+        """Return whether a device is slow, or has failed recently."""
+        return self._has_failed(site) or self.latency.is_slow(site.device)
+
+    def bypassed(self, sites: Sequence[Site]) -> Site | None:
+        """Return the nearest of some devices, if it is avoided."""
+        nearest = min(sites, key=self._copies.distance, default=None)
+        return nearest if nearest and self.is_avoided(nearest) else None
+
+    def _has_failed(self, site: Site) -> bool:
         return site in self._devices and self._devices[site].retry_at > trio.current_time()
 
     async def find_copy(self, copies: Sequence[Copy]) -> DeviceFile | None:
@@ -89,7 +101,7 @@ class Devices:
 
     async def find_payload(self, holders: Holders) -> DeviceFile | None:
         """Return the nearest file with a payload or fragment whose device can be read."""
-        for site in sorted(holders.sites, key=lambda one: one.node != self._cluster.node):
+        for site in sorted(holders.sites, key=self._copies.distance):
             if not await self._connect(site):
                 continue
             with suppress(*ERRORS), trio.move_on_after(DEADLINE_S) as deadline:
@@ -123,8 +135,11 @@ class Devices:
         if site not in self._devices:
             self._devices[site] = _Device(BlockChannel(self.client))
         device = self._devices[site]
+        if self.is_avoided(site):
+            return False
         if device.channel.is_connected:
-            return not self.is_avoided(site)
+            self.latency.update(site.device, device.channel, 0)
+            return True
         async with device.connecting:
             if not device.channel.is_connected and not self.is_avoided(site):
                 start_s = trio.current_time()
@@ -150,6 +165,7 @@ class Devices:
         device = self._devices[site]
         async with aclosing(await self._open(site)) as stream:
             device.channel.connect(stream)
+            self.latency.update(site.device, device.channel, 0)
             device.stream = stream
             try:
                 task_status.started()
@@ -165,8 +181,12 @@ class Devices:
         channel = device.channel
         while device.stream is stream and channel.is_connected and idle_s < IDLE_S:
             responses, was_waiting = channel.responses, channel.is_waiting
-            await trio.sleep(DEADLINE_S)
-            self.client.receive()  # it may be this process that was held up
+            updates = 1 if idle_s else UPDATES
+            for _ in range(updates):
+                before = channel.responses
+                await trio.sleep(DEADLINE_S / updates)
+                self.client.receive()  # it may be this process that was held up
+                self.latency.update(site.device, channel, channel.responses - before)
             is_silent = channel.responses == responses
             if is_silent and was_waiting:
                 self._avoid_hung(site)
@@ -174,7 +194,7 @@ class Devices:
             idle_s = idle_s + DEADLINE_S if is_silent and not channel.is_waiting else 0.0
 
     def _avoid_hung(self, site: Site) -> None:
-        if self.is_avoided(site):
+        if self._has_failed(site):
             return
         device, now_s = self._devices[site], trio.current_time()
         is_repeated = now_s < device.retry_at + RETRY_S_MAX

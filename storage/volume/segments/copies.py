@@ -26,6 +26,7 @@ from storage.volume.segments.layout import FileName, Layout
 from storage.volume.segments.line import Line, serve_line
 from storage.volume.waiting import gather
 
+NEAR_S: Final = 0.003
 REMOVE_S_MAX: Final = 1.0
 
 
@@ -81,8 +82,15 @@ class Copies:
 
     def nearest(self, copies: Iterable[Copy]) -> list[Copy]:
         """Return copies in the order in which to ask them."""
-        node, up = self.cluster.node, self.cluster.nodes()
-        return sorted(copies, key=lambda one: (one.site.node != node, one.site.node not in up))
+        up = self.cluster.nodes()
+        return sorted(copies, key=lambda one: (one.site.node not in up, self.distance(one.site)))
+
+    def distance(self, site: Site) -> int:
+        """Return a sort key: this node first. It is coarse, so that near nodes share the load."""
+        if site.node == self.cluster.node:
+            return -1
+        round_trip_s = self.cluster.latencies.blocks.round_trip_s(site.device, trio.current_time())
+        return int(round_trip_s / NEAR_S)
 
     async def create(
         self, site: Site, name: FileName, margin: int, index: int = 0, blocks: int = 0

@@ -19,12 +19,14 @@ import trio
 from typing_extensions import Buffer
 
 from atoll.locks import Locks
+from atoll.ticking import rest
 from native.blocks import LocationTable
 from native.volume import BLOCK_BYTES, PAGE_WORDS, SEGMENT_SHIFT, PageMap, Place, count_intact
 from native.volume_cipher import VolumeCipher
 from native.volume_map import Skip
 from storage.volume.catalog.catalog import Catalog
 from storage.volume.catalog.register import Listing
+from storage.volume.cluster import Site
 from storage.volume.errors import DamagedError, MissingError, UnreachableError
 from storage.volume.keys import DataKeys
 from storage.volume.segments.base import is_implied, leaf_place, segments_of, upper_page
@@ -41,6 +43,8 @@ SOURCE_S_MAX: Final = 3600.0
 GAP_BLOCKS_MAX: Final = 16
 """A fallback reads blocks that are no further apart in one call."""
 FILL_PAGES_MAX: Final = 512
+RETURN_INTERVAL_S: Final = 1.0
+RETURNS_MAX: Final = 256
 MOVES_MAX: Final = 8
 AROUND_BLOCKS: Final = 32 * PAGE_WORDS
 """The leaves for so many blocks are loaded together: most of the cost is for each call."""
@@ -57,7 +61,21 @@ class Readers:
         self.opened: OrderedDict[tuple[Reader, int], float] = OrderedDict()
         self._readers: WeakValueDictionary[str, Reader] = WeakValueDictionary()
         self._local_devices: set[int] = set()
+        self.detours: dict[tuple[Reader, int], Site] = {}
         copies.on_remove = self._forget
+        if self.devices.is_native:
+            nursery.start_soon(self._end_detours)
+
+    async def _end_detours(self) -> None:
+        """Return segments to nearer devices that were avoided; few at first, as a trial."""
+        limit = 1
+        while True:
+            await rest(RETURN_INTERVAL_S)
+            usable = {one for one in set(self.detours.values()) if not self.devices.is_avoided(one)}
+            due = [key for key, site in self.detours.items() if site in usable][:limit]
+            for reader, number in due:
+                await reader.relocate(number)
+            limit = min(4 * limit, RETURNS_MAX) if due else 1
 
     def of(self, family: str) -> Reader:
         """Return the reader of a family."""
@@ -119,6 +137,7 @@ class Reader:
         """Forget the location of a segment, and close its files."""
         if self._sources.pop(number, None):
             del self._readers.opened[self, number]
+            self._readers.detours.pop((self, number), None)
             self.files.set(number, None)
 
     async def fill(
@@ -229,7 +248,7 @@ class Reader:
         numbers = {one >> SEGMENT_SHIFT for one in places if one}
         await gather(self._source, [one for one in numbers if one not in self._sources])
         missing = await self._read_native(words, data)
-        if self._devices.is_native and any(await gather(self._relocate, missing)):
+        if self._devices.is_native and any(await gather(self.relocate, missing)):
             missing = await self._read_native(words, data)
         lost = await gather(partial(self._search, places, data), missing.items())
         return data, sorted(index for some in lost for index in some)
@@ -241,16 +260,23 @@ class Reader:
             missing.setdefault(places[index] >> SEGMENT_SHIFT, []).append(index)
         return missing
 
-    async def _relocate(self, number: int) -> bool:
+    async def relocate(self, number: int) -> bool:
         """Look for a segment's files, unless that was just done; return whether any was found."""
         source, now_s = self._sources.get(number), trio.current_time()
         if source is None or now_s < source.located_at + RETRY_S:
             return False
         source.located_at = now_s
         location = await source.locate(self._devices)
-        if location and self._sources.get(number) is source:
-            self.files.set(number, location)
+        if self._sources.get(number) is source:
+            self._note_detour(number, source)
+            if location:
+                self.files.set(number, location)
         return location is not None
+
+    def _note_detour(self, number: int, source: Source) -> None:
+        self._readers.detours.pop((self, number), None)
+        if source.bypassed:
+            self._readers.detours[self, number] = source.bypassed
 
     async def _search(
         self, places: Sequence[int], data: bytearray, wanted: tuple[int, list[int]]
@@ -284,6 +310,7 @@ class Reader:
             if self._devices.is_native:
                 self.files.set(number, await source.locate(self._devices))
             self._sources[number] = source
+            self._note_detour(number, source)
             source.located_at = self._readers.opened[self, number] = trio.current_time()
             self._readers.evict()
             return source

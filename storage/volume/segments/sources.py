@@ -11,7 +11,7 @@ from typing_extensions import Buffer
 from native.blocks import Location
 from native.volume_log import BLOCK_BYTES, Place
 from storage.volume.catalog.register import Copy
-from storage.volume.cluster import Found
+from storage.volume.cluster import Found, Site
 from storage.volume.segments.base import BaseSegment
 from storage.volume.segments.block_client import Devices
 from storage.volume.segments.copies import Copies
@@ -28,10 +28,12 @@ class Source:
     Attributes:
         version: differs once the segment has moved.
         located_at: when its files were last looked for, by trio's clock.
+        bypassed: a nearer device that was avoided then.
     """
 
     version: object = None
     located_at = 0.0
+    bypassed: Site | None = None
 
     def slot(self, place: int) -> int | None:
         """Return the position of a block for `fallbacks`; None if it is not stored."""
@@ -44,6 +46,17 @@ class Source:
     async def locate(self, devices: Devices) -> Location | None:
         """Return the files that native code can read now, if there are any."""
         return None
+
+    async def _locate_object(
+        self, devices: Devices, found: Found, offset: int, bitmap: bytes | None
+    ) -> Location | None:
+        piece_bytes, holders = found.stripes()
+        devices.latency.add_holders(site for one in holders for site in one.sites)
+        self.bypassed = next(filter(None, (devices.bypassed(one.sites) for one in holders)), None)
+        files = await gather(devices.find_payload, holders)
+        if not any(files):
+            return None
+        return Location(files, found.size_bytes, piece_bytes, offset, bitmap)
 
 
 class OpenSource(Source):
@@ -62,6 +75,9 @@ class OpenSource(Source):
 
     async def locate(self, devices: Devices) -> Location | None:
         """Return the nearest copy."""
+        sites = [copy.site for copy in self._listed]
+        devices.latency.add_holders(sites)
+        self.bypassed = devices.bypassed(sites)
         file, layout = await devices.find_copy(self._listed), self._copies.layout
         if file is None:
             return None
@@ -91,7 +107,7 @@ class ClosedSource(Source):
 
     async def locate(self, devices: Devices) -> Location | None:
         """Return the nearest replica, or the data fragments."""
-        return await _locate_object(devices, self._found, BLOCK_BYTES, self._bitmap)
+        return await self._locate_object(devices, self._found, BLOCK_BYTES, self._bitmap)
 
 
 class ImageSource(Source):
@@ -108,12 +124,4 @@ class ImageSource(Source):
 
     async def locate(self, devices: Devices) -> Location | None:
         """Return the nearest replica, or the data fragments."""
-        return await _locate_object(devices, self._image, self._segment.offset, None)
-
-
-async def _locate_object(
-    devices: Devices, found: Found, offset: int, bitmap: bytes | None
-) -> Location | None:
-    piece_bytes, holders = found.stripes()
-    files = await gather(devices.find_payload, holders)
-    return Location(files, found.size_bytes, piece_bytes, offset, bitmap) if any(files) else None
+        return await self._locate_object(devices, self._image, self._segment.offset, None)

@@ -28,6 +28,7 @@ GET = Read("get", lambda view, key: (view.get("inline", key), threading.get_iden
 def index(tmp_path, monkeypatch):
     """An index of which the page cache has nothing."""
     monkeypatch.setattr(page_cache, "MISS_S_MIN", 0)
+    monkeypatch.setattr(page_cache, "SLOW_MISS_S", 600)
     index = LmdbIndex(tmp_path, map_size_bytes=MAP_BYTES, writable=True, create=True)
     with index.batch() as batch:
         for key, value in VALUES.items():
@@ -59,6 +60,13 @@ async def test_after_one_miss_threads_read_until_all_is_cached(replica):
         assert thread != threading.get_ident()
     threads = [(await replica.read(GET, key))[1] for _ in range(4 * page_cache.HITS_UNTIL_WARM)]
     assert threading.get_ident() in threads
+
+
+async def test_reads_of_a_slow_disk_stay_in_threads(replica, monkeypatch):
+    monkeypatch.setattr(page_cache, "SLOW_MISS_S", 0)
+    for key in [*VALUES, *[b"\0"] * 2 * page_cache.HITS_UNTIL_WARM]:
+        assert (await replica.read(GET, key))[1] != threading.get_ident()
+    assert replica.read_timer.totals()[0] > 1
 
 
 async def test_cold_objects_do_not_send_reads_of_containers_to_threads(replica):

@@ -14,6 +14,7 @@ from atoll.world import World, real_world
 from atoll.world.simulated import MemoryDisk, simulated_world
 from storage.device.memory_index import MemoryIndex
 from storage.device.payload import PayloadFolder
+from storage.device.timing import DiskTimer
 from storage.model.blocks import BLOCK_SIZE_BYTES
 from storage.replica.local import THREADS_MAX, LocalPayload, LocalReplica
 from storage.writer.client import DiskClient
@@ -81,7 +82,7 @@ async def test_a_reader_may_stop_waiting(world: World) -> None:
             answers.wait()
             return memoryview(bytes(BLOCK_SIZE_BYTES))
 
-    payload = LocalPayload(0, cast(Any, StuckReader()), world)
+    payload = LocalPayload(0, cast(Any, StuckReader()), world, DiskTimer(world.clock))
     async with trio.open_nursery() as nursery:
         nursery.start_soon(payload.read_blocks, 0, 1)
         assert await trio.to_thread.run_sync(began.wait, PATIENCE_S)

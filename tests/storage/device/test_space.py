@@ -12,6 +12,7 @@ from atoll.world.memory_disk import MemoryDisk
 from atoll.world.simulated import simulated_world
 from storage.device.payload import PayloadFolder
 from storage.device.space import DeviceSpace, floor_bytes
+from storage.device.timing import DiskTimer
 from storage.fleet.space import find_overfull
 from storage.model.reserved import RINGS, SYSTEM_ACCOUNT, VOLUME_SEGMENTS
 from storage.node.report import spaces_of
@@ -26,7 +27,7 @@ async def upload(size_bytes: int, account: str, container: str) -> PayloadFolder
     """Upload to a disk of 800 KiB, whose floor is 164 KiB, in pieces of 4 KiB."""
     world = replace(simulated_world(0), disk=MemoryDisk(800 * KIB))
     payloads = PayloadFolder(world.disk, Path("/d0"))
-    file = LocalUpload(payloads, WRITE_ID, world, {}, RESERVE)
+    file = LocalUpload(payloads, WRITE_ID, world, DiskTimer(world.clock), RESERVE)
     world.disk.replace(Path("/other"), bytes(size_bytes))
     try:
         await file.write(bytes(4 * KIB))

@@ -417,3 +417,26 @@ async def test_an_empty_device_leaves_alone_what_one_has_and_may_be_taken_back()
         env.devices[2].replica.is_filled = False
         report = await replicator_of(env, 2).run_once()
         assert (report.records_pulled, report.young) == (0, 1)
+
+
+async def test_payloads_are_copied_from_the_faster_voter(autojump_clock, monkeypatch):
+    async def open_slowly(record):
+        opened.append(record)
+        await trio.sleep(1)
+        return await usual(record)
+
+    monkeypatch.setattr("storage.replicator.object_repair.FILES_AT_ONCE", 1)
+    monkeypatch.setattr("storage.replicator.object_repair.SPANS_AT_ONCE", 1)
+    async with memory_store(devices=3, replicas=3) as env:
+        await env.store.create_container("AUTH_a", "c", {})
+        env.devices[2].replica.failed = "away"
+        for name in range(12):
+            await put(env, str(name), LARGE)
+        env.devices[2].replica.failed = None
+        pass_time(env, 60)
+        replicator = replicator_of(env, 2)
+        first = env.devices[next(iter(replicator._shares()))].replica
+        opened, usual, first.open_payload = [], first.open_payload, open_slowly
+        assert (await replicator.run_once()).records_pulled == 12
+        assert len(opened) == 4
+        assert [await read_at(env, 2, str(name)) for name in range(12)] == [LARGE] * 12

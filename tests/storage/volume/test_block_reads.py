@@ -18,7 +18,7 @@ from storage.volume.cluster import Holders
 from storage.volume.front.attached import Attached
 from storage.volume.nbd.client import open_export
 from storage.volume.nbd.server import serve
-from storage.volume.segments import block_client, reading
+from storage.volume.segments import block_client, block_latency, reading
 from storage.volume.segments.block_server import SERVICE
 from storage.volume.segments.layout import Layout
 from tests.native.test_blocks import with_checksum_of_zeroes
@@ -85,6 +85,7 @@ async def striped(folder, monkeypatch):
     monkeypatch.setattr(machine.Process, "locate", locate)
     monkeypatch.setattr(machine, "RESTART_S", 0)
     monkeypatch.setattr(block_client, "DEADLINE_S", 60)
+    monkeypatch.setattr(block_latency, "PATIENCE_S_MIN", 60)
     monkeypatch.setattr(channels, "HANDSHAKE_S", 60)
     count(objects._Found, "read", "store", lambda _found, start, _stop: start)
     count(Attached, "read", "python")
@@ -179,3 +180,24 @@ async def test_the_store_answers_if_a_device_does_not(tmp_path, monkeypatch, fau
             await read_all(client)
         assert rig.calls["store"] > 0
         assert rig.calls["charged"] == 0, "native code has applied the limits"
+
+
+@pytest.mark.slow
+async def test_a_slow_device_is_bypassed_until_it_recovers(tmp_path, monkeypatch):
+    monkeypatch.setattr(reading, "RETRY_S", 0)
+    monkeypatch.setattr(reading, "RETURN_INTERVAL_S", 0.01)
+    async with striped(tmp_path, monkeypatch) as rig, await connect(rig, tmp_path) as client:
+        latencies, now_s = rig.owner.process.latencies.blocks, trio.current_time()
+        latencies.meter(1).record_late(now_s - 1, now_s)
+        await read_all(client)
+        assert rig.calls["store"] > 0
+        detours = rig.owner.volumes.readers.detours
+        assert detours
+
+        latencies.meters.clear()
+        with trio.fail_after(30):
+            while detours:
+                await trio.sleep(0.01)
+        rig.calls.clear()
+        await read_all(client)
+        assert rig.calls["store"] == 0

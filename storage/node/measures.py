@@ -1,0 +1,27 @@
+"""What a process reports of its disks and links; `storage.fleet.slow_parts` compares them."""
+
+from __future__ import annotations
+
+import trio
+
+from storage.model.latency import DISK_TIMES, ROUND_TRIPS, SAMPLES_MIN
+from storage.node.node import Node
+
+
+def latency_measures(node: Node) -> dict[str, object]:
+    """Return the measures for a status. The shortest round trip does not depend on the load."""
+    now_s = trio.current_time()
+    links = {address: one.link.recent(now_s) for address, one in node.peers.known.items()}
+    return {
+        DISK_TIMES: [
+            (number, name, *timer.totals())
+            for number, one in node.local.by_number.items()
+            for name, timer in (
+                ("read", one.replica.read_timer),
+                ("write", one.replica.write_timer),
+            )
+        ],
+        ROUND_TRIPS: {
+            at: round(min(one), 6) for at, one in links.items() if len(one) >= SAMPLES_MIN
+        },
+    }

@@ -1,0 +1,63 @@
+"""Connects native block reads to the process's latencies.
+
+Native code times the responses of a channel, and gives up reads that are late. This module feeds
+those times to the meters, and tells native code how long to wait and which devices to avoid.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+import trio
+
+from native.blocks import BlockChannel
+from storage.replica.latencies import DeviceLatencies
+from storage.volume.cluster import Site
+
+PATIENCE_S_MIN: Final = 0.025
+HEDGE_COST: Final = 20
+"""A read that native code gives up is repeated in Python, at many times the cost."""
+
+
+class BlockLatency:
+    """Compares each device with its *alternatives*: those that hold the same segments."""
+
+    def __init__(self, latencies: DeviceLatencies) -> None:
+        self._latencies = latencies
+        self._alternatives: dict[int, set[int]] = {}
+
+    def add_holders(self, sites: Iterable[Site]) -> None:
+        """Note the devices that have the copies or fragments of one segment."""
+        numbers = {site.device for site in sites}
+        for number in numbers:
+            self._alternatives.setdefault(number, set()).update(numbers - {number})
+
+    def is_slow(self, number: int) -> bool:
+        """Tell whether a device is much slower than most of its alternatives."""
+        spare = self._spare(number)
+        return spare is not None and self._latencies.is_slower(number, spare)
+
+    def update(self, number: int, channel: BlockChannel, responses: int) -> None:
+        """Record the latest so many responses of a channel, and set its limits."""
+        latencies, now_s = self._latencies, trio.current_time()
+        meter = latencies.meter(number)
+        latencies.count_requests(responses)
+        for wait_s in channel.waits_s(responses):
+            meter.record(now_s - wait_s, now_s)
+        hedges, stall_s = channel.take_hedges()
+        if hedges:
+            latencies.count_hedges(HEDGE_COST * hedges)
+            meter.record_late(now_s - stall_s, now_s)
+        if (spare := self._spare(number)) is not None:
+            delay_s = max(latencies.delay_s(number, spare, now_s), PATIENCE_S_MIN)
+            patience_s = latencies.patience_s(number, spare, delay_s)
+            channel.set_limits(patience_s, is_avoided=latencies.is_slower(number, spare))
+
+    def _spare(self, number: int) -> int | None:
+        """Return the median alternative. Unused ones count only if all are unused."""
+        latencies, now_s = self._latencies, trio.current_time()
+        others = sorted(self._alternatives.get(number, ()))
+        used = [one for one in others if latencies.meter(one).expected_s(now_s)]
+        ranked = sorted(used or others, key=lambda one: latencies.expected_s(one, now_s))
+        return ranked[len(ranked) // 2] if ranked else None
