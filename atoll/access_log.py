@@ -6,6 +6,7 @@ killed loses the lines of its last half second.
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import MutableMapping
 from functools import lru_cache
@@ -14,11 +15,14 @@ from typing import Any, Final
 
 from atoll.log import Sink, access_output, timestamp
 from atoll.ticking import rest
+from atoll.waits import longest_waits_ms
 from atoll.world import Clock
 
 BLOCK_SIZE_BYTES: Final = 32 * 1024
 TARGET_LENGTH_MAX: Final = 2048
 FLUSH_INTERVAL_S: Final = 0.5
+SLOW_S: Final = 0.25
+"""The line of a request that takes this long says where it waited."""
 
 _NO_FACTS: dict[str, str] = {}
 _SECOND_NS: Final = 1_000_000_000
@@ -96,24 +100,29 @@ class AccessLog:
         at = f"{self._prefix}.{_THOUSANDTHS[now_ns // 1_000_000 % 1000]}Z"
         duration_us = int(duration_s * 1_000_000 + 0.5)
         duration_ms = f"{duration_us // 1000}.{_THOUSANDTHS[duration_us % 1000]}"
+        waited = self._waited() if duration_s >= SLOW_S else ""
         if self._as_json:
             line = (
                 f'{{"time":"{at}","level":"info",'
                 f'"event":"request","process":{self._process},"request_id":{quoted(request_id)},'
                 f"{_who(client, user, method)},"
                 f'"target":{quoted(target)},"status":{status},"received_bytes":{received_bytes},'
-                f'"sent_bytes":{sent_bytes},"duration_ms":{duration_ms}}}\n'
+                f'"sent_bytes":{sent_bytes},"duration_ms":{duration_ms}{waited}}}\n'
             )
         else:
             line = (
                 f"{at[11:]} {client} {quoted(method)[1:-1]} "
                 f"{quoted(target)[1:-1]} {status} {received_bytes}>{sent_bytes} "
-                f"{duration_ms}ms {request_id}\n"
+                f"{duration_ms}ms {request_id}{waited}\n"
             )
         self._lines.append(line)
         self._pending += len(line)
         if self._pending >= BLOCK_SIZE_BYTES:
             self.flush()
+
+    def _waited(self) -> str:
+        waits = json.dumps(longest_waits_ms(), separators=(",", ":"))
+        return f',"waited_ms":{waits}' if self._as_json else f" waited_ms={waits}"
 
     def record_response(
         self,

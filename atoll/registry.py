@@ -242,6 +242,10 @@ COMMANDS: Mapping[str, tuple[str, str]] = MappingProxyType(
         ),
         "logs": ("atoll.logs.cli:logs", "Show or follow the log of all processes of this node."),
         "health": ("storage.health_cli:health", "Check the cluster's health, and list problems."),
+        "top": (
+            "storage.fleet.top_cli:top",
+            "Show rates, errors and latency by operation, bucket, node and device.",
+        ),
         "cluster": (
             "storage.fleet.node_cli:cluster_group",
             "Create a cluster of several machines, and back up its keys.",
@@ -320,7 +324,7 @@ TASKS: Mapping[str, Sequence[str]] = MappingProxyType(
         "Run a cloud": ("up", "down", "reload", "dashboard", "setup", "doctor"),
         "Use servers": ("launch", "ssh", "console", "ls", "rm", "image", "reach"),
         "Store data": ("key", "import", "volume", "csi", "container", "policy"),
-        "See what happens": ("status", "health", "logs", "durability", "fsck", "meter"),
+        "See what happens": ("status", "health", "top", "logs", "durability", "fsck", "meter"),
         "Operate a cluster": (
             *("cluster", "node", "device", "keeper", "upgrade"),
             *("compute", "net", "identity", "control"),

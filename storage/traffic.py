@@ -1,39 +1,57 @@
-"""A worker's totals of requests, from which the dashboard draws its graphs."""
+"""A worker's counts of requests, for the dashboard's graphs and for `atoll top`."""
 
 from __future__ import annotations
 
-from bisect import bisect_left
-from typing import Final
-
-from atoll.metrics.table import LATENCY_BOUNDS_S
-
-# Positions in the totals. Nodes exchange them, so another layout needs another name in the report.
-RECEIVED: Final = 0
-SENT: Final = 1
-CLIENT_ERRORS: Final = 2
-SERVER_ERRORS: Final = 3
-HISTOGRAM: Final = 4
-FIELDS: Final = HISTOGRAM + len(LATENCY_BOUNDS_S) + 1
-_BOUNDS_S: Final = list(LATENCY_BOUNDS_S)
+from storage.metrics import OTHER_OPERATION
+from storage.model.activity import BUCKET_RATES, FIELDS, OPERATION_RATES, Activity, count_request
 
 
 class Traffic:
-    """Counts the responses of a worker, whose name is unique in the cluster."""
+    """Counts the responses of a worker, whose name is unique in the cluster.
 
-    def __init__(self, worker: str, started_s: float) -> None:
+    Args:
+        started_s: by the wall clock.
+        now_s: by the monotonic clock.
+    """
+
+    def __init__(self, worker: str, started_s: float, now_s: float = 0.0) -> None:
         self._worker = worker
         self._started_s = started_s
         self._totals = [0] * FIELDS
+        self._operations = Activity(now_s)
+        self._buckets = Activity(now_s)
 
-    def count(self, status: int, sent: int, received: int, duration_s: float) -> None:
+    def count(
+        self,
+        status: int,
+        sent: int,
+        received: int,
+        duration_s: float,
+        operation: str = "",
+        bucket: str = "",
+    ) -> None:
         """Count a response, with the sizes of both bodies in bytes."""
-        totals = self._totals
-        totals[RECEIVED] += received
-        totals[SENT] += sent
-        totals[HISTOGRAM + bisect_left(_BOUNDS_S, duration_s)] += 1
-        if status >= 400:
-            totals[SERVER_ERRORS if status >= 500 else CLIENT_ERRORS] += 1
+        count_request(self._totals, status, sent, received, duration_s)
+        count_request(self._operations.row(operation), status, sent, received, duration_s)
+        if bucket:
+            count_request(self._buckets.row(bucket), status, sent, received, duration_s)
 
     def report(self) -> dict[str, object]:
         """Return the totals for the worker's status."""
         return {"worker": self._worker, "started_s": self._started_s, "totals": list(self._totals)}
+
+    def rates(self, now_s: float) -> dict[str, object]:
+        """Return the recent rates for the worker's status."""
+        return {
+            OPERATION_RATES: self._operations.rates(now_s),
+            BUCKET_RATES: self._buckets.rates(now_s),
+        }
+
+
+def describe_swift(method: str, path: str) -> tuple[str, str]:
+    """Return the operation and the container, if any, of a request that is not S3's."""
+    if not path.startswith(("/v1/", "/v1.0/")):
+        return OTHER_OPERATION, ""
+    container, _, name = path[1:].partition("/")[2].partition("/")[2].partition("/")
+    level = "Object" if name else "Container" if container else "Account"
+    return f"Swift{method.title()}{level}", container

@@ -13,6 +13,7 @@ from atoll.http.head import Request
 from atoll.http.service import Service
 from atoll.http.transport import Transport
 from atoll.http.wire import Wire
+from atoll.waits import Waiting, current_waits
 
 _ASGI_VERSION = {"version": "3.0", "spec_version": "2.4"}
 
@@ -92,7 +93,8 @@ class Connection:
             body_bytes = request.content_length
             try:
                 if ticket is not None and not ticket.admission.try_enter(ticket, body_bytes):
-                    await ticket.admission.wait(ticket, exchange.scope)
+                    with Waiting("admission"):
+                        await ticket.admission.wait(ticket, exchange.scope)
                 ending = await exchange.run()
             finally:
                 if ticket is not None:
@@ -114,6 +116,7 @@ class Connection:
         return await self._exchange.refuse(fault)
 
     def _begin_exchange(self, request: Request) -> Exchange:
+        current_waits.set({})
         scope: Scope = {
             **self._scope_base,
             "http_version": request.http_version,

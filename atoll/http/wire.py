@@ -14,6 +14,7 @@ from atoll.http.limits import Limits
 from atoll.http.parser import RequestParser
 from atoll.http.response import Parts
 from atoll.http.transport import Transport
+from atoll.waits import Waiting
 
 _RECEIVE_BYTES: Final = 64 * 1024
 """Size of a read of heads and chunks. It limits pipelined bytes and the work of a decoding step."""
@@ -138,7 +139,8 @@ class Wire:
             size = _RECEIVE_BYTES if left is None else min(left, share)
             self._transfers += 1
             try:
-                data = await self._transport.receive(size)
+                with Waiting("client"):
+                    data = await self._transport.receive(size)
             except OSError:
                 data = b""
             finally:
@@ -180,7 +182,8 @@ class Wire:
         self._is_sending = True
         sent = False
         try:
-            await (self._transport.send_last if last else self._transport.send)(parts)
+            with Waiting("client"):
+                await (self._transport.send_last if last else self._transport.send)(parts)
             sent = True
         except OSError as error:
             raise ClientDisconnectedError("the client is gone") from error

@@ -16,6 +16,7 @@ from atoll.sql.errors import BusyError, ClosedError, DatabaseError, RepeatError,
 from atoll.sql.journal import Committer
 from atoll.sql.outbox import companion, work_and_notify
 from atoll.sql.rehearsal import is_rehearsing, rehearse
+from atoll.waits import Waiting
 from atoll.world import World
 
 TRIES_MAX = 20
@@ -68,7 +69,8 @@ class Database:
             DatabaseError: the database cannot answer.
         """
         engine = self._engines.reader
-        return await self._run(self._readers, partial(_transact, engine, "", work, arguments))
+        with Waiting("database"):
+            return await self._run(self._readers, partial(_transact, engine, "", work, arguments))
 
     async def write(self, work: Callable[[Connection, *Arguments], T], *arguments: *Arguments) -> T:
         """Commit the changes that `work` makes and return its result; an exception rolls them back.
@@ -139,12 +141,14 @@ class Database:
 
         with suppress(_LogStartedError):
             check_log_is_off()
-            return await self._run(self._writers, transact)
+            with Waiting("database"):
+                return await self._run(self._writers, transact)
         if self._is_closed:
             raise ClosedError("the database is closed")
         self._group_members.unpark_all()
         with keeping_turn():
-            return await cast(Committer, committer).write(function)
+            with Waiting("database"):
+                return await cast(Committer, committer).write(function)
 
     async def _run(self, turns: Iterable[FairLimiter], transact: Callable[[], T]) -> T:
         with keeping_turn(), ExitStack() as held:

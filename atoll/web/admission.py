@@ -11,6 +11,7 @@ import trio
 from atoll.failures import TooManyError
 from atoll.fairness.limiter import FairLimiter, Turn, is_in_turn, working_for
 from atoll.policy import Caller
+from atoll.waits import Waiting
 
 SLOTS: Final = 32
 PROJECT_SLOTS: Final = 8
@@ -43,7 +44,7 @@ class ProjectAdmission:
 
     async def _acquire(self) -> Turn:
         if self._limiter.backlog() < BACKLOG_MAX:
-            with trio.move_on_after(WAIT_S_MAX):
+            with trio.move_on_after(WAIT_S_MAX), Waiting("admission"):
                 return await self._limiter.acquire()
         message = "Too many requests of this project are waiting. Send fewer at once."
         raise TooManyError(message, RETRY_AFTER_S)

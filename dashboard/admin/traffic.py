@@ -10,8 +10,15 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from atoll.metrics.table import LATENCY_BOUNDS_S
-from storage.traffic import CLIENT_ERRORS, FIELDS, HISTOGRAM, RECEIVED, SENT, SERVER_ERRORS
+from storage.model.activity import (
+    CLIENT_ERRORS,
+    FIELDS,
+    HISTOGRAM,
+    RECEIVED,
+    SENT,
+    SERVER_ERRORS,
+    quantile_s,
+)
 
 MINUTE_S: Final = 60
 KEPT_S: Final = 86_400
@@ -22,7 +29,7 @@ class TrafficHistory:
     """The history.
 
     Attributes:
-        minutes: start of a minute with requests → its counts, laid out as in `storage.traffic`.
+        minutes: start of a minute with requests → its counts; see `storage.model.activity`.
         workers: name → its start, the time of its last sample, and its totals then.
         sampled_s: the time of the last sample.
     """
@@ -81,8 +88,8 @@ class TrafficHistory:
             "server_errors_per_s": counts[SERVER_ERRORS] / length_s,
             "received_bytes_per_s": counts[RECEIVED] / length_s,
             "sent_bytes_per_s": counts[SENT] / length_s,
-            "latency_p50_s": _quantile_s(counts[HISTOGRAM:], 0.5),
-            "latency_p99_s": _quantile_s(counts[HISTOGRAM:], 0.99),
+            "latency_p50_s": quantile_s(counts[HISTOGRAM:], 0.5),
+            "latency_p99_s": quantile_s(counts[HISTOGRAM:], 0.99),
         }
 
     def dump(self) -> dict[str, object]:
@@ -93,15 +100,3 @@ class TrafficHistory:
     def load(cls, stored: Mapping[str, Any]) -> TrafficHistory:
         """Return the history in a stored form, which may be empty."""
         return cls(dict(stored.get("minutes", ())), dict(stored.get("workers", {})))
-
-
-def _quantile_s(histogram: Sequence[float], quantile: float) -> float | None:
-    """Interpolate within a bucket, as Prometheus does; None if there were no requests."""
-    rank, lower_s = quantile * sum(histogram), 0.0
-    if not rank:
-        return None
-    for upper_s, count in zip(LATENCY_BOUNDS_S, histogram, strict=False):
-        if rank <= count:
-            return lower_s + (upper_s - lower_s) * rank / count
-        rank, lower_s = rank - count, upper_s
-    return lower_s

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import trio
 
@@ -17,15 +17,27 @@ from atoll.world import World
 from storage.data_folder import StorageFolder
 from storage.fleet.status import fleet_status
 from storage.node.peers import Peers
-from storage.node.report import ask_nodes, ask_supervisor
+from storage.node.report import Report, ask_nodes, ask_supervisor
 from storage.placement.epochs import Epochs
 from storage.placement.node_file import read_node
 from storage.placement.rings import read_rings
 from storage.rpc.settings import RpcSettings
 
 
+class Fleet(NamedTuple):
+    """The nodes' reports by address, and their summary; see `storage.fleet.status`."""
+
+    reports: dict[str, Report | None]
+    status: dict[str, Any]
+
+
 async def look_at_fleet(world: World, data: Path, config: Config) -> dict[str, Any]:
-    """Return the status of the fleet; see `storage.fleet.status`.
+    """Return the status of the fleet; raises as `read_reports`."""
+    return (await read_reports(world, data, config)).status
+
+
+async def read_reports(world: World, data: Path, config: Config) -> Fleet:
+    """Ask all nodes for their reports.
 
     Args:
         world: the real one.
@@ -66,4 +78,5 @@ async def look_at_fleet(world: World, data: Path, config: Config) -> dict[str, A
         clocks = {at: known.clock_ahead_s for at, known in peers.known.items()}
         status = fleet_status(rings, reports, {identity.address: 0.0, **clocks})
         nursery.cancel_scope.cancel()
-    return {**status, "cluster": cluster.cluster_id, "is_rotating_keys": cluster.is_rotating}
+    status |= {"cluster": cluster.cluster_id, "is_rotating_keys": cluster.is_rotating}
+    return Fleet(reports, status)

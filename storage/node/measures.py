@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import trio
 
+from storage.model.activity import DEVICE_RATES
 from storage.model.latency import DISK_TIMES, ROUND_TRIPS, SAMPLES_MIN
 from storage.node.node import Node
 
@@ -21,6 +22,10 @@ def latency_measures(node: Node) -> dict[str, object]:
                 ("write", one.replica.write_timer),
             )
         ],
+        DEVICE_RATES: {
+            str(number): one.replica.read_timer.rates() + one.replica.write_timer.rates()
+            for number, one in node.local.by_number.items()
+        },
         ROUND_TRIPS: {
             at: round(min(one), 6) for at, one in links.items() if len(one) >= SAMPLES_MIN
         },

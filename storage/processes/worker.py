@@ -72,7 +72,7 @@ from storage.s3.access_logs.spool import Spool
 from storage.s3.settings import S3Settings
 from storage.services.opening import Accounts
 from storage.services.served import ServedRequests, account_of
-from storage.traffic import Traffic
+from storage.traffic import Traffic, describe_swift
 
 log = get_logger()
 
@@ -218,9 +218,8 @@ class _Observer:
         admission: Admission,
     ) -> None:
         self._usage = usage
-        self._traffic = Traffic(
-            f"{node.identity.node_id}-{context.index}", wall_s(context.world.clock)
-        )
+        name, started_s = f"{node.identity.node_id}-{context.index}", wall_s(context.world.clock)
+        self._traffic = Traffic(name, started_s, trio.current_time())
         self._node = node
         self._epochs = node.epochs
         self._access_logs = access_logs
@@ -253,7 +252,11 @@ class _Observer:
             "requests": sum(self._answered.values()),
             "received_bytes": self._received_bytes,
             "sent_bytes": self._sent_bytes,
-            MEASURES: {"traffic": self._traffic.report(), **latency_measures(self._node)},
+            MEASURES: {
+                "traffic": self._traffic.report(),
+                **self._traffic.rates(trio.current_time()),
+                **latency_measures(self._node),
+            },
             "rings": self._epochs.oldest,
             "clock_ahead_s": self._clock.drift_ms / 1000,
             "timestamps_ahead_s": self._clock.ahead_ms / 1000,
@@ -281,8 +284,12 @@ class _Observer:
             key = scope["atoll"].pop("key", None)
         if self._usage is not None and key is not None and key.issued_s is None:
             self._usage.record(key.identity.account, key.access_key, "s3")
-        if request is not None or not is_monitoring(scope):
-            self._traffic.count(status, sent, received, duration_s)
+        if request is not None:
+            label = OTHER_OPERATION if operation is None else operation.name
+            self._traffic.count(status, sent, received, duration_s, label, request.address.bucket)
+        elif not is_monitoring(scope):
+            label, container = describe_swift(kind[0], scope["path"])
+            self._traffic.count(status, sent, received, duration_s, label, container)
         if self._is_counting:
             self._seconds.observe(duration_s, kind[0], name)
         if status < 400:

@@ -8,6 +8,7 @@ from enum import Enum, auto
 import trio
 
 from atoll.http.admission import release_slot
+from atoll.waits import Waiting
 from storage.model.container import ContainerRecord
 from storage.proxy.engine import Engine
 from storage.ratelimit.limiter import RateLimiter
@@ -105,7 +106,8 @@ async def _delay(wait_s: float) -> None:
     """Sleep without a slot of the server, so that a throttled account keeps nobody else out."""
     if wait_s:
         release_slot()
-    await trio.sleep(wait_s)
+    with Waiting("rate limit"):
+        await trio.sleep(wait_s)
 
 
 def is_global_write(value: str) -> bool:

@@ -122,8 +122,8 @@ class LocalReplica:
         payloads.index = index
         self._client = client
         self._world = replace(world, threads=world.threads.limited(THREADS_MAX))
-        self.read_timer = DiskTimer(world.clock)
-        self.write_timer = DiskTimer(world.clock)
+        self.read_timer = DiskTimer(world.clock, f"device {number} reads")
+        self.write_timer = DiskTimer(world.clock, f"device {number} writes")
         self._index_reads = CachedReads(world, self.read_timer)
         self._container_reads = CachedReads(world, self.read_timer)  # warm when objects are cold
         self._openings = CachedReads(world, self.read_timer)

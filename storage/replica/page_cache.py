@@ -32,7 +32,7 @@ class CachedReads:
     """Runs reads of one kind, on one device. The timer gets those that miss the cache."""
 
     def __init__(self, world: World, timer: DiskTimer) -> None:
-        self._meter = timer.meter
+        self._timer = timer
         self._slow_until_s = -math.inf
         self._clock = world.clock
         self._disk = world.disk
@@ -87,6 +87,6 @@ class CachedReads:
 
     def _record_miss(self, began_s: float) -> None:
         now_s = self._clock.monotonic_s()
-        self._meter.record(began_s, now_s)
+        self._timer.record(began_s, now_s)
         if now_s - began_s > SLOW_MISS_S:
             self._slow_until_s, self._hits_needed = now_s + SLOW_FOR_S, HITS_UNTIL_WARM

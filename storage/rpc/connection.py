@@ -10,6 +10,7 @@ import trio
 from typing_extensions import Buffer
 
 from atoll.ticking import IDLE_TICK_S, note_activity
+from atoll.waits import Waiting
 from storage.rpc.errors import (
     BrokenError,
     NotSentError,
@@ -88,7 +89,8 @@ class Call:
             RpcError: the other side answered with this error.
         """
         try:
-            await self.done.wait()
+            with Waiting(self._connection.name):
+                await self.done.wait()
         finally:
             if not self.done.is_set():
                 self.give_up()
@@ -130,6 +132,7 @@ class Connection:
         self._wire = wire
         self._trust = trust
         self._address = address
+        self.name = f"node {address}"
         self._settings = settings
         self._calls: dict[int, Call] = {}
         self._number = 0

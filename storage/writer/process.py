@@ -36,6 +36,7 @@ from storage.metrics import (
     OUTBOX_ENTRIES,
     QUARANTINED,
 )
+from storage.model.activity import DEVICE_RATES
 from storage.model.features import GROWING_INDEXES, PACKS
 from storage.model.index import Index, IndexCorruptedError, IndexFailedError, OpenIndex
 from storage.model.latency import DISK_TIMES
@@ -214,7 +215,11 @@ def _manage_space(context: RoleContext, folder: DeviceFolder, index: Index) -> I
 
 def _commit_times(number: int, service: DiskService) -> dict[str, object]:
     totals = number, "commit", *service.timer.totals()
-    return {"commit_latency_s": service.timer.meter.mean_s(), DISK_TIMES: [totals]}
+    return {
+        "commit_latency_s": service.timer.meter.mean_s(),
+        DISK_TIMES: [totals],
+        DEVICE_RATES: {str(number): service.timer.rates()},
+    }
 
 
 def _report_space(

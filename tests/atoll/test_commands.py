@@ -71,6 +71,7 @@ def test_data_in_its_new_and_old_place(words, monkeypatch):
 @pytest.mark.parametrize(
     "command",
     [
+        "top",
         *("status", "health", "reload", "down", "dashboard", "reach a b", "image catalog"),
         *("key list", "volume list", "device list", "policy list", "compute hosts"),
         *("control copies", "net networks"),

@@ -15,6 +15,7 @@ from atoll import log
 from atoll.access_log import AccessLog
 from atoll.config import LogSettings
 from atoll.log import Sink, get_logger, request_id, timestamp
+from atoll.waits import current_waits, record_wait
 
 WALL_NS = 1_790_000_000_123_456_789
 
@@ -274,3 +275,14 @@ def test_log_file_is_moved_at_its_limit(tmp_path: Path) -> None:
         file.flush()
     assert path.read_bytes() == b"next"
     assert (tmp_path / "atoll.log.1").read_bytes() == b"1234567890"
+
+
+async def test_the_line_of_a_slow_request_says_where_it_waited() -> None:
+    lines = Lines()
+    access = AccessLog(lines, StoppedClock(), "w")
+    current_waits.set({})
+    for place, start_s, end_s in (("client", 0, 1), ("n", 1, 3), ("n", 2, 4), ("n", 5, 6)):
+        record_wait(place, start_s, end_s)
+    access.record(target="/", **REQUEST | {"duration_s": 6.0})
+    access.flush()
+    assert list(lines.parsed()[0]["waited_ms"].items()) == [("n", 4000), ("client", 1000)]

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import trio
 
+from atoll.waits import Waiting
 from storage.model.errors import UnavailableError
 
 
@@ -58,7 +59,8 @@ class KeyLocks:
             queue.lock.acquire_nowait()
         except trio.WouldBlock:
             with trio.move_on_after(self._patience_s) as patience:
-                await queue.lock.acquire()
+                with Waiting("other writers"):
+                    await queue.lock.acquire()
             if patience.cancelled_caught:
                 raise UnavailableError("too many writers at once") from None
 
