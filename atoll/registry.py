@@ -295,6 +295,10 @@ COMMANDS: Mapping[str, tuple[str, str]] = MappingProxyType(
             "storage.importer.cli:import_group",
             "Import buckets from S3, MinIO or Swift.",
         ),
+        "replication": (
+            "storage.sites.replication_cli:replication_group",
+            "Add targets of bucket replication; compare and repair both sides.",
+        ),
         "keeper": ("storage.durability_cli:keeper_group", "Pause and resume background work."),
         "meter": (
             "metering.cli:meter_group",
@@ -323,7 +327,7 @@ TASKS: Mapping[str, Sequence[str]] = MappingProxyType(
     {
         "Run a cloud": ("up", "down", "reload", "dashboard", "setup", "doctor"),
         "Use servers": ("launch", "ssh", "console", "ls", "rm", "image", "reach"),
-        "Store data": ("key", "import", "volume", "csi", "container", "policy"),
+        "Store data": ("key", "import", "replication", "volume", "csi", "container", "policy"),
         "See what happens": ("status", "health", "top", "logs", "durability", "fsck", "meter"),
         "Operate a cluster": (
             *("cluster", "node", "device", "keeper", "upgrade"),

@@ -40,6 +40,19 @@ IMPORTS = Metric(
     ("state",),
 )
 
+REPLICATION_LAG = Metric(
+    "atoll_replication_lag_seconds",
+    "gauge",
+    "How far the destinations of buckets' `rules`, or the `standby` site, are behind.",
+    ("kind",),
+)
+REPLICATION_BACKLOG = Metric(
+    "atoll_replication_backlog",
+    "gauge",
+    "Changes that wait for another site. Several nodes may count the same change.",
+    ("kind",),
+)
+
 KEEPER_ROUND_ENDED = Metric(
     "atoll_keeper_round_ended_seconds",
     "gauge",
@@ -290,6 +303,8 @@ METRICS = (
     SENT_BYTES,
     KEEPER_ACTIONS,
     IMPORTS,
+    REPLICATION_LAG,
+    REPLICATION_BACKLOG,
     KEEPER_ROUND_ENDED,
     KEEPER_ROUND_SECONDS,
     PARTITIONS_SHORT,

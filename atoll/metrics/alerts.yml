@@ -230,6 +230,14 @@ groups:
           summary: "A volume backup has failed, or cannot be restored."
           runbook: docs/how-to/troubleshoot.md#atollbackupfailed
 
+      - alert: AtollReplicationLate
+        expr: max by (job, kind) (atoll_replication_lag_seconds) > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Replication to another site ({{ $labels.kind }}) is over 5 minutes behind."
+          runbook: docs/how-to/troubleshoot.md#atollreplicationlate
+
       - alert: AtollOffsiteBackupMissing
         expr: max by (job, state) (atoll_offsite_schedules{state=~"late|failed"}) > 0
         for: 15m

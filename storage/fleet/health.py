@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 from atoll.status import failover_view
 from storage.fleet.repair_status import repair_findings
-from storage.fleet.status import FILLING, UP
+from storage.fleet.status import FILLING, UP, lag_text
 from storage.fleet.upgrade_status import upgrade_findings
 from storage.ledger.copy_count import Stock
 
@@ -78,6 +78,9 @@ def check_fleet(fleet: Mapping[str, Any], clock_drift_s_max: float) -> Iterator[
         yield _warning("key_rotation", message)
     for problem in fleet.get("backup_problems", ()):
         yield _warning("offsite_backup", problem)
+    for lag in fleet.get("replication_lags", ()):
+        if lag["is_late"]:
+            yield _warning("replication_lag", lag_text(lag))
     for check, sentence in (*repair_findings(fleet), *upgrade_findings(fleet.get("upgrade", {}))):
         yield _warning(check, sentence)
     for node in fleet["nodes"]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from atoll.releases import recognize
@@ -61,11 +61,24 @@ def fleet_status(
         "backup_problems": max(
             (keeper_status(one).get("backup_problems", []) for one in reports.values()), key=len
         ),
+        "replication_lags": _worst_lags(keepers),
         "under_replicated": worst.get("short"),
         "durability": worst,
         "outbox": sum(one["outbox"] for one in devices),
         "quarantined": sum(one["quarantined"] for one in devices),
     }
+
+
+def _worst_lags(keepers: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
+    lags = [lag for keeper in keepers for lag in keeper.get("replication_lags", ())]
+    lags.sort(key=lambda lag: (lag["is_late"], lag["lag_s"]))
+    return list({lag["kind"]: lag for lag in lags}.values())
+
+
+def lag_text(lag: Mapping[str, Any]) -> str:
+    """Format an entry of `replication_lags`."""
+    text = f"{lag['subject']} is {lag['lag_s']:.0f} s behind, with a backlog of {lag['backlog']:,}"
+    return f"{text}: {lag['problem']}" if lag["problem"] else text
 
 
 def _durability(report: Report | None) -> Mapping[str, Any]:

@@ -10,7 +10,7 @@ from atoll.console import format_size, printable
 from atoll.registry import AGENTS
 from atoll.status import DUTIES, NOTES, failover_view, state_text
 from storage.fleet.health import Reason, verdict
-from storage.fleet.status import FILLING, UP, rings_line
+from storage.fleet.status import FILLING, UP, lag_text, rings_line
 
 REASONS_MAX: Final = 8
 NAMES_MAX: Final = 5
@@ -60,6 +60,8 @@ def _store(answer: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     up = sum(node["state"] == UP for node in fleet["nodes"])
     yield "Nodes", f"{up} of {len(fleet['nodes'])} up; {processes}"
     yield from version_rows(fleet["nodes"])
+    for lag in fleet.get("replication_lags", ()):
+        yield "Lag", printable(lag_text(lag))
 
 
 def version_rows(nodes: Sequence[Mapping[str, Any]]) -> Iterator[tuple[str, str]]:

@@ -8,14 +8,11 @@ from __future__ import annotations
 
 import hashlib
 import re
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AbstractContextManager, asynccontextmanager, nullcontext, suppress
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from typing import Final
 
-import trio
-
-from atoll.world import wall_ms
 from storage.importer.deletions import DeletionLog
 from storage.importer.fingerprints import FINGERPRINT, fingerprint
 from storage.importer.large_objects import MANIFEST_BYTES_MAX, read_manifest
@@ -28,29 +25,22 @@ from storage.importer.source import (
     SourceError,
     read_all,
 )
+from storage.importer.version_copy import VersionCopy
 from storage.model.container import ContainerRecord
 from storage.model.errors import (
     BodyIncompleteError,
-    ContainerMissingError,
     EtagMismatchError,
     PreconditionFailedError,
-    StoreError,
 )
 from storage.model.imports import SOURCE_VERSION
 from storage.model.link import STATIC_LARGE
-from storage.model.object import PARTS, ObjectRecord, State
-from storage.model.reserved import parts_of
+from storage.model.object import ObjectRecord
 from storage.model.row import STORAGE_CLASS
-from storage.model.timestamp import Timestamp, at_milliseconds
-from storage.proxy.engine import Attributes, Body, BytesBody, Shown, Versioning
+from storage.model.timestamp import Timestamp
+from storage.proxy.engine import Attributes, Body
 from storage.proxy.manifest import SEGMENTS_MAX, Manifest, Segment
 from storage.proxy.multipart.checksums import etag_of_parts
-from storage.proxy.multipart.parts import Parts, part_name, upload_prefix
-from storage.proxy.objects.grafts import Graft
-from storage.proxy.objects.put import NewObject
-from storage.proxy.policy_moves import change_at_home
 from storage.proxy.store import Store
-from storage.proxy.system_containers import ensure_container
 from storage.s3.configuration import Configurations
 from storage.s3.encryption.asked import Asked
 from storage.s3.encryption.by_default import EncryptionByDefault
@@ -62,9 +52,6 @@ from storage.swift.large_objects.static_large import NESTED
 
 PART_BYTES: Final = 1024**3
 """Larger content is stored in parts of this size, unless the source has parts of its own."""
-_PARTS_S_MIN: Final = 86_400
-_PARTS_BYTES_PER_S: Final = 1024 * 1024
-"""A copy in parts may take a day, and a second more for each MiB. Then its parts are swept."""
 MD5: Final = re.compile(r"[0-9a-f]{32}")
 _MULTIPART: Final = re.compile(r"[0-9a-f]{32}-([1-9][0-9]{0,3}|10000)")
 _WRONG: Final = "the source sent content that does not match its ETag"
@@ -87,13 +74,22 @@ class Copier:
     spend: Spend | None = None
     request: Callable[[], AbstractContextManager[None]] = nullcontext
 
-    async def copy(self, source: Source, remote: ObjectRecord, replaces: Timestamp) -> None:
+    async def copy(
+        self,
+        source: Source,
+        remote: ObjectRecord,
+        replaces: Timestamp,
+        local: ObjectRecord | None = None,
+        marks: Mapping[str, str] | None = None,
+    ) -> None:
         """Store a version, unless it is written or deleted here in the meantime.
 
         On cancel: it is stored completely, or not at all.
 
         Args:
             replaces: see `Graft`.
+            local: its bucket, id and position here, if those of `remote` do not apply.
+            marks: system metadata to store instead of its id at the source.
 
         Raises:
             SourceError: the source failed, or sent wrong content.
@@ -101,8 +97,17 @@ class Copier:
         """
         if "\0" in remote.name:
             raise SourceError("its name contains a NUL character")
+        if marks is None:
+            marks = {} if remote.is_null else {SOURCE_VERSION: remote.system[SOURCE_VERSION]}
+        record = local or remote
+
+        async def guard(container: ContainerRecord) -> None:
+            if await DeletionLog(self.store).has(container, record.name, record.version_id):
+                raise PreconditionFailedError(f"{record.name} was deleted here")
+
+        target = VersionCopy(self.store, self.request, record, replaces, guard)
         try:
-            await _Copy(self, source, remote, replaces).run()
+            await _Copy(self, source, remote, target, marks).run()
         except EtagMismatchError as error:
             raise SourceError(_WRONG) from error
         except BodyIncompleteError as error:
@@ -127,25 +132,24 @@ class _Copy:
     """The copy of one version."""
 
     def __init__(
-        self, copier: Copier, source: Source, remote: ObjectRecord, replaces: Timestamp
+        self,
+        copier: Copier,
+        source: Source,
+        remote: ObjectRecord,
+        target: VersionCopy,
+        marks: Mapping[str, str],
     ) -> None:
         self._copier = copier
         self._store = copier.store
         self._source = source
         self._remote = remote
-        self._replaces = replaces
-        self._version = (
-            {SOURCE_VERSION: remote.system[SOURCE_VERSION]} if not remote.is_null else {}
-        )
+        self._target = target
+        self._marks = marks
 
     async def run(self) -> None:
         remote = self._remote
         if not remote.is_data:
-            async with self._writing() as (container, graft):
-                store_empty, state = self._store.grafts.store_empty, State.DELETE_MARKER
-                await change_at_home(
-                    store_empty, container, remote.name, graft, state, self._version
-                )
+            await self._target.put_marker(self._marks)
             return
         is_single = MD5.fullmatch(remote.etag) and remote.size_bytes <= PART_BYTES
         if is_single or STATIC_LARGE in remote.system:
@@ -159,32 +163,13 @@ class _Copy:
                     return
         await self._copy_in_parts(await self._source.describe(remote))
 
-    @asynccontextmanager
-    async def _writing(self) -> AsyncIterator[tuple[ContainerRecord, Graft]]:
-        """Begin a write. It reads the container's record itself, as a client's request does."""
-        remote = self._remote
-        with self._copier.request():
-            container = await self._store.recent_container(remote.account, remote.container)
-            if container is None or container.id != remote.container_id:
-                raise ContainerMissingError(f"{remote.container} was deleted here")
-
-            async def guard() -> None:
-                if await DeletionLog(self._store).has(container, remote.name, remote.version_id):
-                    raise PreconditionFailedError(f"{remote.name} was deleted here")
-
-            graft = Graft(remote.version_id, remote.created, remote.written, self._replaces, guard)
-            yield container, graft
-
     async def _copy_whole(self, content: Content, description: Description) -> None:
         remote = self._remote
         if content.size_bytes != remote.size_bytes:
             raise SourceError(f"the source sent {content.size_bytes} of {remote.size_bytes} bytes")
-        async with self._writing() as (container, graft):
-            sealing = await self._sealing(container, description)
-            attributes = self._attributes(description, {})
-            upload = sealing.take(attributes, self._body(content), remote.size_bytes, remote.etag)
-            new = NewObject(container, remote.name, *upload, None, Versioning.OFF, graft=graft)
-            await self._store.puts.put(new)
+        sealing = await self._sealing(await self._target.container(), description)
+        attributes, body = self._attributes(description, {}), self._body(content)
+        await self._target.put(sealing.take(attributes, body, remote.size_bytes, remote.etag))
 
     async def _copy_manifest(self, content: Content, description: Description) -> None:
         if content.size_bytes > MANIFEST_BYTES_MAX:
@@ -196,41 +181,15 @@ class _Copy:
             if await self._store.container(self._remote.account, name) is None:
                 raise SourceError(f"its segments are in container {name!r}; import that too")
         system = {STATIC_LARGE: manifest_etag(manifest), NESTED: "yes"}
-        await self._put_manifest(manifest, self._attributes(description, system))
-
-    async def _put_manifest(self, manifest: Manifest, attributes: Attributes) -> None:
-        data, remote = manifest.pack(), self._remote
-        body, shown = BytesBody(data), Shown(remote.size_bytes, remote.etag)
-        async with self._writing() as (container, graft):
-            new = NewObject(
-                container, remote.name, attributes, body, len(data), None, None, Versioning.OFF
-            )
-            await self._store.puts.put(new._replace(composite=shown, graft=graft))
+        await self._target.put_manifest(manifest, self._attributes(description, system))
 
     async def _copy_in_parts(self, description: Description) -> None:
-        """Store the content as a multipart object. The id of its upload says when it must end."""
-        remote, world = self._remote, self._store.world
-        allowed_s = _PARTS_S_MIN + remote.size_bytes // _PARTS_BYTES_PER_S
-        due = at_milliseconds(wall_ms(world.clock) + 1000 * allowed_s)
-        upload_id = due.hex() + world.random.randbytes(16).hex()
-        async with self._writing() as (container, _):
-            sealing = await self._sealing(container, description)
-            name = parts_of(container.name)
-            await ensure_container(self._store, container.account, name, container.policy)
-        try:
-            with trio.move_on_after(allowed_s) as patience:
-                segments = await self._verified_parts(upload_id, description)
-            if patience.cancelled_caught:
-                raise SourceError(f"the copy took longer than {allowed_s} s")
-        except StoreError:
-            await self._discard(upload_id)
-            raise
-        attributes = self._attributes(description, {PARTS: upload_id, **sealing.for_parts()})
-        try:
-            await self._put_manifest(Manifest(segments), attributes)
-        except PreconditionFailedError:
-            await self._discard(upload_id)
-            raise
+        async def copy_parts(upload_id: str) -> Manifest:
+            return Manifest(await self._verified_parts(upload_id, description))
+
+        sealing = await self._sealing(await self._target.container(), description)
+        attributes = self._attributes(description, dict(sealing.for_parts()))
+        await self._target.put_in_parts(attributes, copy_parts)
 
     async def _verified_parts(self, upload_id: str, description: Description) -> list[Segment]:
         remote = self._remote
@@ -240,7 +199,7 @@ class _Copy:
         if segments and not description.is_encrypted:
             raise SourceError(_WRONG)
         if not segments:
-            await self._discard(upload_id)
+            await self._target.discard_parts(upload_id)
             step = max(PART_BYTES, -(-remote.size_bytes // SEGMENTS_MAX))
             for number, start in enumerate(range(0, max(remote.size_bytes, 1), step), 1):
                 stop = min(start + step, remote.size_bytes)
@@ -277,14 +236,11 @@ class _Copy:
     async def _put_part(
         self, upload_id: str, number: int, content: Content, description: Description
     ) -> Segment:
-        name = part_name(self._remote.name, upload_id, number, b"\0")
         storage_class = description.attributes.system.get(STORAGE_CLASS)  # selects its policy
         attributes = Attributes("", {}, {STORAGE_CLASS: storage_class} if storage_class else {})
-        async with self._writing() as (container, _):
-            sealing = await self._sealing(container, description)
-            upload = sealing.take(attributes, self._body(content), content.size_bytes)
-            part = await Parts(self._store).put(container, name, *upload)
-        return Segment(number, part.container, name, part.write_id, part.size_bytes, part.etag)
+        sealing = await self._sealing(await self._target.container(), description)
+        upload = sealing.take(attributes, self._body(content), content.size_bytes)
+        return await self._target.put_part(upload_id, number, upload)
 
     async def _compare(self, segments: list[Segment], description: Description) -> None:
         """Read the content again, and compare it with the parts, and with its MD5 if it has one."""
@@ -306,19 +262,13 @@ class _Copy:
         if start != remote.size_bytes or (has_md5 and whole.hexdigest() != remote.etag):
             raise SourceError(_WRONG)
 
-    async def _discard(self, upload_id: str) -> None:
-        remote = self._remote
-        with suppress(StoreError):  # the sweeper removes what is left
-            prefix = upload_prefix(remote.name, upload_id)
-            await Parts(self._store).discard(remote.account, remote.container, prefix)
-
     def _body(self, content: Content) -> Body:
         spend = self._copier.spend
         return content.body if spend is None else _Metered(content.body, spend)
 
     def _attributes(self, description: Description, more: dict[str, str]) -> Attributes:
         attributes = description.attributes
-        marks = {**self._version, FINGERPRINT: fingerprint(attributes)}
+        marks = {**self._marks, FINGERPRINT: fingerprint(attributes)}
         return attributes._replace(system={**attributes.system, **more, **marks})
 
     async def _sealing(

@@ -52,6 +52,7 @@ class SourceBucket:
         has_versions: whether it has or had versioning at the source.
         delays_s: the pauses between the attempts of a request.
         unlisted: sorted keys that the source is known to omit from its listings.
+        remote_name: its name at the source, if that is another.
     """
 
     source: Source
@@ -59,6 +60,12 @@ class SourceBucket:
     has_versions: bool
     delays_s: Sequence[float]
     unlisted: Sequence[str] = ()
+    remote_name: str = ""
+
+    @property
+    def name(self) -> str:
+        """Its name at the source."""
+        return self.remote_name or self.container.name
 
     async def versions(self, name: str, current: ObjectRecord | None = None) -> list[ObjectRecord]:
         """Return the versions of one name, newest first; of an unlisted one, only the newest.
@@ -100,7 +107,7 @@ class SourceBucket:
         return self._record(entry, ZERO, Scan(has_versions=False))
 
     async def _probe(self, name: str, version: str = "") -> SourceEntry | None:
-        request = partial(self.source.probe, self.container.name, name, version)
+        request = partial(self.source.probe, self.name, name, version)
         return await retrying(self.delays_s, request)
 
     async def names(self, after: str = "") -> AsyncGenerator[History]:
@@ -124,7 +131,7 @@ class SourceBucket:
         following: Mapping[str, str] = {}
         entries: list[SourceEntry] = []
         while True:
-            request = partial(self.source.page, self.container.name, scan, limit, following)
+            request = partial(self.source.page, self.name, scan, limit, following)
             page = await retrying(self.delays_s, request)
             for entry in page.entries:
                 if entry.name == scan.after or (entry.version and entry.name < scan.after):
@@ -165,7 +172,7 @@ class SourceBucket:
         return ObjectRecord(
             RECORD_VERSION,
             container.account,
-            container.name,
+            self.name,
             entry.name,
             container.id,
             write_id,

@@ -105,6 +105,18 @@ class S3Source:
         with _as_source_error():
             return await read_settings(await self._client(bucket), bucket, policies)
 
+    async def has_versions(self, bucket: str) -> bool:
+        """Return whether a bucket has or had versioning."""
+        with _as_source_error():
+            try:
+                client, query = await self._client(bucket), {"versioning": ""}
+                document = await client.document("VersioningConfiguration", bucket, "", query)
+            except RemoteS3Error as error:
+                if error.status in UNSUPPORTED:
+                    return False
+                raise
+        return bool(document.value("Status"))
+
     async def iam_export(self) -> bytes:
         """Return the archive that `mc admin cluster iam export` writes. Only MinIO has it."""
         with _as_source_error():

@@ -62,6 +62,7 @@ VOLUME_RESERVATIONS = ReleaseFeature(
 VOLUME_FAILOVER = ReleaseFeature(
     "volume-failover", "0.4.0", Scope.CLUSTER, "failover attachments of volumes"
 )
+SITES = ReleaseFeature("sites", "0.4.0", Scope.CLUSTER, "standby sites and stored targets")
 WATCHES = ReleaseFeature("watches", "0.4.0", Scope.CLUSTER, "watches of buckets")
 VOLUME_ENCRYPTION = ReleaseFeature("volume-encryption", "0.4.0", Scope.CLUSTER, "encrypted volumes")
 KEY_ROTATION = ReleaseFeature(

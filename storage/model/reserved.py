@@ -52,6 +52,9 @@ IMPORT_DELETIONS: Final = "import-deletions"
 EVENT_FEED: Final = "event-feed"
 """Its container of the recent events of watched buckets: one object for each."""
 
+DEFERRED_REPLICATION: Final = "replication-deferred"
+"""Its container of changes that have left the event queues unsent: one object for each."""
+
 VOLUMES: Final = "volumes"
 """Its container of the registers and families of volumes."""
 

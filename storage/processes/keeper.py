@@ -64,11 +64,12 @@ from storage.s3.inventory.worker import InventoryWorker
 from storage.s3.lifecycle.transitions import TransitionWorker
 from storage.s3.lifecycle.worker import Lifecycle
 from storage.s3.replication.existing import ExistingObjects
-from storage.s3.replication.replicator import Replicator
 from storage.s3.settings import S3Settings
 from storage.settings import StorageSettings
 from storage.sharder.resharding import Resharding
 from storage.sharder.sharder import Sharder
+from storage.sites.lag import report_lags
+from storage.sites.rule_duty import RuleDuty
 from storage.swift.settings import SwiftSettings
 from storage.swift.sync.existing import send_existing
 from storage.swift.sync.realms import Realms
@@ -205,7 +206,7 @@ class Keeper:
         )
         self.registrar = Registrar(node, os.uname().nodename)
         self._delivery: Delivery | None = None
-        self._replicator = Replicator(context.world, node.store, self._s3_settings, self._count)
+        self._rules = RuleDuty(node, self._s3_settings, self._count)
         realms = Realms.load(context.config[SwiftSettings].sync_realms_file)
         self._synchronizer = Synchronizer(context.world, node.store, realms)
 
@@ -237,6 +238,8 @@ class Keeper:
         if failures := self.duties.failures():
             rings["duty_failures"] = failures
         waiting = {} if self._delivery is None else self._delivery.status()
+        if lags := report_lags(self._metrics, [self._rules.lag(waiting)]):
+            rings["replication_lags"] = lags
         return {
             **actions,
             **rings,
@@ -284,6 +287,7 @@ class Keeper:
         yield "messenger", self.deliver_events
         yield "mover", self.move_containers
         yield "messenger", self.replicate_existing
+        yield "messenger", self._rules.run
         yield "messenger", self.synchronize_existing
         yield "importer", self.run_imports
         yield "inventory", self.write_inventories
@@ -394,18 +398,18 @@ class Keeper:
             (
                 Notifier(self._world, self._node.store, settings).route,
                 Feed(self._node.store).route,
-                self._replicator.route,
                 self._synchronizer.route,
             ),
             self._count,
             age_s_max=settings.notification_age_s_max,
             backlog_max=settings.notification_backlog_max,
+            lasting=[self._rules.replicator.route],
         )
         await self._delivery.run(settings.notification_interval_s)
 
     async def replicate_existing(self) -> None:
         """The replicator of objects that are older than their bucket's replication rules."""
-        existing = ExistingObjects(self._node.store, self._replicator)
+        existing = ExistingObjects(self._node.store, self._rules.replicator)
 
         async def once() -> None:
             await existing.run_once()

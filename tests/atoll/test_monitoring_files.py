@@ -48,6 +48,7 @@ CONDITIONS = {
     "AtollProcessCrashing": {"atoll_role_deaths_total": (0, 1)},
     "AtollProcessDown": {"atoll_role_running": (1, 0)},
     "AtollRepairHeld": {'atoll_repair_held{guard="no_spare"}': (0, 1)},
+    "AtollReplicationLate": {'atoll_replication_lag_seconds{kind="rules"}': (2, 400)},
     "AtollRingChangeStuck": {"atoll_rings_changing": (0, 1)},
     "AtollSagaStuck": {'atoll_sagas{service="shared"}': (0, 1)},
     "AtollScrapeFailing": {'up{job="atoll"}': (1, 0)},

@@ -60,6 +60,7 @@ ROOMS = {
         "swift",
         "access_review",
         "importer",
+        "sites",
         "minio",
         "services",
         "volume",

@@ -43,6 +43,7 @@ class Graft(NamedTuple):
         replaces: `changed` of the record that this version has now; zero if it has none.
         guard: raises to prevent the write. It is called after the write's timestamp is drawn, so
             whatever it misses gets a later one.
+        amended: when its metadata last changed, if that is not `modified`.
     """
 
     version: bytes
@@ -50,10 +51,11 @@ class Graft(NamedTuple):
     modified: Timestamp
     replaces: Timestamp
     guard: Callable[[], Awaitable[None]] | None = None
+    amended: Timestamp | None = None
 
     def apply(self, record: ObjectRecord) -> ObjectRecord:
         """Return a new record as this version. Its payload keeps an id that no other write has."""
-        system = {**record.system, TIMES: self.modified.hex() * 2}
+        system = {**record.system, TIMES: (self.modified + (self.amended or self.modified)).hex()}
         record = record._replace(created=self.created, system=system, is_null=True)
         if self.version == NULL_VERSION:
             return record

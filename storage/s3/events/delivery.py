@@ -61,6 +61,7 @@ class Delivery:
         count: called with the name of an outcome and how often it occurred.
         age_s_max: older events are given up.
         backlog_max: limit for the errands that wait in a lane; beyond it the oldest are given up.
+        lasting: further routers, which get every event, however long they fail.
     """
 
     def __init__(
@@ -72,10 +73,12 @@ class Delivery:
         *,
         age_s_max: float,
         backlog_max: int,
+        lasting: Sequence[Router] = (),
     ) -> None:
         self._clock = world.clock
         self._replicas = replicas
-        self._routers = routers
+        self._routers = (*routers, *lasting)
+        self._lasting = lasting
         self._count = count
         self._age_ms_max = age_s_max * 1000
         self._backlog_max = backlog_max
@@ -138,15 +141,17 @@ class Delivery:
         waiting = self._unrouted[key]
         while waiting:
             device, owed, event = waiting[0]
-            with isolate(f"the events of {_path(event)}") as attempt:
-                await self._take(device, owed, event, nursery)
+            item = f"the events of {_path(event)}"
+            with isolate(item) as attempt:
+                await self._take(device, owed, event, self._routers, nursery)
+            if attempt.has_failed and self._age_ms(event) > self._age_ms_max:
+                with isolate(item) as attempt:
+                    await self._take(device, owed, event, self._lasting, nursery)
+                    self._count("events_dropped", 1)
+                    log.error("event dropped", bucket=event.container, object=event.name)
             if attempt.has_failed:
-                if self._age_ms(event) <= self._age_ms_max:
-                    self._unrouted.move_to_end(key)
-                    return
-                self._count("events_dropped", 1)
-                log.error("event dropped", bucket=event.container, object=event.name)
-                self._settled[device].append(owed.number)
+                self._unrouted.move_to_end(key)
+                return
             waiting.popleft()
         del self._unrouted[key]
 
@@ -158,7 +163,12 @@ class Delivery:
             log.error("event damaged", device=device, number=number)
 
     async def _take(
-        self, device: int, owed: OwedEvent, event: Event, nursery: trio.Nursery
+        self,
+        device: int,
+        owed: OwedEvent,
+        event: Event,
+        routers: Sequence[Router],
+        nursery: trio.Nursery,
     ) -> None:
         key = _key(event)
         if key in self._known:
@@ -168,7 +178,7 @@ class Delivery:
         is_new = held is None
         errands: list[Errand] = []
         if held is None:
-            for route in self._routers:
+            for route in routers:
                 errands += await route(event)
             held = self._held[key] = _Held(errands_left=len(errands))
         held.entries.append((device, owed.number))
@@ -181,7 +191,7 @@ class Delivery:
                 tracks[errand.track] = _Track()
                 nursery.start_soon(self._run_track, tracks[errand.track])
             if sum(map(len, tracks.values())) >= self._backlog_max:
-                await self._give_up(*_oldest(tracks))
+                await self._evict(*_oldest(tracks))
             tracks[errand.track].add(Task(event, errand))
             tracks[errand.track].has_more.set()
 
@@ -193,8 +203,8 @@ class Delivery:
             if task is None:
                 with trio.move_on_at(track.wakes_s):
                     await track.has_more.wait()
-            elif self._age_ms(task.event) > self._age_ms_max:
-                await self._give_up(track, task)
+            elif self._age_ms(task.event) > self._age_ms_max and await self._evict(track, task):
+                continue
             else:
                 await self._try(track, task)
 
@@ -218,6 +228,18 @@ class Delivery:
 
     def _age_ms(self, event: Event) -> float:
         return self._clock.wall_ns() / _NS_PER_MS - milliseconds(event.id)
+
+    async def _evict(self, track: _Track, task: Task) -> bool:
+        """Defer an errand if it allows that, or give it up; return false if it has to stay."""
+        if task.errand.defer is None:
+            await self._give_up(track, task)
+            return True
+        with isolate(f"the backlog of {task.errand.lane}") as attempt:
+            await task.errand.defer()
+            if track.remove(task, trio.current_time()):
+                self._count("events_deferred", 1)
+                self._finish(task.event)
+        return not attempt.has_failed
 
     async def _give_up(self, track: _Track, task: Task) -> None:
         track.remove(task, trio.current_time())

@@ -62,7 +62,7 @@ class Feed:
         container = await ensure_container(self._engine, SYSTEM_ACCOUNT, EVENT_FEED)
         now_s = wall_s(self._engine.world.clock)
         system = {
-            _EVENT: json.dumps(event, default=bytes.hex),
+            _EVENT: encode_event(event),
             "x-delete-at": str(int(now_s) + RETENTION_S),
         }
         name = f"{_position(event.account, now_s)}/{event.id.hex()}"
@@ -92,7 +92,7 @@ class FeedReader:
                 marker, event_id = entry.name, entry.name.rpartition("/")[2]
                 is_new, self._seen[event_id] = event_id not in self._seen, now_s
                 if is_new and (record := await self._engine.object(container, entry.name)):
-                    events.append(_decode(record.system[_EVENT]))
+                    events.append(decode_event(record.system[_EVENT]))
             if len(page) < _PAGE or marker > _position(self._account, now_s):
                 break
         self._read_s = now_s
@@ -112,7 +112,13 @@ def _position(account: str, at_s: float) -> str:
     return f"{_prefix(account)}{int(at_s * 1000):015d}"
 
 
-def _decode(text: str) -> Event:
+def encode_event(event: Event) -> str:
+    """Return an event as a value of system metadata."""
+    return json.dumps(event, default=bytes.hex)
+
+
+def decode_event(text: str) -> Event:
+    """Reverse `encode_event`."""
     event_id, kind, account, container, container_id, *rest = json.loads(text)
     return Event(
         bytes.fromhex(event_id), kind, account, container, bytes.fromhex(container_id), *rest

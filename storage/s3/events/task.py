@@ -79,12 +79,14 @@ class Errand(NamedTuple):
             among the bucket's events there. If it raises ErrandFailedError, it is called again.
         give_up: called once when the errand is given up.
         track: a part of the lane; errands of one track run one after the other, in order.
+        defer: stores it elsewhere if it is too old or the lane is full, so it is not given up.
     """
 
     lane: str
     run: Callable[[Mapping[int, int]], Awaitable[None]]
     give_up: Callable[[], Awaitable[None]] | None = None
     track: int = 0
+    defer: Callable[[], Awaitable[None]] | None = None
 
 
 Router: TypeAlias = Callable[[Event], Awaitable[list[Errand]]]

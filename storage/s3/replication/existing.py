@@ -156,10 +156,11 @@ class ExistingObjects:
         if record is None or REPLICA in record.system or _is_told_of(bucket, record):
             return
         found = rules_for(rules, name, tags_of(record), is_marker=False)
-        wanted = [rule.arn for rule in found if self._replicator.knows(rule.arn)]
+        wanted = [rule.arn for rule in found]
         for rule in found:
-            if not rule.sends_existing or rule.arn not in wanted:
+            if not rule.sends_existing:
                 continue
+            await self._replicator.require_target(rule.arn)
             try:
                 report.sent += await self._replicator.send(
                     bucket, name, record.version_id, rule.arn, wanted, is_current=True

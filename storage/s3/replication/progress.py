@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from urllib.parse import parse_qsl, urlencode
 
-from storage.s3.marks import REPLICATED, REPLICATION_STATUS
+from storage.s3.marks import REPLICA, REPLICATED, REPLICATION_STATUS
 
 SUPERSEDED = "-"
 """Stored instead of a version if the other store refused it, because it has something newer."""
@@ -33,12 +33,21 @@ def noting_sent(
     sent = sent_to(system)
     if sent.get(arn, SUPERSEDED) == SUPERSEDED:  # or another node's keeper was faster
         sent[arn] = version
+    if REPLICA in system:  # a resync has sent it; its status stays REPLICA
+        return {**system, REPLICATED: urlencode(sent)}
     status = system.get(REPLICATION_STATUS, "PENDING")
     if SUPERSEDED in sent.values():
         status = "FAILED"
     elif sent.keys() >= set(wanted):
         status = "COMPLETED"
     return {**system, REPLICATED: urlencode(sent), REPLICATION_STATUS: status}
+
+
+def without_outcome(system: Mapping[str, str], arn: str) -> dict[str, str]:
+    """Return an object's system metadata as if it had never been sent to a destination."""
+    sent = {other: version for other, version in sent_to(system).items() if other != arn}
+    rest = {name: value for name, value in system.items() if name != REPLICATED}
+    return rest | {REPLICATED: urlencode(sent)} if sent else rest
 
 
 def noting_failure(system: Mapping[str, str]) -> dict[str, str]:

@@ -25,6 +25,18 @@ They last until the operator changes something, and may affect all requests or o
 """
 
 
+def parse_target(url: str) -> tuple[S3Endpoint, str]:
+    """Return the endpoint and the bucket in the URL of a target."""
+    parts = urlsplit(url)
+    endpoint = S3Endpoint(
+        url=f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}",
+        access_key=unquote(parts.username or ""),
+        secret=unquote(parts.password or ""),
+        region=parse_qs(parts.query).get("region", ["us-east-1"])[0],
+    )
+    return endpoint, unquote(parts.path.strip("/"))
+
+
 class RemoteBucket:
     """A bucket of another store.
 
@@ -35,14 +47,7 @@ class RemoteBucket:
     """
 
     def __init__(self, world: World, url: str, timeout_s: float) -> None:
-        parts = urlsplit(url)
-        self._bucket = unquote(parts.path.strip("/"))
-        endpoint = S3Endpoint(
-            url=f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}",
-            access_key=unquote(parts.username or ""),
-            secret=unquote(parts.password or ""),
-            region=parse_qs(parts.query).get("region", ["us-east-1"])[0],
-        )
+        endpoint, self._bucket = parse_target(url)
         self._client = S3Client(world, endpoint, timeout_s, connections_max=1)
 
     async def ask(

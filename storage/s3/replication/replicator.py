@@ -9,7 +9,7 @@ sends nothing twice, and later changes find the right version.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import NamedTuple
@@ -28,6 +28,7 @@ from storage.s3.attributes.versions import parse_version_id
 from storage.s3.configuration import Configurations, pointer_of
 from storage.s3.events.task import (
     Errand,
+    ErrandBlockedError,
     ErrandDeclinedError,
     ErrandHopelessError,
     ErrandRefusedError,
@@ -35,15 +36,26 @@ from storage.s3.events.task import (
 from storage.s3.marks import REPLICA, REPLICATION_STATUS
 from storage.s3.replication.backlog import is_unsent, unsent_before
 from storage.s3.replication.configuration import REPLICATION, parse_replication, rules_for
+from storage.s3.replication.deferred import DeferredChanges
 from storage.s3.replication.parts import DEFAULT_LIMITS, PartLimits
-from storage.s3.replication.progress import SUPERSEDED, noting_failure, noting_sent, sent_to
+from storage.s3.replication.progress import (
+    SUPERSEDED,
+    noting_failure,
+    noting_sent,
+    sent_to,
+    without_outcome,
+)
+from storage.s3.replication.receiving import Origin, origin_of
 from storage.s3.replication.references import content_to_send, with_sent_etag
 from storage.s3.replication.remote import RemoteBucket
 from storage.s3.replication.sending import Sender
+from storage.s3.replication.targets import StoredTargets
 from storage.s3.settings import S3Settings
 
 TRACKS = 8
 """How many objects are sent to a destination concurrently."""
+LANE = "replication "
+"""Precedes the ARN in the name of a destination's lane."""
 _MARKER = "ObjectRemoved:DeleteMarkerCreated"
 """As at AWS, delete markers of lifecycle rules are not sent: the other bucket has its own rules."""
 _CREATED = "ObjectCreated:"
@@ -71,6 +83,7 @@ class Replicator:
         settings: contains the configured destinations.
         count: called with the name of an outcome and how often it occurred.
         limits: limits for parts at the other stores.
+        stored: further destinations, which may change at any time.
     """
 
     def __init__(
@@ -80,19 +93,43 @@ class Replicator:
         settings: S3Settings,
         count: Callable[[str, int], None],
         limits: PartLimits = DEFAULT_LIMITS,
+        stored: StoredTargets | None = None,
     ) -> None:
         self._clock = world.clock
         self._engine = engine
         self._count = count
         self._configurations = Configurations(engine)
         self._tracks: dict[str, list[_Track]] = {}
+        self._connect = partial(RemoteBucket, world, timeout_s=settings.replication_timeout_s)
+        self._new_sender = partial(Sender, world, limits=limits)
+        self._deferred = DeferredChanges(engine)
+        self._stored = stored
+        self._stored_urls: dict[str, str] = {}
         for arn, url in settings.replication_targets.items():
-            remotes = [
-                RemoteBucket(world, url, settings.replication_timeout_s) for _ in range(TRACKS)
-            ]
-            self._tracks[arn] = [
-                _Track(Sender(world, remote, limits), trio.Lock()) for remote in remotes
-            ]
+            self._add_target(arn, url)
+
+    def _add_target(self, arn: str, url: str) -> None:
+        senders = [self._new_sender(self._connect(url)) for _ in range(TRACKS)]
+        self._tracks[arn] = [_Track(sender, trio.Lock()) for sender in senders]
+
+    async def refresh_targets(self) -> None:
+        """Take over new and changed targets from the store."""
+        for arn, url in ({} if self._stored is None else await self._stored.read()).items():
+            if arn not in self._tracks:
+                self._add_target(arn, url)
+                self._stored_urls[arn] = url
+            elif self._stored_urls.get(arn, url) != url:
+                for sender, turn in self._tracks[arn]:
+                    async with turn:
+                        await sender.reconnect(self._connect(url))
+                self._stored_urls[arn] = url
+
+    async def require_target(self, arn: str) -> None:
+        """Raise ErrandBlockedError if a destination is unknown, so that its changes wait."""
+        if arn not in self._tracks:
+            await self.refresh_targets()
+        if arn not in self._tracks:
+            raise ErrandBlockedError(f"there is no target {arn}")
 
     def knows(self, arn: str) -> bool:
         """Tell whether the operator has configured a destination."""
@@ -112,13 +149,46 @@ class Replicator:
         arns = await self._destinations(bucket, record, {} if is_marker else tags_of(record))
         return [
             Errand(
-                f"replication {arn}",
+                LANE + arn,
                 partial(self._run, event, arn, arns),
                 None if is_marker else partial(self._give_up, event),
                 _track_of(event.name),
+                partial(self._deferred.add, event, arn),
             )
             for arn in arns
         ]
+
+    async def replay(self, event: Event, arn: str) -> None:
+        """Send a deferred change, if the rules still ask for it; raises ErrandFailedError."""
+        for errand in await self.route(event):
+            if errand.lane == LANE + arn:
+                try:
+                    await errand.run({})
+                except (ErrandRefusedError, ErrandHopelessError):
+                    if errand.give_up is not None:
+                        await errand.give_up()
+
+    async def resend(
+        self, bucket: ContainerRecord, records: Sequence[ObjectRecord], arn: str
+    ) -> None:
+        """Send versions of one key, whatever was sent before; raises ErrandFailedError.
+
+        They count as new writes, so that another Atoll does not refuse them as outdated.
+        """
+        sender, turn = self._tracks[arn][_track_of(records[0].name)]
+        async with turn:
+            for record in records:
+                origin = Origin(self._engine.clock.now(), origin_of(record).version)
+                if not record.is_data:
+                    await sender.send_marker(record, origin)
+                    continue
+                arns = await self._destinations(bucket, record, tags_of(record))
+                try:
+                    if not await self._transfer(bucket, record, arn, arns, origin):
+                        raise ErrandDeclinedError("it changed meanwhile; repeat the command")
+                except ErrandDeclinedError:
+                    if record is records[-1]:  # an older version must not stay current there
+                        raise
 
     async def _destinations(
         self, bucket: ContainerRecord, record: ObjectRecord, tags: Mapping[str, str]
@@ -127,7 +197,7 @@ class Replicator:
             return []
         rules = await self._configurations.get_sound(bucket, REPLICATION, parse_replication) or ()
         matching = rules_for(rules, record.name, tags, is_marker=not record.is_data)
-        return [rule.arn for rule in matching if rule.arn in self._tracks]
+        return [rule.arn for rule in matching]
 
     async def send(
         self,
@@ -178,25 +248,30 @@ class Replicator:
                 await self._transfer(bucket, record, arn, arns)
 
     async def _transfer(
-        self, bucket: ContainerRecord, record: ObjectRecord, arn: str, wanted: Collection[str]
+        self,
+        bucket: ContainerRecord,
+        record: ObjectRecord,
+        arn: str,
+        wanted: Collection[str],
+        origin: Origin | None = None,
     ) -> bool:
         """Send a version and record the result; return whether the destination accepted it."""
         sender = self._tracks[arn][_track_of(record.name)].sender
         try:
             content = await content_to_send(self._engine, bucket, record, wall_s(self._clock))
-            became = await sender.send_object(content)
+            became = await sender.send_object(content, origin)
         except (SealedError, PayloadLostError) as error:
             raise ErrandRefusedError(str(error)) from error
         except ObjectMissingError as error:
             if await self._engine.object(bucket, record.name, record.version_id) is None:
                 return False
             raise ErrandDeclinedError("the payload moved while it was being read") from error
-        system = await self._note(
-            bucket,
-            record.name,
-            record.version_id,
-            lambda old: noting_sent(with_sent_etag(old, content.record), arn, became, wanted),
-        )
+
+        def note_outcome(old: Mapping[str, str]) -> dict[str, str]:
+            old = old if origin is None else without_outcome(old, arn)
+            return noting_sent(with_sent_etag(old, content.record), arn, became, wanted)
+
+        system = await self._note(bucket, record.name, record.version_id, note_outcome)
         if became == SUPERSEDED:
             self._count("replication_failed", int(sent_to(system).get(arn) == SUPERSEDED))
             return False
@@ -227,6 +302,9 @@ class Replicator:
     ) -> None:
         if (bucket := await self._bucket_of(event)) is None:
             return
+        if not self.knows(arn) and not pointer_of(bucket, REPLICATION):
+            return
+        await self.require_target(arn)
         if event.kind == _MARKER:
             await self._send_marker(bucket, event, arn)
         elif event.kind.startswith(_CREATED):

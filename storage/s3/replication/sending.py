@@ -25,7 +25,7 @@ from storage.s3.events.task import (
 )
 from storage.s3.replication.parts import DEFAULT_LIMITS, PartLimits
 from storage.s3.replication.progress import SUPERSEDED
-from storage.s3.replication.receiving import HEADER, origin_of
+from storage.s3.replication.receiving import HEADER, Origin, origin_of
 from storage.s3.replication.remote import RemoteBucket
 from storage.s3.replication.source import Source
 from storage.s3.replication.upload import upload
@@ -59,10 +59,13 @@ class Sender:
         self._remote = remote
         self._limits = limits
 
-    async def send_object(self, content: ObjectContent) -> str:
+    async def send_object(self, content: ObjectContent, origin: Origin | None = None) -> str:
         """Send a version with all its attributes; return its version id at the destination.
 
         On cancel: it may have arrived or not. It may safely be sent again.
+
+        Args:
+            origin: the write that it counts as at another Atoll; by default its own.
 
         Raises:
             ErrandFailedError: it may not have arrived. SealedError, PayloadLostError,
@@ -70,14 +73,14 @@ class Sender:
         """
         record = content.named
         try:
-            return await self._send_content(content)
+            return await self._send_content(content, origin or origin_of(record))
         except ObjectMissingError as error:
             if not is_link(record):
                 raise
             raise BrokenReferenceError(f"the target of {record.name} was replaced") from error
 
-    async def _send_content(self, content: ObjectContent) -> str:
-        record, headers = content.named, self._headers(content)
+    async def _send_content(self, content: ObjectContent, origin: Origin) -> str:
+        record, headers = content.named, self._headers(content) | {HEADER: str(origin)}
         source = Source(content, await content.manifest())
         spans = source.parts(self._limits)
         if spans:
@@ -95,10 +98,11 @@ class Sender:
             await self.send_acl(record, version)
         return version
 
-    async def send_marker(self, marker: ObjectRecord) -> None:
+    async def send_marker(self, marker: ObjectRecord, origin: Origin | None = None) -> None:
         """Delete an object at the destination, as it was deleted here, if it still exists."""
         if (await self._remote.ask("GET", marker.name, {"tagging": ""})).status != 404:
-            await self._remote.ask("DELETE", marker.name, None, {HEADER: str(origin_of(marker))})
+            headers = {HEADER: str(origin or origin_of(marker))}
+            await self._remote.ask("DELETE", marker.name, None, headers)
 
     async def send_tags(self, record: ObjectRecord, version: str) -> None:
         """Send the current tags of a version."""
@@ -135,6 +139,11 @@ class Sender:
         except (ErrandRefusedError, XmlError) as error:
             log.warning("cannot replicate an object's ACL", key=record.name, reason=str(error))
 
+    async def reconnect(self, remote: RemoteBucket) -> None:
+        """Use another address or key. No request may be running."""
+        former, self._remote = self._remote, remote
+        await former.aclose()
+
     async def _change(
         self,
         key: str,
@@ -156,7 +165,6 @@ class Sender:
             for name, value in object_headers(content.record)
             if name.lower().startswith(_SENT_HEADERS)
         }
-        headers[HEADER] = str(origin_of(record))
         if seal is not None:
             headers["x-amz-server-side-encryption"] = seal.mode.value  # the destination has the key
         if record.system.get(TAGS):

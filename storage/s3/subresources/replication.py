@@ -12,6 +12,7 @@ from storage.s3.replication.configuration import (
     check_destinations,
     parse_replication,
 )
+from storage.s3.replication.targets import stored_arns
 from storage.s3.request import Request
 from storage.s3.response import Response
 from storage.s3.routes import Handler
@@ -37,6 +38,7 @@ class Replication:
         self._documents = Documents(services, KIND)
         self._configurations = services.configurations
         self._settings = services.settings
+        self._engine = services.engine
 
     def handlers(self) -> Mapping[str, Handler]:
         """Return the handlers by operation."""
@@ -53,6 +55,7 @@ class Replication:
         if request.existing.values.get(VERSIONING) != ON:
             message = "Versioning must be 'Enabled' on the bucket to apply a replication config"
             raise S3Error("InvalidRequest", message)
-        check_destinations(rules, self._settings.replication_targets)
+        stored = await stored_arns(self._engine)
+        check_destinations(rules, [*self._settings.replication_targets, *stored])
         await self._configurations.put(request.existing, REPLICATION, data)
         return Response(200)

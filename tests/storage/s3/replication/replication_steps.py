@@ -76,11 +76,11 @@ async def talk(s3: S3, stream: Stream, manners: Manners) -> None:
         head, _, data = data.partition(b"\r\n\r\n")
         first, *lines = head.decode("latin-1").split("\r\n")
         headers = dict(line.lower().split(": ", 1)[:1] + line.split(": ", 1)[1:] for line in lines)
-        while len(data) < int(headers["content-length"]):
+        while len(data) < int(headers.get("content-length", 0)):
             if not (more := await stream.receive()):
                 return
             data += more
-        length = int(headers["content-length"])
+        length = int(headers.get("content-length", 0))
         body, data = data[:length], data[length:]
         method, target, _ = first.split(" ")
         path, _, query = target.partition("?")
@@ -143,7 +143,7 @@ async def keeper(
     replicator = Replicator(memory.world, memory.store, SETTINGS, count, limits)
     routers = (replicator.route,)
     delivery = Delivery(
-        memory.world, replicas, routers, count, age_s_max=age_s_max, backlog_max=100
+        memory.world, replicas, (), count, age_s_max=age_s_max, backlog_max=100, lasting=routers
     )
     async with trio.open_nursery() as nursery:
         if delivers:

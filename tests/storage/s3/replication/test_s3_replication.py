@@ -147,15 +147,15 @@ async def test_two_buckets_that_replicate_to_each_other_come_to_rest(
         assert [marker["Key"] for marker in found["DeleteMarkers"]] == ["a"]
 
 
-async def test_what_never_arrives_has_failed(
+async def test_what_has_not_arrived_stays_pending(
     s3: S3, tester: Client, autojump_clock: MockClock
 ) -> None:
     await replicate(tester, rule(AWAY))
     await tester.call("PutObject", Bucket="photos", Key="a", Body=b"1")
     counts = await settle(s3, 60, age_s_max=20)
-    assert counts["events_dropped"] == 1
+    assert (counts["events_dropped"], counts["events_deferred"]) == (0, 1)
     found = await tester.call("HeadObject", Bucket="photos", Key="a")
-    assert found["ReplicationStatus"] == "FAILED"
+    assert found["ReplicationStatus"] == "PENDING"
 
 
 @pytest.mark.parametrize("mode", ["AES256", "aws:kms"])

@@ -1,0 +1,1 @@
+"""Two sites: the repair of bucket replication, and standbys; see docs/design/sites.md."""

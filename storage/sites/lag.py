@@ -1,0 +1,34 @@
+"""How far replication is behind, for status, health and metrics."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final, NamedTuple
+
+from atoll.metrics import Metrics
+from storage.metrics import REPLICATION_BACKLOG, REPLICATION_LAG
+
+LATE_S: Final = 300
+
+
+class Lag(NamedTuple):
+    """What one keeper knows about one kind of replication.
+
+    Attributes:
+        kind: "rules" or "standby".
+        subject: the destination that is furthest behind.
+    """
+
+    kind: str
+    subject: str
+    backlog: int
+    lag_s: float
+    problem: str = ""
+
+
+def report_lags(metrics: Metrics, lags: Iterable[Lag | None]) -> list[dict[str, object]]:
+    """Set the gauges, and return the lags for the keeper's status."""
+    known = [lag for lag in lags if lag is not None]
+    metrics.gauge(REPLICATION_BACKLOG).set_all({(lag.kind,): lag.backlog for lag in known})
+    metrics.gauge(REPLICATION_LAG).set_all({(lag.kind,): lag.lag_s for lag in known})
+    return [lag._asdict() | {"is_late": lag.lag_s > LATE_S or bool(lag.problem)} for lag in known]
