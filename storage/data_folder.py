@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import json
+from collections.abc import Mapping
 from dataclasses import dataclass
+from functools import lru_cache
 from pathlib import Path
 
 from atoll.data_folder import DataFolder
+from atoll.errors import RefusedError
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,10 +87,45 @@ class StorageFolder:
         """Where the process that has the volumes is told what to do."""
         return self.root / "run" / "volumes.sock"
 
+    @property
+    def standalone_volumes(self) -> Path:
+        """Exists while volumes may still know this node as a standalone one."""
+        return self.root / "standalone-volumes"
+
+    @property
+    def mounts(self) -> Path:
+        """Which devices are mounted at another one's folder; see `storage.device.mounts`."""
+        return self.root / "mounts.json"
+
+    def mount_points(self) -> Mapping[int, int]:
+        """Return device → N for each device whose folder dN has another number than itself."""
+        try:
+            status = self.mounts.stat()
+        except (FileNotFoundError, NotADirectoryError, PermissionError):
+            return {}
+        return _read_mounts(self.mounts, status.st_ino, status.st_mtime_ns)
+
     def device(self, number: int) -> Path:
         """Return the folder of a device."""
-        return self.devices / f"d{number}"
+        return self.devices / f"d{self.mount_points().get(number, number)}"
 
     def disk_socket(self, number: int) -> Path:
         """Return where the disk process of a device listens."""
         return self.root / "run" / f"disk-{number}.sock"
+
+
+def device_name(folder: Path) -> str:
+    """Return "dN" for the folder of device N, wherever that is mounted."""
+    points = StorageFolder(folder.parent.parent).mount_points().items()
+    return next((f"d{number}" for number, at in points if folder.name == f"d{at}"), folder.name)
+
+
+@lru_cache(maxsize=8)
+def _read_mounts(path: Path, *_version: int) -> Mapping[int, int]:
+    try:
+        points = {int(n): int(at) for n, at in json.loads(path.read_bytes())["devices"].items()}
+        if sorted(points) != sorted(points.values()):
+            raise ValueError("two devices have the same folder")
+    except (ValueError, TypeError, KeyError, AttributeError) as error:
+        raise RefusedError(f"{path}: damaged: {error}; delete it, and start the node") from error
+    return points

@@ -1,7 +1,7 @@
 """The folder of a device: its description, and whether the device may be used.
 
-`device.json` names the cluster and the device. So a disk in the wrong place is refused and never
-written. If there is a file `failed` beside it, the device must not be used any more; the file says
+`device.json` names the cluster and the device. So a disk is never mistaken for another
+one. If there is a file `failed` beside it, the device must not be used any more; the file says
 why.
 """
 
@@ -10,11 +10,12 @@ from __future__ import annotations
 import json
 from collections.abc import Callable
 from dataclasses import asdict, dataclass, replace
-from functools import lru_cache, partial
+from functools import cached_property, lru_cache, partial
 from pathlib import Path
 
 from atoll.errors import RefusedError
 from atoll.world import Disk, DiskError, ExhaustedError, FileTooLargeError, World, read_file
+from storage.data_folder import device_name
 from storage.device.index_home import INDEX, LINK_SUFFIX, Label, check_home, create_home, link_home
 from storage.device.lmdb_index import LmdbIndex
 from storage.device.payload import PayloadFolder
@@ -111,9 +112,13 @@ class DeviceFolder:
         self._open_index = open_index
         self.root = root
         self._description = root / _DESCRIPTION
-        self.index_link = root.with_name(root.name + LINK_SUFFIX)
         self._failed = root / _FAILED
         self.payloads = PayloadFolder(disk, root)
+
+    @cached_property
+    def index_link(self) -> Path:
+        """The link to its index, if that is on another disk."""
+        return self.root.with_name(device_name(self.root) + LINK_SUFFIX)
 
     def format(
         self,

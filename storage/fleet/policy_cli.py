@@ -13,7 +13,7 @@ from atoll.commands import data_option, json_option
 from atoll.config.settings import DEVICE_CLASSES
 from atoll.console import progress
 from storage.fleet.device_cli import carry_out, preview_option, timeout_option
-from storage.model.policies import Policies, Policy, PolicyError, parse_policy
+from storage.model.policies import COPIES_MAX, Policies, Policy, PolicyError, parse_policy
 
 _ANY = "any"
 
@@ -70,6 +70,11 @@ def add(data: Path, text: str, preview: bool, timeout_s: float, as_json: bool) -
     metavar="CLASS,...",
     help="All S3 storage classes whose objects it stores from now on; empty for none.",
 )
+@click.option(
+    "--copies",
+    type=click.IntRange(1, COPIES_MAX),
+    help="A higher number of replicas; they are made as soon as there are enough devices.",
+)
 @preview_option
 @timeout_option
 @json_option
@@ -78,16 +83,24 @@ def set_policy(
     name: str,
     devices: str | None,
     storage_classes: str | None,
+    copies: int | None,
     preview: bool,
     timeout_s: float,
     as_json: bool,
 ) -> None:
-    """Restrict the policy NAME to a class of devices, or map S3 storage classes to it."""
-    if devices is None and storage_classes is None:
-        raise click.UsageError("give --devices, --storage-classes or both")
+    """Change the devices, the S3 storage classes or the replicas of the policy NAME."""
+    if devices is None and storage_classes is None and copies is None:
+        raise click.UsageError("give --devices, --storage-classes or --copies")
 
     def edit(policies: Policies) -> Policies:
         policy = _find(policies, name)
+        if copies is not None:
+            if policy.is_erasure or copies < policy.copies:
+                raise PolicyError(
+                    f"policy {name} is {policy.shape}, and --copies only adds replicas; add "
+                    "another policy, and move buckets there with atoll container move"
+                )
+            policy = replace(policy, copies=copies)
         if devices is not None:
             policy = replace(policy, device_class="" if devices == _ANY else devices)
         if storage_classes is not None:

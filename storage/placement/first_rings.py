@@ -194,8 +194,13 @@ def check_policies(config: Config, data: Path, policies: Policies) -> None:
     if not texts:
         return
     wanted = first_policies(texts)
-    shapes = [(one.names, one.shape) for one in wanted.all]
-    if shapes != [(one.names, one.shape) for one in policies.all][: len(shapes)]:
+    pairs = list(zip(wanted.all, policies.all, strict=False))
+    may_have_grown = policies.version > 1
+    if len(pairs) < len(wanted.all) or not all(
+        one.names == stored.names
+        and (one.shape == stored.shape or (may_have_grown and 0 < one.copies < stored.copies))
+        for one, stored in pairs
+    ):
         held = ", ".join(f"{one.name}={one.shape}" for one in policies.all)
         raise RefusedError(
             f"{data} was made with the policies {held}; a cloud keeps those that it was made with"

@@ -20,6 +20,7 @@ from storage.auth.users_file import User, create_users_file, read_users_file, re
 from storage.data_folder import StorageFolder
 from storage.device.folder import DEVICE_ENTRIES, DeviceFolder
 from storage.device.index_home import choose_parent
+from storage.device.mounts import locate_devices
 from storage.placement.device_classes import choose_classes
 from storage.placement.first_rings import (
     FIRST_RING,
@@ -64,7 +65,10 @@ def prepare(config: Config, data: Path, world: World) -> Bootstrap:
         check_policies(config, data, rings.policies)
     numbers = sorted(number for number, one in rings.devices.items() if identity.owns(one))
     screen = start_screen(config, folder, world, listen=config[ServerSettings].listen)
-    return Bootstrap(_instances(config, numbers, identity), screen, redundancy_notes(rings))
+    cluster = read_cluster(world.disk, data)
+    moved = locate_devices(world, folder, cluster.cluster_id) if cluster else []
+    notes = (*moved, *redundancy_notes(rings))
+    return Bootstrap(_instances(config, numbers, identity), screen, notes)
 
 
 def refuse_lost_cluster(disk: Disk, data: Path) -> None:
@@ -137,10 +141,15 @@ def count_conflicts(config: Config, data: Path, rings: Rings, nodes: int) -> lis
     is_plain = not config[PlacementSettings].policies
     if is_plain and replicas is not None and replicas != ring.replicas:
         more = "`atoll device add` for each missing device, and " * (replicas > count)
+        remedy = (
+            f"`atoll policy set {rings.policies[0].name} --copies {replicas:.0f}`"
+            if replicas > ring.replicas
+            else f"`atoll policy add copies{replicas:.0f}={replicas:g}`, then move buckets there "
+            "with `atoll container move`"
+        )
         conflicts.append(
             f"{has} {ring.replicas:g} replicas; --replicas {replicas:g} cannot change that. Run "
-            f"{more}`atoll policy add copies{replicas:.0f}={replicas:g}`, then move buckets there "
-            "with `atoll container move`"
+            f"{more}{remedy}"
         )
     return conflicts
 
@@ -148,7 +157,7 @@ def count_conflicts(config: Config, data: Path, rings: Rings, nodes: int) -> lis
 def redundancy_notes(rings: Rings) -> tuple[str, ...]:
     """Return a note for the start screen if new objects are stored only once."""
     default = next(policy for policy in rings.policies.all if policy.is_default)
-    if default.is_erasure or default.copies > 1:
+    if rings.target[default.ring_name].replicas > 1:
         return ()
     return ("Each object has only one copy: if its disk fails, it is lost.",)
 

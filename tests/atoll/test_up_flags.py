@@ -65,7 +65,7 @@ def test_a_service_is_restarted_by_systemd(ask, tmp_path):
 def test_replicas_are_compared_with_the_rings(ask, tmp_path):
     assert "only one copy" in prepare(RUNNING, tmp_path, WORLD).problems[0]
     assert check_running(ask({"placement.replicas": 1.0}), RUNNING, WORLD) == []
-    with pytest.raises(OperatorError, match="`atoll policy add copies3=3`"):
+    with pytest.raises(OperatorError, match="`atoll policy set Policy-0 --copies 3`"):
         check_running(ask({"placement.replicas": 3.0}), RUNNING, WORLD)
 
 
