@@ -7,6 +7,7 @@ start. In a cluster of several machines, those that write need the node that run
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -36,7 +37,7 @@ def bootstrap(data: Path) -> None:
     from identity.service.provisioned_login import provisioned_name
 
     password = _first_passwords(data).admin
-    if _run(data, provisioned_name) == ADMIN:
+    if _run(data, provisioned_name, changes=False) == ADMIN:
         password = read_credentials(DataFolder(data).credentials).get("OS_PASSWORD", password)
     _run(data, restore_admin, password)
     click.echo("the user admin has the password of credentials.env")
@@ -68,7 +69,7 @@ def list_users(data: Path, as_json: bool) -> None:
     """List the users."""
     from identity.service.operators import users_of_default_domain
 
-    _print_named(_run(data, users_of_default_domain), as_json)
+    _print_named(_run(data, users_of_default_domain, changes=False), as_json)
 
 
 @user.command("create")
@@ -109,7 +110,7 @@ def list_projects(data: Path, as_json: bool) -> None:
     """List the projects."""
     from identity.service.operators import projects_of_default_domain
 
-    _print_named(_run(data, projects_of_default_domain), as_json)
+    _print_named(_run(data, projects_of_default_domain, changes=False), as_json)
 
 
 @project.command("create")
@@ -138,7 +139,7 @@ def _first_passwords(data: Path) -> Any:
     return first_passwords(ClusterSecret(data.absolute(), real_world()))
 
 
-def _run(data: Path, function: Callable[..., Any], *args: object) -> Any:
+def _run(data: Path, function: Callable[..., Any], *args: object, changes: bool = True) -> Any:
     """Run a function in one transaction and return its result.
 
     Raises:
@@ -148,10 +149,13 @@ def _run(data: Path, function: Callable[..., Any], *args: object) -> Any:
 
     from atoll.cluster_secret import ClusterSecret
     from atoll.config import load_config
+    from atoll.control.backups.write_through import WriteThrough
+    from atoll.control.cli import run_on_site
     from atoll.data_folder import DataFolder
     from atoll.failures import Failure
     from atoll.registry import load_registry
     from atoll.sql import DatabaseError, DatabaseSettings, open_database
+    from atoll.supervisor.lock import holder
     from atoll.world import real_world
     from identity.driver.loader import Directories
     from identity.model import SCHEMA
@@ -178,6 +182,10 @@ def _run(data: Path, function: Callable[..., Any], *args: object) -> Any:
             ).write(run)
 
     try:
-        return trio.run(main)
+        result = trio.run(main)
+        if changes and holder(folder.lock) is not None:  # otherwise the next start copies them
+            saver = partial(WriteThrough, config=config, data=folder.root, world=world)
+            run_on_site(data, lambda site: saver(site.store).save(SCHEMA.name))
+        return result
     except (Failure, DatabaseError) as error:
         raise OperatorError(str(error)) from error

@@ -38,7 +38,7 @@ def copies(data: Path, as_json: bool) -> None:
             views.append({"time": format_copy_time(time_of(name)), "epoch": epoch})
         print_listing(views, "{time}  epoch {epoch}".format_map, as_json=as_json)
 
-    _run(data, show)
+    run_on_site(data, show)
 
 
 @control_group.command()
@@ -65,7 +65,7 @@ def restore(data: Path, at: datetime | None, revive_access: bool) -> None:
     from atoll.control.backups.restore import restore
 
     before = None if at is None else at.replace(tzinfo=UTC)
-    _run(data, lambda site: restore(site, before, click.echo, revives_access=revive_access))
+    run_on_site(data, lambda site: restore(site, before, click.echo, revives_access=revive_access))
 
 
 @control_group.command()
@@ -127,7 +127,7 @@ def move(node: str | None, data: Path) -> None:
         name = await move_services(site.world, site.data, site.store, node)
         click.echo(f"the services run on {name}")
 
-    _run(data, run)
+    run_on_site(data, run)
 
 
 @control_group.command()
@@ -145,10 +145,10 @@ def standby(mode: str, data: Path) -> None:
         await set_standby(site.world, site.data, site.config, is_standby=mode == "on")
         click.echo(f"this node {'may' if mode == 'on' else 'does not'} run the services")
 
-    _run(data, run)
+    run_on_site(data, run)
 
 
-def _run(data: Path, command: Callable[[Site], Awaitable[None]]) -> None:
+def run_on_site(data: Path, command: Callable[[Site], Awaitable[None]]) -> None:
     """Run a command with the store of a running node.
 
     Raises:

@@ -19,6 +19,7 @@ from atoll.control.addresses import (
     url_of_administrators,
     url_of_services,
 )
+from atoll.control.backups.write_through import WriteThrough
 from atoll.control.chassis import Chassis
 from atoll.control.location import has_moving_url
 from atoll.control.settings import ControlSettings
@@ -37,7 +38,11 @@ from atoll.web.operations import Operations
 
 @asynccontextmanager
 async def open_services(
-    context: RoleContext, chassis: Chassis, services: Mapping[str, Service[Any]], port: int
+    context: RoleContext,
+    chassis: Chassis,
+    services: Mapping[str, Service[Any]],
+    port: int,
+    saver: WriteThrough | None = None,
 ) -> AsyncIterator[dict[str, ServiceApp[Any]]]:
     """Open the services in their order; yield the application of each, by name.
 
@@ -46,6 +51,7 @@ async def open_services(
         chassis: what the services share.
         services: by name.
         port: the port on which all of them are served.
+        saver: stores the databases of services that cannot wait for the next copy.
 
     Raises:
         RefusedError: a service's data does not fit this program, or it needs a service that does
@@ -98,6 +104,7 @@ async def open_services(
                 excused_ms=chassis.contact.excused_ms,
                 node_urls=chassis.node_urls,
                 has_moving_url=has_moving_url(config, world.disk, context.data),
+                save_tables=partial(_save, saver, services, opened, name),
             )
             if tables is not None:
                 counted.append((tables, service.counts))
@@ -114,6 +121,17 @@ async def open_services(
             )
         async with _background(chassis, services, opened):
             yield apps
+
+
+async def _save(
+    saver: WriteThrough | None,
+    services: Mapping[str, Service[Any]],
+    opened: Mapping[str, Any],
+    name: str,
+) -> None:
+    """Save a service's database, except during the start, when nothing is acknowledged."""
+    if saver and len(opened) == len(services) and (schema := services[name].schema):
+        await saver.save(schema.name)
 
 
 async def _count_resources(

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from starlette.middleware.cors import CORSMiddleware
@@ -14,6 +15,7 @@ from atoll.cluster import read_cluster
 from atoll.cluster_secret import ClusterSecret
 from atoll.control.addresses import enabled_services, for_administrators, url_of_services
 from atoll.control.backups.duty import copy_tables
+from atoll.control.backups.write_through import WriteThrough
 from atoll.control.chassis import Chassis, Standby, open_chassis
 from atoll.control.gateway import Gateway
 from atoll.control.observer import report_duties
@@ -63,9 +65,10 @@ async def open_running(
         ConfigError: the operator's rules file cannot be used.
     """
     services, config = load_services(context), context.config
+    saver = partial(WriteThrough, config=config, data=context.data, world=context.world)
     async with (
         open_chassis(context, standby) as chassis,
-        open_services(context, chassis, services, port) as apps,
+        open_services(context, chassis, services, port, saver(chassis.store)) as apps,
     ):
         cluster = read_cluster(context.world.disk, context.data)
         for_all = Gateway(

@@ -58,13 +58,13 @@ def copy_files(readers: Mapping[str, sqlite3.Connection], folder: Path) -> None:
 
 
 @contextmanager
-def staging(disk: Disk, tables: Path) -> Iterator[Path]:
+def staging(disk: Disk, tables: Path, name: str = "copy") -> Iterator[Path]:
     """Provide an empty folder for the snapshot of a folder of tables, and empty it afterwards."""
-    folder = DataFolder(tables.parent).run / "copy"
+    folder = DataFolder(tables.parent).run / name
 
     def clear() -> None:
-        for name in disk.entries(folder):
-            disk.unlink(folder / name)
+        for entry in disk.entries(folder):
+            disk.unlink(folder / entry)
 
     disk.make_folder(folder)
     clear()

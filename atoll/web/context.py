@@ -62,6 +62,7 @@ class ServiceContext:
         excused_ms: returns how much of an agent's silence is due to the broker or the database.
         node_urls: `Host` header → addresses of each other node that forwards to this one; it grows.
         has_moving_url: whether URLs that were stored earlier may name another node than `urls`.
+        save_tables: returns once the store has this service's commits, even without a commit log.
     """
 
     config: Config
@@ -86,6 +87,7 @@ class ServiceContext:
     excused_ms: Callable[[], int] = int
     node_urls: Mapping[str, NodeUrls] = field(default_factory=dict)
     has_moving_url: bool = False
+    save_tables: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
 
     @property
     def database(self) -> Database:

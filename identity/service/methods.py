@@ -98,14 +98,14 @@ async def check_password(
     if user is None or not is_right:
         identity.note_guess(key, address)
         if user is not None and settings.lockout_failures:
-            await identity.write(_note_failure, user.id)
+            await identity.write_locally(_note_failure, user.id)
         raise UnknownCallerError("user or password are wrong")
     if not users.is_usable(user, settings, now_s):
         raise UnknownCallerError(
             "the user is disabled", f"The account is disabled for user: {user.id}."
         )
     if user.failures or user.active_s + ACTIVE_NOTED_S < now_s:
-        await identity.write(_note_success, user.id)
+        await identity.write_locally(_note_success, user.id)
     return user
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
+import trio
 from sqlalchemy import Connection
 
 from atoll.cluster_secret import Secret
@@ -34,6 +35,9 @@ class Transactions:
     """Runs functions as `SYSTEM` on identity's tables and directories.
 
     It is not a `TransactionRunner` itself, because the released `read` and `write` take no caller.
+
+    Attributes:
+        save: returns once the commits so far would survive the loss of this machine's tables.
     """
 
     def __init__(
@@ -49,6 +53,7 @@ class Transactions:
         self.database = database
         self.sealer = Sealer(secret, SECRETS_CONTEXT, world.random)
         self.directories = directories
+        self.save: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
 
     def now_s(self) -> float:
         """Return the time in seconds since 1970."""
@@ -68,7 +73,7 @@ class Transactions:
     async def write(
         self, function: Callable[Concatenate[Transaction, P], T], *args: P.args, **kwargs: P.kwargs
     ) -> T:
-        """Run a function and commit its changes; return its result after `publish`.
+        """Run a function and commit its changes; return its result after `publish` and `save`.
 
         On cancel: the changes may have been committed.
 
@@ -76,6 +81,14 @@ class Transactions:
             DatabaseError: the database cannot store the changes.
             RosterError: the changes are committed, but storage workers do not see them yet.
         """
+        result = await self.write_locally(function, *args, **kwargs)
+        await self.save()
+        return result
+
+    async def write_locally(
+        self, function: Callable[Concatenate[Transaction, P], T], *args: P.args, **kwargs: P.kwargs
+    ) -> T:
+        """Do `write` without `save`: the bookkeeping of a login must not need the store."""
         runner = _Runner(self)
         result = await runner.with_answers(lambda: runner.write(SYSTEM, function, *args, **kwargs))
         if runner.is_roster_stale:
@@ -97,7 +110,7 @@ class Transactions:
         server = self.directories.server(domain_id, config.get(LDAP, {}))
         answer, actors = translated(await server.ask(question.method, *question.arguments))
         if actors and await self.database.read(lambda tables: ShadowActors(tables).changed(actors)):
-            await self.write(_keep, domain_id, actors)
+            await self.write_locally(_keep, domain_id, actors)
         return answer
 
 

@@ -22,7 +22,7 @@ from atoll.sql import DatabaseSettings
 from atoll.sql.opening import FOLDER
 from atoll.sql.snapshot import fingerprint, staging, take_snapshot
 from atoll.supervisor.answer import ask
-from atoll.world import World
+from atoll.world import World, wall_ms
 
 START_DELAY_S = 5.0
 """Delay of the first copy, so that opening the store does not slow down the start of a cloud."""
@@ -98,8 +98,9 @@ class BackupDuty:
         if state == self._copied:
             return {"is_unchanged": True}
         with staging(self._world.disk, self._data / FOLDER) as folder:
+            time_ms = wall_ms(self._world.clock)
             await self._world.threads.run(take_snapshot, files, folder)
-            copy = await self._repository.put(folder, self._here.epoch, self._days)
+            copy = await self._repository.put(folder, self._here.epoch, self._days, time_ms)
         self._copied = state
         return {"files": len(copy.files), "pieces": len(copy.pieces)}
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Awaitable, Callable, Iterable
-from contextlib import closing
+from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
 
@@ -90,12 +90,25 @@ async def fetch_newest(
         return
     for name in names[:COPIES_TRIED_MAX]:
         if await is_usable(partial(from_copy, name)):
-            warn(
-                f"warning: the newest tables are lost or damaged, so changes after "
-                f"{format_time_ms(time_of(name))} are unknown; revoke access again if you did since"
-            )
+            warn(await _add_latest(world, repository, name, folder))
             return
     raise OperatorError("the store has no sound copy of the services' tables")
+
+
+async def _add_latest(world: World, repository: Repository, name: str, folder: Path) -> str:
+    """Update a fetched copy with the files that were written through; return the warning."""
+    copy = await repository.read(name)
+    warning = (
+        "warning: the newest tables are lost or damaged, so changes after "
+        f"{format_time_ms(copy.time_ms)} are unknown"
+    )
+    if newer := await repository.bring_latest(copy, folder):
+        with suppress(sqlite3.Error):
+            if await world.threads.run(are_sound, [folder / file for file in newer]):
+                return f"{warning}, except those of {', '.join(Path(file).stem for file in newer)}"
+        clear(world.disk, folder)
+        await repository.bring(copy, folder)
+    return f"{warning}; revoke access again if you did since"
 
 
 def are_sound(files: Iterable[Path]) -> bool:

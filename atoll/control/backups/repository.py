@@ -2,6 +2,7 @@
 
     copies/<epoch>-<milliseconds>   the files of that moment, and the pieces of each
     pieces/<digest>                 256 KiB of a file, compressed and encrypted
+    latest/<file>                   a whole file that may be newer; see `write_through`
 
 The cluster's secret encrypts the pieces. SQLite changes files page by page. So a copy takes only
 about as much space as the pages that changed since the last one.
@@ -23,14 +24,17 @@ from blake3 import blake3
 
 from atoll.cluster_secret import Secret, versions_of
 from atoll.control.backups.retention import superfluous
+from atoll.control.location import HOMES
 from atoll.failures import NotFoundError
 from atoll.object_store import Account, ConditionError, StoredObject, once, read_whole
 from atoll.sealer import Sealer
 from atoll.world import File, World, wall_ms
+from atoll.zstd import zstd
 
 PIECE_SIZE_BYTES = 256 * 1024
 FORMAT_VERSION = 1
-COPIES, PIECES = "copies", "pieces"
+COPIES, PIECES, LATEST = "copies", "pieces", "latest"
+_LATEST_MAGIC = b"ATOLLSQL\x01"
 _PAGE = 1000
 _CONTEXT = "atoll 2026 copies of the services' tables"
 
@@ -98,7 +102,7 @@ class Repository:
             raise ValueError(f"the copy {name} was made by another version of Atoll")
         return Copy(**fields)
 
-    async def put(self, folder: Path, epoch: int, days: int) -> Copy:
+    async def put(self, folder: Path, epoch: int, days: int, time_ms: int = 0) -> Copy:
         """Store a copy of the files in a folder, and delete copies that are no longer needed.
 
         Args:
@@ -107,15 +111,16 @@ class Repository:
             days: how long copies are kept.
         """
         names = await self.names()
-        copy = await self.add(folder, epoch, names[-1] if names else None)
+        copy = await self.add(folder, epoch, names[-1] if names else None, time_ms)
         await self.thin(copy, days, trio.lowlevel.checkpoint)
         return copy
 
-    async def add(self, folder: Path, epoch: int, base: str | None) -> Copy:
+    async def add(self, folder: Path, epoch: int, base: str | None, time_ms: int = 0) -> Copy:
         """Store a copy of the files in a folder.
 
         Args:
             base: an earlier copy, whose pieces are not stored again. Nobody may be deleting it.
+            time_ms: a moment before which the files have every commit; by default now.
         """
         stored: set[str] = set()
         with suppress(NotFoundError):
@@ -123,7 +128,7 @@ class Repository:
         files = {}
         for name in self._world.disk.entries(folder):
             files[name] = await self._put_file(folder / name, stored)
-        copy = Copy(epoch, wall_ms(self._world.clock), files)
+        copy = Copy(epoch, time_ms or wall_ms(self._world.clock), files)
         while True:
             text = json.dumps({"format_version": FORMAT_VERSION, **asdict(copy)}).encode()
             with suppress(ConditionError):
@@ -178,6 +183,48 @@ class Repository:
             finally:
                 file.close()
 
+    async def latest_etag(self, name: str) -> str:
+        """Return the version of what `put_latest` stored; empty if there is nothing."""
+        with suppress(NotFoundError):
+            async with self._account.read(LATEST, name) as opened:
+                return opened.about.etag
+        return ""
+
+    async def put_latest(self, name: str, image: bytes, etag: str) -> None:
+        """Store a file as it was just now; raises ConditionError unless it replaces `etag`."""
+        metadata = {"time-ms": str(wall_ms(self._world.clock))}
+        packed = await self._world.threads.run(zstd.compress, image, 1)
+        await self._account.write(
+            LATEST,
+            name,
+            once(_LATEST_MAGIC + self._sealer.seal(packed, name.encode())),
+            metadata=metadata,
+            condition=lambda stored: (stored.etag if stored else "") == etag,
+        )
+
+    async def bring_latest(self, copy: Copy, folder: Path) -> list[str]:
+        """Replace those files of a copy that were stored again since; return their names."""
+        names = []
+        for name in copy.files:
+            with suppress(NotFoundError):
+                stored, data = await read_whole(self._account, LATEST, name)
+                if not data.startswith(_LATEST_MAGIC):
+                    raise ValueError(f"the latest {name} was stored by another version of Atoll")
+                if int(stored.metadata["time-ms"]) >= copy.time_ms:
+                    packed = self._sealer.open(data.removeprefix(_LATEST_MAGIC), name.encode())
+                    self._world.disk.replace(folder / name, zstd.decompress(packed))
+                    names.append(name)
+        return names
+
+    async def forget_lost(self) -> None:
+        """Unlist the copies and locations whose objects were lost together with their devices."""
+        for container in (COPIES, HOMES):
+            for name in [stored.name async for stored in self._list(container)]:
+                with suppress(ConditionError):  # only an object that exists can be deleted
+                    await self._account.write(container, name, once(b""), condition=_is_absent)
+                with suppress(ConditionError):
+                    await self._account.delete(container, name, condition=_is_empty)
+
     async def _put_file(self, path: Path, there: set[str]) -> list[str]:
         """Store those pieces of a file that the store lacks; return the names of all pieces."""
         pieces = []
@@ -218,6 +265,10 @@ class Repository:
 
 def _is_absent(current: StoredObject | None) -> bool:
     return current is None
+
+
+def _is_empty(current: StoredObject | None) -> bool:
+    return current is not None and not current.size_bytes
 
 
 def _is_same(listed: StoredObject, current: StoredObject | None) -> bool:

@@ -113,6 +113,7 @@ async def restore(
     tell: Callable[[str], None],
     *,
     revives_access: bool = False,
+    salvages: bool = False,
 ) -> None:
     """Restore the tables and run the services on this node.
 
@@ -123,6 +124,7 @@ async def restore(
         before: restore the newest copy from this time or earlier; None for the newest state.
         tell: shows a line to the operator.
         revives_access: whether access that was revoked after `before` comes back.
+        salvages: whether to accept a commit log with gaps.
 
     Raises:
         OperatorError: there is no such copy, or the services do not start.
@@ -139,21 +141,32 @@ async def restore(
             clear(site.world.disk, site.staged / FOLDER)
             await site.repository().bring(copy, site.staged / FOLDER)
         async with _suspended(site):
-            epoch = await _replace_tables(site, copy, tell, revives_access=revives_access)
+            epoch = await _replace_tables(site, copy, tell, revives_access, salvages)
     except (DatabaseError, Failure, UnsealError, ValueError) as error:
         raise OperatorError(f"the tables cannot be restored: {error}") from error
     tell(f"epoch {epoch} begins; the services run on this node")
 
 
+async def restore_survivor(site: Site, tell: Callable[[str], None]) -> None:
+    """Run the services here after the store lost a majority, if it had their tables."""
+    if site.config[DatabaseSettings].url:
+        tell("the services' tables are in the database of database.url, and stay as they are")
+    elif site.world.disk.entries(site.data / FOLDER) or await site.repository().names():
+        await restore(site, None, tell, salvages=True)
+
+
 async def _replace_tables(
-    site: Site, copy: Copy | None, tell: Callable[[str], None], *, revives_access: bool
+    site: Site, copy: Copy | None, tell: Callable[[str], None], revives_access: bool, salvages: bool
 ) -> int:
     """Take steps 3 and 4, and return the new epoch."""
     world, data, repository = site.world, site.data, site.repository()
     log = CommitLog(site.store, site.config, data, world)
     newest = site.staged if copy is None else site.staged.with_name("newest")
     folders = data / FOLDER, newest / FOLDER
-    await fetch_newest(world, log, repository, *folders, tell, skips_damaged_log=copy is not None)
+    if salvages:
+        await log.salvage(newest / FOLDER, tell)
+    else:
+        await fetch_newest(world, log, repository, *folders, tell, skips_damaged_log=bool(copy))
     lineage = await world.threads.run(read_lineage, newest / FOLDER)
     homes = read_home(world.disk, data), await LocationRecords(site.store.service(SERVICE)).newest()
     above = max(one.epoch for one in (lineage, copy, *homes) if one is not None)

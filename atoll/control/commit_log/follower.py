@@ -15,6 +15,7 @@ from atoll.control.commit_log.errors import (
     NotReadyError,
     TrimmedError,
 )
+from atoll.control.commit_log.lineage import read_lineage
 from atoll.control.commit_log.slots import LogSlots
 from atoll.data_folder import DataFolder
 from atoll.failures import NotFoundError, UnavailableError
@@ -68,7 +69,7 @@ class LogFollower:
 
     async def fence(self) -> LogEntry:
         """Catch up and start a term. After that, the previous writer can commit nothing."""
-        await self._replace_incomplete_files()  # one may have been lost since the first catch-up
+        self._last = None  # a file or the log's end may have been lost since the last catch-up
         for _ in range(FENCE_ATTEMPTS_MAX):
             fence = (await self.catch_up()).fence(self._slots.count)
             with suppress(FencedError):
@@ -91,7 +92,13 @@ class LogFollower:
 
     async def _has_later_checkpoint(self) -> bool:
         head, mark = await self._slots.last(), self._mark()
-        return bool(head and mark and head.checkpoint and head.checkpoint.sequence > mark.sequence)
+        if not (head and mark and head.checkpoint):
+            return False
+        return head.checkpoint.sequence > mark.sequence or head.epoch > await self._epoch()
+
+    async def _epoch(self) -> int:
+        lineage = await self._world.threads.run(read_lineage, self._folder)
+        return lineage.epoch if lineage else 0
 
     async def _replay(self, mark: LogPosition) -> LogEntry:
         last = self._last if self._last and self._last.position == mark else None

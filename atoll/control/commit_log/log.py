@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from functools import cached_property
@@ -19,9 +19,10 @@ from atoll.control.commit_log.entry import SLOTS, LogCheckpoint, LogEntry
 from atoll.control.commit_log.errors import DamagedLogError, FencedError, NotReadyError
 from atoll.control.commit_log.follower import LogFollower
 from atoll.control.commit_log.lineage import read_lineage
+from atoll.control.commit_log.salvage import LogSalvage
 from atoll.control.commit_log.slots import LogSlots
 from atoll.control.commit_log.writer import LogWriter
-from atoll.control.location import SERVICE
+from atoll.control.location import SERVICE, read_node
 from atoll.failures import UnavailableError
 from atoll.log import get_logger
 from atoll.object_store import ObjectStore
@@ -157,6 +158,10 @@ class CommitLog:
         else:
             raise NotReadyError("the store has no copy of the services' tables")
 
+    async def salvage(self, folder: Path, warn: Callable[[str], None]) -> None:
+        """Write the newest tables that survived the loss of a majority; `publish` must follow."""
+        await LogSalvage(self._slots, self._copies(), self._folder, folder, self._world).run(warn)
+
     async def publish(self, folder: Path, epoch: int) -> bool:
         """Make a folder's tables the newest ones, atomically; every node then discards its own.
 
@@ -237,7 +242,9 @@ class CommitLog:
         await trio.lowlevel.checkpoint()
         if self._settings.url:
             return False
-        return self._is_marked() or await self._store.has_several_nodes()
+        if self._is_marked() or await self._store.has_several_nodes():
+            return True
+        return read_node(self._world.disk, self._data) is not None  # it may be the last of several
 
     async def _is_needed(self) -> bool:
         if self._settings.url or not self._settings.copy_interval_s:

@@ -8,6 +8,7 @@ instead would let a frozen writer create its next entry a second time.
 from __future__ import annotations
 
 from contextlib import suppress
+from functools import partial
 
 import trio
 
@@ -18,9 +19,11 @@ from atoll.failures import NotFoundError, UnavailableError
 from atoll.log import get_logger
 from atoll.object_store import Account, ConditionError, StoredObject, once, read_whole
 from atoll.sealer import Sealer
+from atoll.together import together
 from atoll.world import World
 
 CONTAINER = "log"
+SCANNERS = 16
 RETRY_S_MIN, RETRY_S_MAX = 0.02, 0.5
 INLINE_BYTES_MAX = 64 * 1024
 """Larger entries are compressed in a thread."""
@@ -131,6 +134,31 @@ class LogSlots:
                 condition=lambda stored: _sequence(stored) == sequence,
             )
 
+    async def scan(self) -> set[int]:
+        """Return the numbers in all slots. Unlike `last_sequence`, this sees beyond gaps."""
+        sequences, slots = set[int](), iter(range(1, self.count + 1))
+
+        async def read() -> None:
+            for slot in slots:
+                sequences.add(await self._sequence_in(slot))
+
+        async with together() as nursery:
+            for _ in range(SCANNERS):
+                nursery.start_soon(read)
+        return sequences - {0}
+
+    async def fill_gaps(self, sequences: set[int], last: int) -> None:
+        """Take the numbers up to `last` that a scan did not find, as damaged entries."""
+        for sequence in range(max(1, last - self.count + 1), last + 1):
+            if sequence not in sequences:
+                await self._account.write(
+                    CONTAINER,
+                    self._name(sequence),
+                    once(b"lost"),
+                    metadata={"sequence": str(sequence)},
+                    condition=partial(_precedes, sequence),
+                )
+
     async def _sequence_in(self, slot: int) -> int:
         try:
             async with self._account.read(CONTAINER, self._name(slot)) as opened:
@@ -140,6 +168,10 @@ class LogSlots:
 
     def _name(self, sequence: int) -> str:
         return f"{(sequence - 1) % self.count:05}"
+
+
+def _precedes(sequence: int, stored: StoredObject | None) -> bool:
+    return _sequence(stored) < sequence
 
 
 def _sequence(stored: StoredObject | None) -> int:
