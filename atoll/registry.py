@@ -247,7 +247,7 @@ COMMANDS: Mapping[str, tuple[str, str]] = MappingProxyType(
             "Show rates, errors and latency by operation, bucket, node and device.",
         ),
         "cluster": (
-            "storage.fleet.node_cli:cluster_group",
+            "storage.recovery_cli:cluster_group",
             "Create a cluster of several machines, and back up its keys.",
         ),
         "node": (

@@ -424,6 +424,13 @@ class Builder:
             self.overload, self.replicas = kept
         self._forget_emptied()
 
+    def assign(self, table: Table) -> None:
+        """Replace the table by a full one, and the number of replicas with it; see `validate`."""
+        check_sound(table, self._devices)
+        self._table, self.replicas = np.ascontiguousarray(table), float(len(table))
+        self._forget_emptied()
+        self.version += 1
+
     def preview(
         self,
         seed: int,

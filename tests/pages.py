@@ -47,6 +47,8 @@ class Shell:
             text=True,
             timeout=600,
         )
+        with (self._home.parent / "transcript").open("a") as file:  # for a test that hangs
+            file.write(f"{time.strftime('%T')} {self._home.stem}$ {command}\n{done.stdout}")
         if re.match(r"\. |export |\w+=", command):
             self.prologue.append(command)
         return done.returncode, done.stdout

@@ -127,9 +127,8 @@ async def _sizes_on(
     for device in (
         sorted(devices, key=lambda one: not node.replicas[one].is_reachable) * SIZES_TRIES
     ):
-        address = rpc_address(node.follower.rings.devices[device])
         try:
-            peer = node.peers.known[address].peer
+            peer = node.peers.known[rpc_address(node.follower.rings.devices[device])].peer
             reply = await peer.call(SIZES, (device, policy, ranges), SIZES_DEADLINE_S)
         except (KeyError, RpcError) as error:
             failure = f"device {device} does not tell its sizes: {error}"

@@ -81,12 +81,18 @@ def _node_options(command: F) -> F:
     help='Storage policy: "3" copies, or "ec:4+2"; may be repeated.',
 )
 @click.option("--no-tls", is_flag=True, help="Do not encrypt the traffic between nodes.")
+@click.option("--preview", is_flag=True, help="Show what would change; do nothing.")
 def init(data: Path, name: str, policies: tuple[str, ...], no_tls: bool, **options: Any) -> None:
-    """Create the first node of a cluster in DIR, and show how others join."""
+    """Create the first node of a cluster in DIR, and show how others join.
+
+    A stopped cloud that plain `atoll up` created becomes that node, with all its data.
+    """
     from atoll.control.location import Member, write_member
     from atoll.world import real_world
     from storage.data_folder import StorageFolder
-    from storage.node.founding import found_cluster
+    from storage.fleet.growth_cli import copies_in, grow
+    from storage.node.founding import found_cluster, refuse_used_folder
+    from storage.node.growth import Growth, is_standalone
     from storage.node.join_token import create_token
     from storage.node.roster import check_name
     from storage.node.running import read_config
@@ -100,9 +106,20 @@ def init(data: Path, name: str, policies: tuple[str, ...], no_tls: bool, **optio
     # Scripts written for releases pass HOST:PORT, and rely on the defaults and output of those.
     is_released_form = options["address"] == node.address
     choices = {"uses_tls": not no_tls, "saves_listen": not is_released_form}
-    found_cluster(world, folder, config, node, policies, name, **choices)
-    member = Member(name or os.uname().nodename, is_host=not options["no_compute"])
-    write_member(world.disk, folder.root, member)
+    is_host, is_preview = not options["no_compute"], options["preview"]
+    if is_standalone(world.disk, folder):
+        growth = Growth(
+            node=node, name=name, copies=copies_in(policies), is_host=is_host, **choices
+        )
+        grow(world.disk, folder, config, growth, is_preview=is_preview)
+    elif is_preview:
+        refuse_used_folder(world, folder)
+        click.echo(f"a new, empty cluster would start in {folder.root}, at {node.address}")
+    else:
+        found_cluster(world, folder, config, node, policies, name, **choices)
+        write_member(world.disk, folder.root, Member(name or os.uname().nodename, is_host=is_host))
+    if is_preview:
+        return
     word = create_token(world, folder.root)
     flags = f"--listen {options['listen'] or LISTEN}" if is_released_form else "--detach"
     click.echo(f"start it  {_start_command(data, flags)}")

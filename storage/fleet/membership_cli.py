@@ -11,7 +11,7 @@ import click
 
 from atoll.commands import data_option
 from atoll.console import progress
-from storage.fleet.device_cli import timeout_option
+from storage.fleet.device_cli import carry_out, preview_option, timeout_option
 from storage.fleet.host_cli import empty_host
 
 if TYPE_CHECKING:  # imported when a command runs, so that `atoll --help` is fast
@@ -44,8 +44,9 @@ def leave(data: Path, timeout_s: float) -> None:
 @click.command()
 @data_option
 @click.argument("name")
+@preview_option
 @timeout_option
-def remove(data: Path, name: str, timeout_s: float) -> None:
+def remove(data: Path, name: str, preview: bool, timeout_s: float) -> None:
     """Remove the node with this NAME or address, even if it is dead; run it on any node.
 
     Its data is rebuilt on the other nodes. Unlike `leave`, this does not move servers.
@@ -53,6 +54,9 @@ def remove(data: Path, name: str, timeout_s: float) -> None:
     from storage.node.running import run_on_cloud
 
     async def run(running: Running) -> None:
+        if preview:
+            await _preview_removal(running, name)
+            return
         await _remove(running, name)
         click.echo(f"node {name} is removed; do not start it again with its old folder")
 
@@ -145,6 +149,17 @@ def _edit(data: Path, name: str | None, edit: Callable[[Roster, str], Roster]) -
         return shown
 
     return run_on_cloud(data, run, ROSTER_DEADLINE_S)
+
+
+async def _preview_removal(running: Running, name: str) -> None:
+    from storage.fleet.removal import devices_of, plan_removal
+
+    address, shown = await _find(running, name)
+    if numbers := devices_of(running, address):
+        change = await plan_removal(running, numbers, click.echo, is_preview=True)
+        await carry_out(change, {"node": shown}, is_preview=True, as_json=False)
+    else:
+        click.echo(f"node {shown} has no devices, so nothing moves")
 
 
 async def _remove(running: Running, name: str | None) -> None:

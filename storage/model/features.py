@@ -28,6 +28,8 @@ VOLUME_CHANNELS = ReleaseFeature(
     "volume-channels", "0.4.0", Scope.PEER, "native connections for volumes"
 )
 """The node accepts the connections of `storage.volume.channels`."""
+RECOVERY = ReleaseFeature("recovery", "0.4.0", Scope.PEER, "recoveries from a lost majority")
+"""The node takes the rings of `storage.fleet.recovery`, and gives lost devices no vote."""
 
 SHARDS = ReleaseFeature("shards", "0.3.0", Scope.CLUSTER, "sharded containers")
 TIERS = ReleaseFeature("tiers", "0.3.0", Scope.CLUSTER, "storage tiers and policy changes")

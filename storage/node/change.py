@@ -192,7 +192,7 @@ def _find_unreturned(
             return f"device {number} is silent, and may have things left to hand on"
         if held:
             return f"device {number} has {held} things left to hand on"
-    if any(policy.is_erasure for policy in rings.policies.all):
+    if {policy.ring_name for policy in rings.policies.all if policy.is_erasure} - rings.frozen:
         for address, facts in nodes.items():
             if facts is not None and facts.swept < rings.file.epoch:
                 return f"{address} is looking for fragments that are out of place"

@@ -53,7 +53,8 @@ class Decisions:
         """
 
         def is_next(current: ObjectRecord | None, /) -> None:
-            if current is not None and _epoch_of(current) != file.epoch - 1:
+            # The stored epoch lags if `atoll cluster init` or `recover` wrote the last rings.
+            if current is not None and _epoch_of(current) >= file.epoch:
                 raise PreconditionFailedError("other rings were decided on")
 
         container = await ensure_container(self._engine, SYSTEM_ACCOUNT, RINGS)

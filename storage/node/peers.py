@@ -148,7 +148,9 @@ class Peers:
         for number, device in rings.devices.items():
             if not self._node.owns(device) and number not in self._replicas:
                 self._replicas[number] = AbsentReplica(number, "its node was not reached yet")
-        for number in [one for one in self._replicas if one not in rings.devices]:
+        for number in rings.lost:
+            self._replicas[number] = AbsentReplica(number, "its node is lost")
+        for number in sorted(self._replicas.keys() - rings.devices.keys() - rings.lost):
             del self._replicas[number]
             self.links.pop(number, None)
         self._changed.set()

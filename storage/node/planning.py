@@ -17,6 +17,7 @@ from ring.limits import NO_DEVICE
 from ring.table import Table, with_rows
 from storage.model.policies import Policies, Policy
 from storage.placement.device_classes import admits, class_of, shortage
+from storage.placement.lost_devices import awaits_devices, lost_among
 from storage.placement.rings import ACCOUNTS, Rings
 from storage.placement.rings_file import RingsFile, Stage
 
@@ -89,19 +90,15 @@ def plan_change(
     arrivals: list[Arrival] = []
     other: dict[str, bytes] = {}
     copies: list[int] = []
-    policies = rings.restrictions
-    unrestricted = _with_intended_devices(rings, ACCOUNTS)
-    edit(unrestricted)
-    for name in rings.by_name:
-        builder = _with_intended_devices(rings, name)
-        before = builder.table.copy()
-        edit(builder)
-        if name in policies:
-            restrict(builder, policies[name], unrestricted.devices)
-        builder.evacuate(dead, file.epoch, now_hours)
-        if not dead or _moves_live_data(rings, name, builder, dead):
-            _want_copies(builder, name, rings.policies)
-            _rebalance(builder, before, file.epoch, now_hours)
+    builders = _edited(rings, edit)
+    waiting = {name for name, one in builders.items() if awaits_devices(one.devices, one.replicas)}
+    for name, builder in builders.items():
+        before, down = builder.table.copy(), {*dead, *lost_among(builder.devices)}
+        if name not in rings.frozen_by(waiting):
+            builder.evacuate(down, file.epoch, now_hours)
+            if not down or _moves_live_data(rings, name, builder, down):
+                _want_copies(builder, name, rings.policies)
+                _rebalance(builder, before, file.epoch, now_hours)
         other[name] = builder.dump()
         after = builder.table
         came = (after != NO_DEVICE) & (after != with_rows(before, len(after)))
@@ -115,6 +112,16 @@ def plan_change(
     )
     power = {name: ring.power for name, ring in rings.by_name.items()}
     return Plan(file, tuple(arrivals), min(copies), power)
+
+
+def _edited(rings: Rings, edit: Edit) -> dict[str, Builder]:
+    """Return each ring with its devices after an edit; no partition has moved yet."""
+    builders = {name: _with_intended_devices(rings, name) for name in rings.by_name}
+    for builder in builders.values():
+        edit(builder)
+    for name, policy in rings.restrictions.items():
+        restrict(builders[name], policy, builders[ACCOUNTS].devices)
+    return builders
 
 
 def _with_all_devices(rings: Rings, name: str) -> Builder:
@@ -196,7 +203,8 @@ def restrict(builder: Builder, policy: Policy, devices: Iterable[Device | None])
             if weight != device.weight:
                 builder.set_weight(device.id, weight)
     needed, present = math.ceil(builder.replicas), _count_usable(builder)
-    if present < needed and (policy.device_class or not builder.is_placed):
+    is_short = present < needed and not lost_among(builder.devices)
+    if is_short and (policy.device_class or not builder.is_placed):
         raise RingInputError(shortage(policy, needed, present))
 
 

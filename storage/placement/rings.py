@@ -13,6 +13,7 @@ from storage.model.policies import FILE_NAME as POLICIES_NAME
 from storage.model.policies import Policies, Policy, first_policies, read_policies
 from storage.model.sums import RANGE_BITS, SUBRANGE_BITS
 from storage.placement.device_classes import admits, class_of
+from storage.placement.lost_devices import awaits_devices, is_lost, lost_among
 from storage.placement.node_file import rpc_address
 from storage.placement.out_marks import is_out
 from storage.placement.rings_file import FILE_NAME, RingsFile, Stage, read_rings_file
@@ -41,15 +42,37 @@ class Rings:
 
     @property
     def devices(self) -> dict[int, Device]:
-        """All devices of the cluster, by number."""
+        """All devices of the cluster, by number, except `lost` ones."""
         # The ring of accounts comes last: a restricted policy's ring has other weights.
         return {
             device.id: device
             for rings in (self.other, self.by_name)
             for _, ring in sorted(rings.items(), key=lambda item: item[0] == ACCOUNTS)
             for device in ring.devices
-            if device is not None
+            if device is not None and not is_lost(device)
         }
+
+    @property
+    def lost(self) -> set[int]:
+        """The devices of lost nodes that some ring still lists."""
+        rings = (*self.by_name.values(), *self.other.values())
+        return {number for ring in rings for number in lost_among(ring.devices)}
+
+    @property
+    def frozen(self) -> set[str]:
+        """The rings whose partitions cannot move until more devices join."""
+        rings = self.by_name.items()
+        return self.frozen_by(
+            {n for n, ring in rings if awaits_devices(ring.devices, ring.replicas)}
+        )
+
+    def frozen_by(self, waiting: set[str]) -> set[str]:
+        """Return the rings that must not move while some wait for devices.
+
+        One sweep confirms the fragments of all erasure coded policies, so these wait together.
+        """
+        coded = {policy.ring_name for policy in self.policies.all if policy.is_erasure}
+        return waiting | coded if waiting & coded else waiting
 
     @property
     def target(self) -> Mapping[str, Ring]:
@@ -59,7 +82,7 @@ class Rings:
     @property
     def intended(self) -> dict[int, Device]:
         """The devices as they will be once the running change has ended, by number."""
-        return {one.id: one for one in self.target[ACCOUNTS].devices if one is not None}
+        return {one.id: one for one in self.target[ACCOUNTS].devices if one and not is_lost(one)}
 
     @property
     def out(self) -> set[int]:
@@ -90,6 +113,9 @@ class Rings:
     @property
     def is_unfinished(self) -> bool:
         """Whether devices that leave, or that a policy does not admit, still have partitions."""
+        if self.lost:
+            movable = self.by_name.keys() - self.frozen
+            return any(one and one.leaving for n in movable for one in self.by_name[n].devices)
         for name, policy in self.restrictions.items():
             ring = self.by_name[name]
             excluded = {one.id for one in ring.devices if one and not admits(policy, class_of(one))}

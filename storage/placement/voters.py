@@ -13,6 +13,7 @@ from ring import Device, Ring
 from storage.model.collections import Collections
 from storage.model.policies import Policies, Policy, first_policies
 from storage.model.sums import RANGE_BITS, RANGES, position_of, ring_key
+from storage.placement.lost_devices import able_to_vote
 
 T = TypeVar("T")
 OfRanges: TypeAlias = tuple[tuple[int, ...], ...]
@@ -83,7 +84,7 @@ class Placement:
         self._coded = (
             {one.number: one for one in policies.all if one.is_erasure} if policies else {}
         )
-        self._spread = {number: _Voters(objects[number]) for number in self._coded}
+        self._spread = {number: _Holders(objects[number]) for number in self._coded}
         self._objects = {
             number: _Voters(
                 ring, self._coded[number].voter_count if number in self._coded else None
@@ -287,7 +288,8 @@ _tables: WeakKeyDictionary[Ring, dict[int | None, list[tuple[int, ...]]]] = Weak
 
 
 def _voters_in(ring: Ring, count: int | None, partition: int) -> tuple[int, ...]:
-    return tuple([device.id for device in choose_apart(ring.primaries(partition), count)])
+    primaries = ring.primaries(partition)
+    return tuple([device.id for device in able_to_vote(choose_apart(primaries, count), primaries)])
 
 
 def _table(ring: Ring, count: int | None) -> list[tuple[int, ...]]:
@@ -385,3 +387,10 @@ class _Voters:
     def handoffs(self, name_hash: bytes) -> tuple[int, ...]:
         partition = self._ring.partition(name_hash)
         return tuple(device.id for device in self._ring.handoffs(partition, RANGE_BITS))
+
+
+class _Holders(_Voters):
+    """The devices of fragments. Lost ones stay, because a position is a fragment's number."""
+
+    def _of_partition(self, partition: int) -> tuple[int, ...]:
+        return tuple([device.id for device in self._ring.primaries(partition)])

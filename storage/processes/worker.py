@@ -39,6 +39,7 @@ from storage.auth.key_usage import KeyUsage
 from storage.auth.keys import AccessKey
 from storage.data_folder import StorageFolder
 from storage.device.probe import fail_deadly
+from storage.fleet.recovery import recovery_handlers
 from storage.fleet.remote_replacement import replacement_handlers
 from storage.metrics import (
     HEDGED_READS,
@@ -197,8 +198,9 @@ async def _serve_nodes(context: RoleContext, node: Node, listener: Listener) -> 
     """Serve this node's devices to the other nodes."""
     ask = ask_supervisor(context.world, DataFolder(context.data))
     handlers = node_handlers(node, context.world, ask, partial(survey, node))
-    handlers |= replacement_handlers(Running(context.world, context.data, context.config, node))
     handlers |= delivery_handlers(context.world, context.data)
+    running = Running(context.world, context.data, context.config, node)
+    handlers |= replacement_handlers(running) | recovery_handlers(running)
     tls = native_tls(context.config[NodesSettings], context.world.clock)
     enroll = partial(serve_enrollment, context.world, context.data)
     server = RpcServer(context.world, node.peers.identity, handlers, RpcSettings(), tls, enroll)

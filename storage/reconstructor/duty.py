@@ -99,11 +99,14 @@ class ReconstructionDuty:
         await trio.sleep(RETRY_S_MIN)  # until the nodes have connected to each other
         while True:
             reasons, epoch = self._reasons(), self._node.epochs.current
+            were_all_up = self._are_all_up()
             report = ReconstructionReport(unsettled=1, misplaced=1)
             with isolate("the sweep"), self._duty.round():
                 report = await self._reconstructor.sweep()
                 self._note("fragment_sweep", report)
-            if not report.short and not report.misplaced:
+            # A change of the rings must not wait for objects that no device can complete.
+            hopeless = report.lost if were_all_up and self._are_all_up() else 0
+            if report.short == hopeless and not report.misplaced:
                 self.swept = epoch
             is_whole = not report.short and not report.unsettled
             if report.short:
@@ -116,6 +119,10 @@ class ReconstructionDuty:
                 while self._reasons() in (reasons, NO_REASONS):
                     await rest(self._settings.keeper_interval_s)
                 pause_s = 0.0
+
+    def _are_all_up(self) -> bool:
+        node = self._node
+        return all(node.replicas[number].is_reachable for number in node.follower.rings.devices)
 
     def _is_awaited(self) -> bool:
         """Tell whether a change of the rings cannot end without another sweep."""

@@ -56,6 +56,7 @@ class ReconstructionReport:
     Attributes:
         payloads: how many were examined.
         short: payloads that still lack a fragment.
+        lost: those of them that cannot be rebuilt from the devices that answer.
         settled: debts that were settled.
         made: fragments that were rebuilt.
         dropped: writes that no record refers to, whose fragments were removed.
@@ -70,11 +71,13 @@ class ReconstructionReport:
     dropped: int = 0
     unsettled: int = 0
     misplaced: int = 0
+    lost: int = 0
 
     def count(self, finding: Finding) -> None:
         """Add the result for one write."""
         self.payloads += 1
-        self.short += finding is Finding.SHORT
+        self.short += finding in (Finding.SHORT, Finding.LOST)
+        self.lost += finding is Finding.LOST
         self.dropped += finding is Finding.DROPPED
         self.unsettled += finding is Finding.UNSETTLED
 

@@ -28,9 +28,11 @@ from atoll.world.interface import T
 from atoll.world.simulated import MemoryDisk, SimulatedClock
 from storage.device.folder import DeviceFolder
 from storage.device.recovery import DATA_FILE, RESTART_NEEDED
+from storage.fleet.recovery import recovery_handlers
 from storage.model.index import Index, IndexFailedError, IndexFullError, OpenIndex
 from storage.node.node import KEEPER_SLOT, Intervals, Node, node_handlers, open_node
 from storage.node.report import ask_supervisor
+from storage.node.running import Running
 from storage.placement.node_file import rpc_address
 from storage.placement.rings import Rings, read_rings
 from storage.placement.rings_file import FILE_NAME as RINGS_FILE
@@ -132,6 +134,7 @@ class Worker:
             listener = await process.world.network.listen(machine.host.address)
             ask = ask_supervisor(process.world, DATA_FOLDER)
             handlers = node_handlers(node, process.world, ask, partial(survey, node))
+            handlers |= recovery_handlers(Running(process.world, DATA.root, machine.config, node))
             server = RpcServer(process.world, node.peers.identity, handlers, RPC)
             self.process, self.node = process, node
             world = process.world

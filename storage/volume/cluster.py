@@ -18,6 +18,8 @@ from storage.volume.model import Origin
 
 NO_DEVICE: Final = -1
 """The data folder, for the home copies of a node without a usable device. It has no vote."""
+LOST_NODE: Final = "lost"
+"""The node of a segment's last copy, after all were lost. Calls to it raise DamagedError."""
 
 Method = Callable[..., Awaitable[Reply]]
 """Answers a call: it gets the call's data, and then its arguments."""

@@ -161,7 +161,7 @@ class MachineShell(Shell):
     def __init__(self, machine: Machine) -> None:
         root = machine.folder.root
         super().__init__(root.with_suffix(".home"), ATOLL_DATA=root)
-        self.prologue.append(f"hostname {machine.name}")
+        self.prologue.append(f"hostname {machine.name}; cd")
         self.machine = machine
         machine.folder.config_file.write_text(re.sub(r"lan = .*\n", "", SETTINGS))
 

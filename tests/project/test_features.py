@@ -20,6 +20,7 @@ FALLBACKS = {
     "sparse_ranges": "storage/proxy/test_deleted_rows:differing_replicas_list_their_newest_rows",
     "replace": "storage/fleet/test_older_peers:an_older_node_is_not_asked_to_replace_a_disk",
     "join-classes": "storage/fleet/test_older_peers:an_older_seed_gets_no_device_classes",
+    "recovery": "storage/fleet/test_survivor_rings:an_older_survivor_is_refused",
     "healing": "storage/fleet/test_healing:guards_of_nodes",
     "volume-channels": "storage/volume/test_channels:an_older_node_gets_no_channel",
     "exits": "compute/test_ec2_vpcs:routes_decide_the_way_out",

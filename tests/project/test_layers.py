@@ -69,6 +69,7 @@ ROOMS = {
         "health_cli",
         "status_cli",
         "salvage_cli",
+        "recovery_cli",
         "preflight",
         "processes",
         "simulation",

@@ -64,6 +64,8 @@ class Finding(Enum):
     """Every fragment is on some device."""
     SHORT = "short"
     """At least one fragment is missing and cannot be restored now."""
+    LOST = "lost"
+    """The devices that answer, which include all of its own, have too few fragments."""
     DROPPED = "dropped"
     """No record names the write, so its fragments were removed."""
     UNSETTLED = "unsettled"
@@ -193,8 +195,10 @@ class Repairs:
                 for other in holders - {device}:
                     ask = DropFragments(name.policy, name.hash, record.payload_id, number)
                     await self._remove_duplicate(other, ask, epoch)
-        is_whole = all(number in made or _holders(known, number) for number in numbers)
-        return Finding.WHOLE if is_whole else Finding.SHORT
+        count = sum(bool(number in made or _holders(known, number)) for number in numbers)
+        if count < fragments.data_count and known.keys() >= set(own):
+            return Finding.LOST
+        return Finding.WHOLE if count == len(numbers) else Finding.SHORT
 
     async def _remove_duplicate(self, device: int, ask: DropFragments, epoch: int) -> None:
         """Remove a second copy, unless a node with other rings may be removing the first.

@@ -17,8 +17,8 @@ from storage.node.node import Node
 from storage.placement.node_file import rpc_address
 from storage.placement.rings_file import Stage
 from storage.rpc.connection import Reply
-from storage.volume.cluster import NO_DEVICE, Lender, Memory, Method, Objects, Site
-from storage.volume.errors import UnreachableError
+from storage.volume.cluster import LOST_NODE, NO_DEVICE, Lender, Memory, Method, Objects, Site
+from storage.volume.errors import DamagedError, UnreachableError
 from storage.volume.hosting.links import Links
 from storage.volume.hosting.memory import TmpfsMemory
 from storage.volume.hosting.objects import ALONE, StoreLender, StoreObjects, locate_payload
@@ -133,4 +133,6 @@ class NodeCluster:
         """Call a method of a node, which may be this one."""
         if node == self.node:
             return await self.methods[method](data, *arguments)
+        if node == LOST_NODE:
+            raise DamagedError("all nodes that had a copy are lost")
         return await self._links.call(node, method, arguments, data)

@@ -35,6 +35,7 @@ from storage.volume.hosting.doors import Doors
 from storage.volume.hosting.failover_port import FailoverPort
 from storage.volume.hosting.held_space import publish_held_space
 from storage.volume.hosting.links import Links
+from storage.volume.hosting.membership import adopt_address
 from storage.volume.hosting.node_cluster import NodeCluster
 from storage.volume.hosting.rehearsals import rehearse_backups
 from storage.volume.hosting.scratch import drop_scratch
@@ -76,6 +77,7 @@ async def serve(context: RoleContext, task_status: trio.TaskStatus[Answering]) -
         volumes.features = node.store.features
         volumes.readers.keys = DataKeys.of_node(world, data)
         volumes.readers.keys.is_default = settings.volume_encryption
+        await adopt_address(world, node, volumes.catalog)
         exports, is_ready = Exports(volumes), trio.Event()
         upkeep = Upkeep(volumes, repair_delay_s=settings.handoff_delay_s)
         busiest: list[Json] = []

@@ -1,0 +1,71 @@
+"""The changes of a register after a node got an address, or nodes were lost for good. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+
+from storage.volume.catalog.register import Copy, Listing, Register
+from storage.volume.cluster import LOST_NODE, NO_DEVICE, Site
+
+
+def with_node_renamed(register: Register, former: str, node: str) -> Register:
+    """Return the register with a node's new name. Attachments and unflushed writes survive."""
+
+    def renamed(name: str) -> str:
+        return node if name == former else name
+
+    def moved(listing: Listing) -> Listing:
+        copies = tuple(_on(renamed(copy.site.node), copy) for copy in listing.copies)
+        return replace(listing, copies=copies)
+
+    new = replace(
+        register,
+        owner=renamed(register.owner),
+        writer=renamed(register.writer),
+        attachments=tuple(replace(one, node=renamed(one.node)) for one in register.attachments),
+        log=tuple(map(moved, register.log)),
+    )
+    return register if new == register else new
+
+
+def without_lost_nodes(register: Register, is_lost: Callable[[Site], bool]) -> Register:
+    """Return the register in which the surviving copies are enough to open the volume."""
+
+    def is_gone(node: str) -> bool:
+        return bool(node) and is_lost(Site(node, NO_DEVICE))
+
+    def surviving(listing: Listing) -> Listing:
+        copies = tuple(copy for copy in listing.copies if not is_lost(copy.site))
+        quorum = max(1, listing.quorum - _lost_votes(listing, is_lost))
+        return replace(
+            listing, copies=copies or (_on(LOST_NODE, listing.copies[0]),), quorum=quorum
+        )
+
+    lacks_writes = is_gone(register.writer) and register.is_exposed
+    ended = [one for one in register.fragile if lacks_writes or is_gone(one.node)]
+    if may_lack_flushes(register, is_lost):  # no guest may silently get older data
+        ended = list(register.attachments)
+    new = register.without_attachments([one.token for one in ended])
+    new = new.without_writer() if is_gone(new.writer) else new
+    owner = "" if is_gone(new.owner) else new.owner
+    new = replace(new, owner=owner, log=tuple(map(surviving, new.log)))
+    # The generation makes a surviving owner reopen the volume, and forget the lost copies.
+    return register if new == register else replace(new, generation=new.generation + 1)
+
+
+def may_lack_flushes(register: Register, is_lost: Callable[[Site], bool]) -> bool:
+    """Return whether a flush may have been acknowledged by lost copies alone."""
+    return any(
+        is_lost(listing.copies[0].site) and _lost_votes(listing, is_lost) >= listing.quorum
+        for listing in register.log
+        if listing.copies[0].site.node != LOST_NODE
+    )
+
+
+def _lost_votes(listing: Listing, is_lost: Callable[[Site], bool]) -> int:
+    return sum(is_lost(copy.site) for copy in listing.voters)
+
+
+def _on(node: str, copy: Copy) -> Copy:
+    return Copy(Site(node, copy.site.device), copy.name)

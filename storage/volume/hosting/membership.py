@@ -1,0 +1,78 @@
+"""Updates all registers after a standalone node became a cluster, or a cluster lost nodes."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from functools import partial
+
+from atoll.errors import OperatorError
+from atoll.world import World
+from storage.model.reserved import VOLUMES
+from storage.node.node import Node
+from storage.volume.catalog.catalog import Catalog
+from storage.volume.catalog.membership import (
+    may_lack_flushes,
+    with_node_renamed,
+    without_lost_nodes,
+)
+from storage.volume.catalog.register import Phase
+from storage.volume.client import VolumeClient
+from storage.volume.cluster import NO_DEVICE, Site
+from storage.volume.errors import ERRORS, DamagedError, MissingError
+from storage.volume.hosting.objects import ALONE, StoreObjects
+from storage.volume.model import Finding
+
+
+async def adopt_address(world: World, node: Node, catalog: Catalog) -> None:
+    """Enter this node's address in the registers, if it was standalone; call this before serving.
+
+    Otherwise it would delete its own open segments as unlisted. Raises as `Catalog` does.
+    """
+    marker = node.folder.standalone_volumes
+    if not node.identity.address or marker.name not in world.disk.entries(marker.parent):
+        return
+    rename = partial(with_node_renamed, former=ALONE, node=node.identity.address)
+    for key in await catalog.registers.names():
+        with suppress(DamagedError):  # it must not keep the other volumes from being served
+            await catalog.registers.change(key, lambda register: register and rename(register))
+    world.disk.unlink(marker)
+
+
+async def forget_lost_nodes(world: World, node: Node) -> list[Finding]:
+    """Remove former members from all registers, and salvage logs that depended on them.
+
+    On cancel: a second call does the rest.
+
+    Raises:
+        OperatorError: the store or the volumes' process does not answer.
+    """
+    catalog, findings = Catalog(StoreObjects(node, VOLUMES), world.random), list[Finding]()
+    members, devices = node.follower.rings.members, {NO_DEVICE, *node.follower.rings.devices}
+
+    def is_lost(site: Site) -> bool:
+        return site.node not in members or site.device not in devices
+
+    async def forget(key: str) -> set[int]:
+        """Return a device by which a salvage finds the volume, if it has to read the log."""
+        if (old := await catalog.registers.get(key)) is None:
+            raise DamagedError("no surviving device has its register")
+        change = partial(without_lost_nodes, is_lost=is_lost)
+        new = await catalog.change(old.ref, change, tuple(Phase))
+        if may_lack_flushes(old, is_lost):
+            findings.append(Finding("stale", key, "its last writes may be missing"))
+        return {listing.copies[0].site.device for listing in new.unsealed[:1]}
+
+    try:
+        holders: set[int] = set()
+        for key in await catalog.registers.names():
+            try:
+                holders |= await forget(key)
+            except (DamagedError, MissingError) as error:
+                findings.append(Finding("lost", key, str(error)))
+        for device in sorted(holders):
+            findings += await VolumeClient(world.network, node.folder.root).salvage(device)
+    except ERRORS as error:
+        raise OperatorError(
+            f"the volumes are not recovered: {error}; repeat the command"
+        ) from error
+    return findings
