@@ -7,6 +7,9 @@ sent than scheduled. Large uploads use `Expect: 100-continue`.
 Each refused large upload costs a connection. Accepting and refusing them takes about a third of two
 cores, which the nodes share with the load generator. The peak is measured first, so a disk that
 slows down under sustained writes lowers the ratio further.
+
+The quiet tenant is another account that writes and reads 4 KiB through all nodes in turn, one
+request at a time. It competes with the overload for the same two cores.
 """
 
 from __future__ import annotations
@@ -31,7 +34,7 @@ FACTOR = 10
 RATIO_MIN = 0.7
 CONNECTIONS_MAX = 3000
 QUIET_RATIO_MAX = 3
-QUIET_WARM_UP_S = 8
+QUIET_WARM_UP_S = 12
 SIZES = {"4 KiB": 4 * KIB, "1 MiB": MIB}
 _numbers = itertools.count()
 
@@ -77,7 +80,7 @@ def overload(cloud: Cloud, size_bytes: int, duration_s: float) -> Overload:
 def quiet_rows(cloud: Cloud, size_bytes: int, peak_per_s: float, duration_s: float) -> list[Row]:
     """Time another account's requests alone, and then beside the overload."""
     tenant = QuietTenant.create(cloud, _ports(cloud))
-    alone = tenant.latencies_s(QUIET_WARM_UP_S, duration_s)
+    alone = tenant.latencies_s(3, duration_s)
     with ProcessPoolExecutor(1) as pool:  # a thread would wait for the load generator's GIL
         beside = pool.submit(tenant.latencies_s, QUIET_WARM_UP_S, duration_s)
         load = _uploads(cloud, size_bytes)(CONNECTIONS_MAX)

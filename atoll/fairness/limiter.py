@@ -97,7 +97,7 @@ class FairLimiter:
     """
 
     def __init__(self, slots: int, *, tenant_max: int = 0, lease_s: float = math.inf) -> None:
-        self._shares = Shares[Turn](slots, tenant_max)
+        self._shares: Shares[Turn] = Shares(slots, tenant_max)
         self._lease_s = lease_s
         self._holders: dict[Turn, None] = {}
         self._timekeeper = trio.Lock()

@@ -9,15 +9,16 @@ from __future__ import annotations
 
 from typing import Final
 
-RATE_SHARE_MIN: Final = 0.75
-"""The part of the unrestricted rate that must remain."""
+RATE_SHARE_MIN: Final = 0.6
+"""The part of the peak rate that must remain."""
 STEP: Final = 1.3
 TRIAL_S_MIN: Final = 0.25
 TRIAL_SLOTS_MIN: Final = 32
 """A trial lasts until this many slots were released, or its rate would be mostly noise."""
-BASELINE_TRIALS: Final = 6
-BASELINE_AGE_S_MAX: Final = 120.0
-"""The unrestricted rate is then measured again, because the kind of requests may have changed."""
+PEAK_TRIALS: Final = 6
+"""The peak rate is the best mean of so many trials in a row."""
+PEAK_AGE_S_MAX: Final = 120.0
+"""The search then starts over, because the kind of requests may have changed."""
 
 
 class Window:
@@ -31,26 +32,28 @@ class Window:
         self.released = 0
         self._slots = float(slots)
         self._size = float(slots)
-        self._baseline: list[float] = []
-        self._baseline_at = now_s
+        self._rates: list[float] = []
+        self._peak = 0.0
+        self._unrestricted_at = now_s
         self._trial_at = now_s
 
     def update(self, now_s: float, *, has_quiet_tenant: bool) -> int:
         """Return how many slots one tenant may hold from now on."""
         elapsed_s = now_s - self._trial_at
         if elapsed_s >= TRIAL_S_MIN and self.released >= TRIAL_SLOTS_MIN:
-            self._end_trial(self.released / elapsed_s, now_s)
+            self._end_trial(self.released / elapsed_s)
             self.released, self._trial_at = 0, now_s
-        if now_s - self._baseline_at > BASELINE_AGE_S_MAX:
-            self._baseline = []
-        if not has_quiet_tenant or len(self._baseline) < BASELINE_TRIALS:
-            self._size = self._slots
+        if not has_quiet_tenant or now_s - self._unrestricted_at > PEAK_AGE_S_MAX:
+            self._size, self._rates, self._peak = self._slots, [], 0.0
+            self._unrestricted_at = now_s
         return round(self._size)
 
-    def _end_trial(self, rate: float, now_s: float) -> None:
-        if self._size == self._slots:
-            self._baseline, self._baseline_at = [*self._baseline, rate][-BASELINE_TRIALS:], now_s
-        if rate * len(self._baseline) >= RATE_SHARE_MIN * sum(self._baseline):
+    def _end_trial(self, rate: float) -> None:
+        self._rates = [*self._rates, rate][-PEAK_TRIALS:]
+        if len(self._rates) < PEAK_TRIALS:
+            return
+        self._peak = max(self._peak, sum(self._rates) / PEAK_TRIALS)
+        if rate >= RATE_SHARE_MIN * self._peak:
             self._size = max(self._size / STEP, 1.0)
         else:
             self._size = min(self._size * STEP, self._slots)

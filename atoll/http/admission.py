@@ -33,6 +33,10 @@ BURST_S_MAX: Final = 2.0
 TICK_S: Final = 0.05
 REFUSALS_PER_TICK: Final = 20
 """A refusal costs a good part of a small request, so unpaced ones would displace all real work."""
+QUIET_REFUSALS_PER_TICK: Final = 4
+"""The pace beside a quiet tenant, whose requests would otherwise wait behind the refusals."""
+QUIET_BACKLOG_MAX: Final = 3072
+"""With more refusals pending, that tenant is better served by freeing connections."""
 LARGE_BODY_REFUSALS: Final = 2
 """How many refusals that of a large body counts as, because it also costs the connection."""
 STALLS_MAX: Final = 3
@@ -149,7 +153,8 @@ class Admission:
             ticket.tenant = await self._identify(scope)
         shares, tenant = self._shares, ticket.tenant
         ticket.queued_at = trio.current_time()
-        if shares.queues and tenant not in shares.queues:
+        is_quiet = tenant not in shares.queues and tenant not in self._refused.queues
+        if is_quiet and (shares.queues or self._refused.queues):
             self._quiet_until = ticket.queued_at + QUIET_S
         if shares.is_open_to(tenant):
             self._grant(ticket)
@@ -197,7 +202,8 @@ class Admission:
             while self._shares.queues or self._refused.queues:
                 await trio.sleep(TICK_S)
                 now = trio.current_time()
-                has_quiet_tenant = now < self._quiet_until
+                is_shedding = now < self._shedding_until or bool(self._refused.queues)
+                has_quiet_tenant = is_shedding and now < self._quiet_until
                 self._shares.tenant_max = window.update(now, has_quiet_tenant=has_quiet_tenant)
                 self._admit_waiters()
                 self._reclaim()
@@ -238,7 +244,9 @@ class Admission:
                     overdue = queue[0]
                     self._shares.discard(overdue.tenant, overdue)
                     self._refused.push(overdue.tenant, overdue)
-        budget = REFUSALS_PER_TICK
+        backlog = sum(len(queue) for queue in self._refused.queues.values())
+        is_gentle = now < self._quiet_until and backlog <= QUIET_BACKLOG_MAX
+        budget = QUIET_REFUSALS_PER_TICK if is_gentle else REFUSALS_PER_TICK
         while budget > 0 and (ticket := self._refused.pop()) is not None:
             budget -= LARGE_BODY_REFUSALS if ticket.slots > 1 else 1
             _wake(ticket)

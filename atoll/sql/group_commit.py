@@ -134,7 +134,7 @@ class GroupCommitter:
         self._file = file
         self._threads = threads
         self._deadline_s = deadline_s
-        self._waiting = Shares[_Member](1)
+        self._waiting: Shares[_Member] = Shares(1)
         self._is_running = False
 
     @property

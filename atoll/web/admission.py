@@ -17,8 +17,9 @@ SLOTS: Final = 32
 PROJECT_SLOTS: Final = 8
 LEASE_S: Final = 0.1
 WAIT_S_MAX: Final = 20.0
-BACKLOG_MAX: Final = 512
-"""Leaves most of the server's connections to other projects."""
+BACKLOG_MAX: Final = 3072
+"""Leaves connections to other projects. It is high because a waiting client sends nothing more,
+whereas prompt refusals of a tenfold load would take three quarters of the process's time."""
 RETRY_AFTER_S: Final = 2.0
 
 

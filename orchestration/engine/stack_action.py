@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final
@@ -11,6 +11,7 @@ from typing import Final
 import trio
 
 from atoll.failures import Failure, InvalidError
+from atoll.fairness.limiter import urgently
 from atoll.log import get_logger
 from atoll.saga import Leases
 from atoll.sql import DatabaseError
@@ -90,6 +91,7 @@ class StackAction:
         self._working: dict[str, trio.CancelScope] = {}
         self._compute = partial(orchestration.compute, stack["project_id"])
         self._has_checked_exports = self._is_healing = False
+        self._urgent_at = trio.current_time() + RENEW_S
         self.wake_up = wake_up
 
     async def run(self) -> None:
@@ -108,14 +110,10 @@ class StackAction:
                 self.wake_up = trio.Event()
                 working = frozenset(self._working)
                 try:
-                    progress = await self._orchestration.write(
-                        self._record_steps, steps, working, stop
-                    )
+                    progress = await self._commit_steps(steps, working, stop)
                 except InvalidError as failure:  # its steps were rolled back
                     stop = str(failure)
-                    progress = await self._orchestration.write(
-                        self._record_steps, [], working, stop
-                    )
+                    progress = await self._commit_steps([], working, stop)
                 if progress is None:
                     nursery.cancel_scope.cancel()
                     break
@@ -204,6 +202,15 @@ class StackAction:
         earlier = [row for row in rows if row.revision != self._stack["revision"]]
         if kept := await survivors(earlier, self._worker.job):
             await self._orchestration.write(record)
+
+    async def _commit_steps(
+        self, steps: Sequence[Step], working: frozenset[str], stop: str
+    ) -> _Progress | None:
+        """Run `_record_steps` in the project's share, but first in line when the lease needs it."""
+        if is_due := trio.current_time() >= self._urgent_at:
+            self._urgent_at = trio.current_time() + RENEW_S
+        with urgently() if is_due else nullcontext():
+            return await self._orchestration.write(self._record_steps, steps, working, stop)
 
     def _record_steps(
         self, tx: Transaction, steps: Sequence[Step], working: frozenset[str], stop: str

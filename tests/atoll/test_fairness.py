@@ -7,7 +7,7 @@ from trio.testing import wait_all_tasks_blocked
 from atoll.failures import TooManyError
 from atoll.fairness.limiter import FairLimiter, current_tenant, keeping_turn, urgently, working_for
 from atoll.fairness.shares import URGENT, URGENT_IN_ROW_MAX, Shares
-from atoll.fairness.window import Window
+from atoll.fairness.window import RATE_SHARE_MIN, STEP, Window
 from atoll.policy import Caller
 from atoll.web import admission
 from atoll.web.admission import ProjectAdmission
@@ -35,7 +35,7 @@ def test_the_window_shrinks_only_as_far_as_the_rate_allows(parallelism):
         window.released += 100 * min(sizes[-1], parallelism)
         sizes.append(window.update(float(second), has_quiet_tenant=True))
     assert max(sizes[-50:]) <= parallelism
-    assert sum(sizes[-50:]) / 50 >= 0.6 * min(parallelism, 128)
+    assert sum(sizes[-50:]) / 50 >= RATE_SHARE_MIN / STEP * min(parallelism, 128)
     assert window.update(100.0, has_quiet_tenant=False) == 128
 
 

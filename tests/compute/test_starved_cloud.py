@@ -49,6 +49,12 @@ def test_twelve_nodes_start(tmp_path):
         pass
 
 
+def test_all_services_and_agents_start(tmp_path, tiny_image):
+    with starved_cloud(tmp_path / "data") as cloud:
+        until(User(cloud.folder.root).hosts_up, pause_s=5)
+        assert cloud.atoll("down", patience_s=600).returncode == 0
+
+
 def test_servers_are_created_without_an_error(tmp_path, tiny_image):
     with starved_cloud(tmp_path / "data", "--registry", simulated_hosts.__name__) as cloud:
         user = User(cloud.folder.root)
