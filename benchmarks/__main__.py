@@ -46,6 +46,7 @@ SUITES = (
     "node_tls",
     "shards",
     "overload",
+    "impaired",
     "repair",
     "guests",
     "failover",

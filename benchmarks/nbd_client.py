@@ -30,7 +30,8 @@ _ERROR_BYTE = 7
 
 
 @contextmanager
-def _connected(uri: str) -> Iterator[socket.socket]:
+def connected(uri: str) -> Iterator[socket.socket]:
+    """Connect to an export on a Unix socket."""
     parts = urlsplit(uri)
     with socket.socket(socket.AF_UNIX) as sock:
         sock.connect(parse_qs(parts.query)["socket"][0])
@@ -51,7 +52,7 @@ def read(uri: str, depth: int, size_bytes: int, seconds: float) -> float:
     )
     step = _REPLY.size + len(BLOCK)
     replies, sent, done, held = memoryview(bytearray(depth * step)), 0, 0, 0
-    with _connected(uri) as sock:
+    with connected(uri) as sock:
         begin_s = time.monotonic()
         while (now_s := time.monotonic()) < begin_s + seconds or done < sent:
             if now_s < begin_s + seconds and sent < done + depth:
@@ -69,7 +70,7 @@ def read(uri: str, depth: int, size_bytes: int, seconds: float) -> float:
 
 def write(uri: str, depth: int, size_bytes: int, seconds: float) -> tuple[float, float]:
     """Write blocks at random; return how many a second, and the seconds of the slowest."""
-    with _connected(uri) as sock:
+    with connected(uri) as sock:
         begin_s, sent, done, slowest_s = time.monotonic(), 0, 0, 0.0
         sent_at: dict[int, float] = {}
         while (now_s := time.monotonic()) < begin_s + seconds or sent_at:
@@ -92,17 +93,23 @@ def write(uri: str, depth: int, size_bytes: int, seconds: float) -> tuple[float,
 def paced_p99_s(uri: str, size_bytes: int, seconds: float) -> float:
     """Read and write blocks in turn, with pauses; return the 99th percentile of the latency."""
     latencies_s, commands = [], cycle([(Command.READ, b""), (Command.WRITE, BLOCK)])
-    with _connected(uri) as sock:
+    with connected(uri) as sock:
         for command, data in islice(commands, int(seconds / PAUSE_S)):
             time.sleep(PAUSE_S)
-            offset, start_s = random.randrange(0, size_bytes, len(BLOCK)), time.monotonic()
-            sock.sendall(REQUEST.pack(REQUEST_MAGIC, 0, command, 0, offset, len(BLOCK)) + data)
-            if _REPLY.unpack(sock.recv(_REPLY.size, socket.MSG_WAITALL))[1]:
-                raise OSError("a request failed")
-            if not data:
-                sock.recv(len(BLOCK), socket.MSG_WAITALL)
-            latencies_s.append(time.monotonic() - start_s)
+            offset = random.randrange(0, size_bytes, len(BLOCK))
+            latencies_s.append(timed(sock, command, offset, data))
     return statistics.quantiles(latencies_s, n=100)[-1]
+
+
+def timed(sock: socket.socket, command: Command, offset: int = 0, data: bytes = b"") -> float:
+    """Send one request, and return its latency in seconds. A read is of one block."""
+    start_s, size_bytes = time.monotonic(), len(BLOCK if command == Command.READ else data)
+    sock.sendall(REQUEST.pack(REQUEST_MAGIC, 0, command, 0, offset, size_bytes) + data)
+    if _REPLY.unpack(sock.recv(_REPLY.size, socket.MSG_WAITALL))[1]:
+        raise OSError("a request failed")
+    if command == Command.READ:
+        sock.recv(size_bytes, socket.MSG_WAITALL)
+    return time.monotonic() - start_s
 
 
 def _request(cookie: int, size_bytes: int) -> bytes:

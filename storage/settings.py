@@ -115,7 +115,8 @@ class StorageSettings:
     )
     device_patience_s: float = setting(
         2.0,
-        "How long a write that has a quorum waits for slower devices to store the payload.",
+        "How long a device that takes over twice as long as the quorum may delay uploads in total, "
+        "before they leave it to repair.",
         low=0,
         high=3600,
     )

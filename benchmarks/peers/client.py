@@ -106,13 +106,8 @@ class Client:
         return Answered(1, time.monotonic() - begin_s, self._cpu_s_when_idle() - before_s)
 
     def evict(self) -> None:
-        """Remove the stores' files from the page cache, except for pages that are mapped."""
-        os.sync()
-        for path in (Path(at, name) for at, _, names in os.walk(self._folder) for name in names):
-            with suppress(FileNotFoundError):  # the stores are running
-                if path.is_file():
-                    with path.open("rb") as file:
-                        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        """Remove the stores' files from the page cache."""
+        evict(self._folder)
 
     def _cpu_s(self) -> float:
         return sum(process.cpu_s() for process in self._processes)
@@ -126,6 +121,16 @@ class Client:
             if cpu_s - before_s < IDLE_SHARE_MAX * IDLE_INTERVAL_S:
                 break
         return cpu_s
+
+
+def evict(folder: Path) -> None:
+    """Remove the files below a folder from the page cache, except for pages that are mapped."""
+    os.sync()
+    for path in (Path(at, name) for at, _, names in os.walk(folder) for name in names):
+        with suppress(FileNotFoundError):  # the stores are running
+            if path.is_file():
+                with path.open("rb") as file:
+                    os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
 @cache

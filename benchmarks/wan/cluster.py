@@ -1,23 +1,30 @@
-"""Atoll with one node on each host, set up with the commands that an operator uses."""
+"""Atoll with one node on each host."""
 
 from __future__ import annotations
 
-import shutil
 import subprocess
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
+from dataclasses import replace
 from pathlib import Path
 
+from atoll.cluster import create_cluster
+from atoll.config import Config
+from atoll.feature_record import activate_all
 from atoll.world import real_world
 from benchmarks.cloud import ATOLL, Cloud
-from benchmarks.load import Host, RefusedRequestError, free_port
+from benchmarks.load import Host, free_port
 from benchmarks.peers.stores import serving
 from storage.data_folder import StorageFolder
-from storage.placement.rings import read_rings
-from storage.placement.rings_file import Stage
+from storage.model.policies import first_policies
+from storage.node.founding import format_devices, make_folder
+from storage.placement.first_rings import NewPlacement, RingPlace, make_rings, weigh
+from storage.placement.node_file import NodeIdentity
+from storage.placement.rings import read_rings, write_rings
 
-REST_DEADLINE_S = 120.0
+CONNECT_S = 3.0
+"""The longest pause between two attempts to connect to a node."""
 _FLAGS = ("--workers", "1")
 
 
@@ -25,45 +32,48 @@ _FLAGS = ("--workers", "1")
 def run_atoll(
     folder: Path, hosts: Sequence[Host], policies: Sequence[str] = ("3",)
 ) -> Iterator[Cloud]:
-    """Run a cluster, and yield its first node once all devices vote.
+    """Run a cluster with TLS between its nodes, and yield the first node.
 
     Each node is a zone. As with the peers, the device of node N is in the subfolder N.
     """
-    nodes = [folder / f"node{number}" for number in range(len(hosts))]
-
-    def create(number: int, *command: str) -> None:
-        host, data = hosts[number], nodes[number]
-        address = f"--address={host.address}:{free_port()}"
-        _atoll(host, data, *command, address, f"--name={data.name}", "--no-compute")
-        disk, devices = folder / str(number), StorageFolder(data).devices
-        disk.mkdir(exist_ok=True)
-        devices.symlink_to(shutil.move(devices, disk))
-
+    port = free_port()
+    first, *others = _create_nodes(folder, hosts, policies, port)
     with ExitStack() as stack:
-        create(0, "cluster", "init", *(f"--policy={policy}" for policy in policies))
-        first = stack.enter_context(Cloud(nodes[0], _FLAGS))
-        token = _atoll(hosts[0], nodes[0], "cluster", "token")
-        for number, host in enumerate(hosts[1:], 1):
-            create(number, "node", "join", token)
-            flags = ("--services=storage", f"--listen={host.address}:{first.port}", *_FLAGS)
-            command = (ATOLL, "up", "--data", nodes[number], *flags)
-            stack.enter_context(serving(command, folder, first.port, host=host))
-        _wait_until_all_vote(nodes)
-        yield first
+        for host, data in zip(hosts[1:], others, strict=True):
+            flags = ("--services=storage", f"--listen={host.address}:{port}", *_FLAGS)
+            stack.enter_context(
+                serving((ATOLL, "up", "--data", data, *flags), folder, port, host=host)
+            )
+            stack.callback(subprocess.check_output, [ATOLL, "down", "--data", data])
+        cloud = stack.enter_context(Cloud(first, _FLAGS))
+        time.sleep(CONNECT_S)
+        yield cloud
 
 
-def _atoll(host: Host, data: Path, *words: str) -> str:
-    command = [*host.enter, str(ATOLL), *words, "--data", str(data)]
-    return subprocess.check_output(command, text=True).strip()
-
-
-def _wait_until_all_vote(nodes: Sequence[Path]) -> None:
-    def is_ready(node: Path) -> bool:
-        rings = read_rings(real_world().disk, StorageFolder(node).rings)
-        return rings.file.stage is Stage.REST and len(rings.devices) == len(nodes)
-
-    deadline_s = time.monotonic() + REST_DEADLINE_S
-    while not all(map(is_ready, nodes)):
-        if time.monotonic() > deadline_s:
-            raise RefusedRequestError(f"the rings did not settle within {REST_DEADLINE_S:g} s")
-        time.sleep(0.3)
+def _create_nodes(
+    folder: Path, hosts: Sequence[Host], policies: Sequence[str], port: int
+) -> list[Path]:
+    """Create data folders whose first rings have all devices; joining would take a minute."""
+    world, config = real_world(), Config()
+    cluster = replace(create_cluster(world), uses_tls=True)
+    nodes = [StorageFolder(folder / f"node{number}") for number in range(len(hosts))]
+    places = []
+    for number, (host, node) in enumerate(zip(hosts, nodes, strict=True)):
+        address, devices = f"{host.address}:{free_port()}", folder / str(number) / "devices"
+        devices.mkdir(parents=True)
+        node.root.mkdir()
+        node.devices.symlink_to(devices)
+        identity = NodeIdentity(world.random.randbytes(16).hex(), number, address, node.root.name)
+        make_folder(world, node, config, cluster, identity)
+        activate_all(world.disk, node.root)
+        format_devices(world, node, config, cluster, [number])
+        places.append(RingPlace(number, number + 1, f"{host.address}:{port}", address, "ssd"))
+    places = weigh(world, places, [node.devices for node in nodes])
+    make_rings(nodes[0], world, places, NewPlacement(first_policies(policies), 3))
+    file = read_rings(world.disk, nodes[0].rings).file
+    numbers = {place.rpc: place.number for place in places}
+    for node in nodes:
+        write_rings(
+            world.disk, node.rings, replace(file, cluster_id=cluster.cluster_id, nodes=numbers)
+        )
+    return [node.root for node in nodes]

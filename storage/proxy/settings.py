@@ -20,8 +20,7 @@ class EngineSettings:
         attempts_max: how many times a write is sent if it meets a newer timestamp or another
             change.
         pieces_bytes_max: memory for all uploads of a process together.
-        device_patience_s: how long a write that could be acknowledged already waits for slower
-            devices to take the payload.
+        device_patience_s: the credit of a device for uploads; see `storage.model.stragglers`.
         cache_servers: addresses of memcached.
     """
 

@@ -70,6 +70,9 @@ class Upload(Protocol):
             DiskError: the disk failed.
         """
 
+    async def drain(self) -> None:
+        """Wait until the device has written all data; raises as `write`. On cancel: no effect."""
+
     async def publish(
         self, description: dict[str, str], last: Buffer = b""
     ) -> tuple[Location, bytes]:

@@ -13,6 +13,7 @@ from typing import Final
 import trio
 
 from storage.model.latency import Meter
+from storage.model.stragglers import Stragglers
 from storage.replica.interface import Replica
 
 NO_DEVICE: Final = -1
@@ -195,8 +196,9 @@ class Latencies:
         listings: reads of a listing's page.
         payloads: opening a payload or fragment, and reading a piece of it.
         blocks: block reads of volumes.
-        commits: groups of mutations.
-        uploads: the steps of writing a payload or fragment.
+        commits: how far devices lag behind the quorum for groups of mutations.
+        uploads: the same for the steps of writing a payload or fragment.
+        syncs: the same for the copies of volumes' open segments.
     """
 
     def __init__(self, replicas: Mapping[int, Replica], links: Mapping[int, Meter]) -> None:
@@ -205,8 +207,9 @@ class Latencies:
         self.listings = DeviceLatencies(replicas, self.links, 0.005)
         self.payloads = DeviceLatencies(replicas, self.links, 0.005)
         self.blocks = DeviceLatencies(replicas, self.links, 0.002)
-        self.commits = DeviceLatencies(replicas, self.links, 0.005)
-        self.uploads = DeviceLatencies(replicas, self.links, 0.02)
+        self.commits = Stragglers(0.5)
+        self.uploads = Stragglers(2.0)
+        self.syncs = Stragglers(2.0)
 
     @property
     def hedged_reads(self) -> int:

@@ -121,6 +121,9 @@ class LocalUpload:
         # Only the description at its end tells whose payload it is, unless it is too large.
         await self._do(lambda writer: writer.write(data), self._size_bytes > SEGMENT_BYTES_MAX)
 
+    async def drain(self) -> None:
+        """Do nothing: `write` leaves nothing in flight."""
+
     async def publish(
         self, description: dict[str, str], last: Buffer = b""
     ) -> tuple[Location, bytes]:

@@ -2,7 +2,7 @@
 
 When a reader or the auditor finds a damaged payload, the device sets it aside and enters the record
 into its ledger. The partition counts as short until the payload is back. This module works through
-those entries.
+those entries. A straggler that got a record without its payload has such an entry, too.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from storage.device.ledger import Damage
 from storage.duties.copying import copy_record
 from storage.duties.duty import Duty
 from storage.duties.failures import isolate
+from storage.duties.worker_pool import work_off
 from storage.placement.voters import Placement
 from storage.replica import reads
 from storage.replica.interface import Replica
@@ -24,6 +25,7 @@ from storage.replica.latencies import Latencies
 from storage.replica.local import LocalReplica
 
 DAMAGES_A_ROUND = 256
+REPAIRS_AT_ONCE = 8
 RETRY_DELAY_S_MIN = 1.0
 RETRY_DELAY_S_MAX = 300.0
 _MENDED = Branch("repair: a damaged copy was made whole")
@@ -91,7 +93,8 @@ class DamageRepair:
             keys = {damage.key for damage in damages}
             self._retries = {key: one for key, one in self._retries.items() if key in keys}
         self._after = b"" if is_last else damages[-1].key
-        for damage in damages:
+
+        async def repair(damage: Damage) -> None:
             retry = self._retries.get(damage.key, _Retry(0.0, RETRY_DELAY_S_MIN))
             if retry.at_s > self._clock.monotonic_s():
                 report.left += 1
@@ -104,6 +107,8 @@ class DamageRepair:
                 at_s = self._clock.monotonic_s() + retry.delay_s
                 self._retries[damage.key] = _Retry(at_s, delay_s)
                 report.left += 1
+
+        await work_off(damages, repair, REPAIRS_AT_ONCE)
         return report
 
     async def _mend(self, damage: Damage) -> bool:

@@ -15,7 +15,7 @@ from storage.node.local_devices import LocalDevice
 from storage.node.node import Node
 from storage.placement.rings_file import Stage
 from storage.replicator.collection_return import CollectionReturn
-from storage.replicator.damage_repair import DamageRepair
+from storage.replicator.damage_repair import DAMAGES_A_ROUND, DamageRepair
 from storage.replicator.handoff_return import HandoffReturn, ReturnReport
 from storage.replicator.obsolete import ObsoleteRecords
 from storage.replicator.replicator import ReplicationReport, Replicator
@@ -95,16 +95,19 @@ class ReplicationDuty:
         set_round_interval(self._settings.replication_interval_s)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._replicate_devices)
-            nursery.start_soon(self._repair_devices)
+            for number in self._repairs:  # apart, so that a slow device delays no other
+                nursery.start_soon(self._repair_device, number)
 
-    async def _repair_devices(self) -> None:
-        """Repair damaged copies as soon as they have been found."""
+    async def _repair_device(self, number: int) -> None:
+        """Repair damaged and missing payloads as soon as they are in the device's ledger."""
         while True:
-            for number, repair in self._repairs.items():
-                if self._node.devices[number].replica.failed is None:
-                    with isolate(f"the damaged copies of device {number}"):
-                        self._count("payloads_mended", (await repair.run_once()).mended)
-            await rest(self._settings.keeper_interval_s)
+            mended = 0
+            if self._node.devices[number].replica.failed is None:
+                with isolate(f"the damaged copies of device {number}"):
+                    mended = (await self._repairs[number].run_once()).mended
+                    self._count("payloads_mended", mended)
+            if mended < DAMAGES_A_ROUND:
+                await rest(self._settings.keeper_interval_s)
 
     async def _replicate_devices(self) -> None:
         """Compare devices with their peers; without a pause while a device waits for its vote."""

@@ -26,7 +26,7 @@ from storage.rpc import errors
 from storage.rpc.connection import Call, Reply
 from storage.rpc.peer import Peer
 from storage.rpc.remote_payload import ReadAhead, RemotePayload
-from storage.rpc.remote_upload import RemoteUpload, disk_error
+from storage.rpc.remote_upload import RemoteUpload, create_upload, disk_error
 from storage.writer.client import (
     CommitResult,
     CommitUnknownError,
@@ -155,20 +155,14 @@ class RemoteReplica:
         place = self._place
         try:
             connection = await self._peer.bulk(self._write_deadline_s)
-            connection.users += 1
-            try:
-                arguments: tuple[Any, ...] = (self._number, self._device_id, write_id)
-                if UPLOAD_MODES.name in connection.hello.features:
-                    arguments += (int(mode),)
-                reply = await connection.call("create_payload", arguments, self._write_deadline_s)
-            except BaseException:
-                connection.users -= 1
-                raise
+            arguments: tuple[Any, ...] = (self._number, self._device_id, write_id)
+            if UPLOAD_MODES.name in connection.hello.features:
+                arguments += (int(mode),)
+            return await create_upload(connection, arguments, place, self._write_deadline_s)
         except errors.NoRoomError as error:
             raise disk_error("create", place, error) from error
         except errors.RpcError as error:
             raise self._failed(error) from error
-        return RemoteUpload(connection, reply.value, place, self._write_deadline_s)
 
     async def put_fragment(
         self, fragment: Fragment, description: dict[str, str], archive: Buffer, deadline_s: float

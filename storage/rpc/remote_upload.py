@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 from collections import deque
+from contextlib import suppress
+from functools import partial
 from pathlib import Path
+from typing import Any
 
 import trio
 from typing_extensions import Buffer
@@ -64,6 +67,13 @@ class RemoteUpload:
         self._pieces.append(call)
         self._size_bytes += len(piece)
 
+    async def drain(self) -> None:
+        """Wait for the answers to all pieces; see `Upload.drain`."""
+        for call in list(self._pieces):
+            await call.done.wait()
+            if call.error is not None:
+                raise disk_error("write", self._place, call.error) from call.error
+
     async def publish(
         self, description: dict[str, str], last: Buffer = b""
     ) -> tuple[Location, bytes]:
@@ -97,13 +107,47 @@ class RemoteUpload:
         for call in self._pieces:
             call.give_up()
         self._pieces.clear()
-        if self._is_published:
-            return
+        if not self._is_published:
+            _abandon(self._connection, self._number, self._deadline_s)
+
+
+async def create_upload(
+    connection: Connection, arguments: tuple[Any, ...], place: str, deadline_s: float
+) -> RemoteUpload:
+    """Begin an upload; raises RpcError.
+
+    On cancel: it is abandoned once its number arrives. The other side keeps only a limited number
+    of uploads for a connection.
+    """
+    deadline = trio.current_time() + deadline_s
+    connection.users += 1
+    try:
+        if connection.is_full:
+            await connection.room(deadline)
+        call = connection.start("create_payload", arguments, deadline)
         try:
-            deadline = trio.current_time() + self._deadline_s
-            self._connection.start("abandon_payload", (self._number,), deadline)
-        except RpcError:
-            pass  # the connection has ended, which also discards the upload
+            await call.done.wait()
+        except trio.Cancelled:
+            call.on_end = partial(_abandon_created, connection, deadline_s)
+            if call.done.is_set():
+                call.on_end(call)
+            raise
+        if call.error is not None:
+            raise call.error
+    except BaseException:
+        connection.users -= 1
+        raise
+    return RemoteUpload(connection, call.reply.value, place, deadline_s)
+
+
+def _abandon_created(connection: Connection, deadline_s: float, call: Call) -> None:
+    if call.error is None:
+        _abandon(connection, call.reply.value, deadline_s)
+
+
+def _abandon(connection: Connection, number: int, deadline_s: float) -> None:
+    with suppress(RpcError):  # the connection has ended, which also discards the upload
+        connection.start("abandon_payload", (number,), trio.current_time() + deadline_s)
 
 
 def disk_error(operation: str, place: str, error: RpcError) -> DiskError:

@@ -18,8 +18,9 @@ from storage.model.errors import StoreFullError
 from storage.model.mutation import AmendObject, Mutation, Status
 from storage.model.object import POLICY_SIZE_BYTES, PREFIX_SIZE_BYTES, tombstone
 from storage.model.timestamp import ZERO
+from storage.proxy.agreement.commits import GRACE_S_MAX
 from storage.proxy.agreement.quorum import majority
-from storage.proxy.agreement.voters import GRACE_S_MAX, Voters
+from storage.proxy.agreement.voters import Voters
 
 T = TypeVar("T")
 NEW_DATA: Final = AmendObject(

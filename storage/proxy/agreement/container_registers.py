@@ -29,9 +29,9 @@ from storage.model.timestamp import ZERO, Timestamp
 from storage.proxy.agreement.ballots import Ballot, Ballots, OutvotedError
 from storage.proxy.agreement.capacity import Capacity
 from storage.proxy.agreement.coalescing import Coalescing
+from storage.proxy.agreement.commits import Votes
 from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.quorum import Verdict, in_majority, majority
-from storage.proxy.agreement.voters import Votes
 from storage.replica import reads
 
 REPAIR_PATIENCE_S = 0.25

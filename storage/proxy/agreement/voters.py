@@ -2,26 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
-from functools import partial
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from typing import Final, TypeVar
 
 import trio
 
 from storage.model.errors import UnavailableError
 from storage.model.latency import Meter
-from storage.model.mutation import Mutation, Outcome, Status
+from storage.model.mutation import Mutation
+from storage.proxy.agreement.commits import Commits, Votes
 from storage.proxy.agreement.hedging import HedgedRead
-from storage.proxy.agreement.quorum import Tally, Verdict, majority, strongest, together
+from storage.proxy.agreement.quorum import Tally, majority
 from storage.replica.interface import Replica, ReplicaFailedError
 from storage.replica.latencies import Latencies
 from storage.replica.local import LocalReplica
 from storage.replica.reads import Read
-from storage.writer.client import CommitResult, CommitUnknownError, DeviceUnavailableError, GiveUp
 
-GRACE_S_MIN: Final = 0.02
-GRACE_S_MAX: Final = 0.25
 OPTIONAL_S_MAX: Final = 0.25
 """How long a read that skips slow replicas waits for answers that it does not need."""
 T = TypeVar("T")
@@ -35,99 +31,6 @@ def _differ(answers: Mapping[int, T], are_alike: Callable[[Sequence[T]], bool] |
 def _is_immediate(replica: Replica) -> bool:
     """Tell whether a replica answers without waiting for a disk or the network."""
     return not replica.is_cold if isinstance(replica, LocalReplica) else replica.is_local
-
-
-@dataclass(slots=True)
-class Votes:
-    """How the replicas answered a write.
-
-    Attributes:
-        verdict: over all majorities that were needed.
-        answers: by device; a device that gave no answer in time is missing.
-        unsent: devices that certainly took nothing.
-    """
-
-    verdict: Verdict = Verdict.WAIT
-    answers: dict[int, list[Outcome]] = field(default_factory=dict)
-    unsent: set[int] = field(default_factory=set)
-
-    @property
-    def refusal(self) -> Status | None:
-        """The refusal that explains a failure best."""
-        return strongest(one.status for outcomes in self.answers.values() for one in outcomes)
-
-    def accepted_by(self) -> list[int]:
-        """Return the devices that applied their group."""
-        return [
-            number
-            for number, outcomes in self.answers.items()
-            if all(one.status == Status.ACCEPTED for one in outcomes)
-        ]
-
-    def refused_by(self, status: Status) -> list[int]:
-        """Return the devices that gave this refusal."""
-        return [
-            number
-            for number, outcomes in self.answers.items()
-            if any(one.status == status for one in outcomes)
-        ]
-
-    def newest_detail(self) -> bytes:
-        """Return the greatest timestamp in the answers: a device has something this new."""
-        return max(
-            (one.detail for outcomes in self.answers.values() for one in outcomes),
-            default=b"",
-        )
-
-    def taken_by(self, asked: Iterable[int]) -> list[int]:
-        """Return the devices that took the write or may have, out of those that were asked."""
-        took = {*self.accepted_by(), *self.refused_by(Status.REPLACED)}
-        refused = self.unsent | (self.answers.keys() - took)
-        return [number for number in asked if number not in refused]
-
-    def is_surely_nowhere(self, asked: Iterable[int]) -> bool:
-        """Tell whether every device that was asked refused the write or was never reached."""
-        return not self.taken_by(asked)
-
-
-class _Collector:
-    """Collects the votes on one write, and limits the wait once the verdict is known."""
-
-    def __init__(self, tallies: list[Tally], count: int) -> None:
-        self._tallies = tallies
-        self._missing = count
-        self._began = trio.current_time()
-        self.votes = Votes(together(tallies))
-        self.complete = trio.Event()
-        self.scope = trio.CancelScope()
-        if self.votes.verdict is not Verdict.WAIT:  # earlier votes settled it
-            self.scope.deadline = self._began + GRACE_S_MAX
-
-    def add(self, number: int, result: CommitResult) -> None:
-        """Count a device's result."""
-        _count(self.votes, self._tallies, number, result)
-        self._missing -= 1
-        if not self._missing:
-            self.complete.set()
-        elif self.votes.verdict is not Verdict.WAIT:
-            now = trio.current_time()
-            grace_s = min(max(now - self._began, GRACE_S_MIN), GRACE_S_MAX)
-            if self.votes.verdict is Verdict.HOPELESS:
-                grace_s = GRACE_S_MAX  # only all answers tell the outcome of a write
-            self.scope.deadline = min(self.scope.deadline, now + grace_s)
-
-
-def _count(votes: Votes, tallies: list[Tally], number: int, result: CommitResult) -> None:
-    """Add a result to the votes. One with an unknown outcome is neither an answer nor unsent."""
-    is_accepted = False
-    if isinstance(result, list):
-        votes.answers[number] = result
-        is_accepted = all(one.status == Status.ACCEPTED for one in result)
-    elif isinstance(result, DeviceUnavailableError):
-        votes.unsent.add(number)
-    for tally in tallies:
-        tally.count(number, is_accepted)
-    votes.verdict = together(tallies)
 
 
 class Voters:
@@ -146,8 +49,8 @@ class Voters:
         links: Mapping[int, Meter] | None = None,
     ) -> None:
         self.replicas = replicas
-        self._deadline_s = deadline_s
         self.latencies = Latencies(replicas, {} if links is None else links)
+        self._commits = Commits(replicas, deadline_s, self.latencies.commits)
 
     async def look_up(self, number: int, what: Read[T, bytes], key: bytes) -> T:
         """Do what `read_only_one` does for a read by key; every request makes some of these."""
@@ -181,8 +84,9 @@ class Voters:
         """Return the lagging voters for whose repair a reader may wait; the keeper has the rest."""
         if not lagging:
             return lagging
-        prompt = self.latencies.commits.without_slow(numbers, majority(len(numbers)))
-        return [number for number in lagging if number in prompt]
+        prompt = self.latencies.index.without_slow(numbers, majority(len(numbers)))
+        commits = self.latencies.commits
+        return [one for one in lagging if one in prompt and not commits.was_straggler(one)]
 
     async def read_only_one(self, number: int, ask: Callable[[Replica], Awaitable[T]]) -> T:
         """Ask the only replica of a name.
@@ -283,7 +187,8 @@ class Voters:
         """Send each device its group; return soon after the verdict is known.
 
         The remaining devices get as much time again as the verdict took, so that no healthy device
-        misses the write.
+        misses the write. Stragglers get none, and a device with a long backlog gets its group only
+        if the verdict depends on it.
 
         Args:
             groups: by device.
@@ -292,50 +197,24 @@ class Voters:
         On cancel: the outcome is unknown.
         """
         tallies = [one if isinstance(one, Tally) else Tally(one) for one in needed]
-        if len(groups) > 1 or (groups and together(tallies) is not Verdict.WAIT):
-            return await self._collect(groups, _Collector(tallies, len(groups)))
-        votes = Votes(together(tallies))
-        for number, group in groups.items():  # a single group needs no timer
-            _count(votes, tallies, number, await self._commit(number, group))
-        return votes
+        return await self._commits.write(groups, tallies)
 
-    async def _collect(
-        self, groups: Mapping[int, Sequence[Mutation]], collector: _Collector
+    async def write_more(
+        self,
+        earlier: Votes,
+        voters: Collection[int],
+        groups: Mapping[int, Sequence[Mutation]],
+        needed: int,
     ) -> Votes:
-        """Send all groups. Only those that must wait for a connection get a task."""
-        started: list[GiveUp] = []
-        waiting: list[int] = []
-        try:
-            for number, group in groups.items():
-                replica = self.replicas.get(number)
-                give_up: GiveUp | None = None
-                if replica is not None:
-                    on_result = partial(collector.add, number)
-                    give_up = replica.start_commit(group, self._deadline_s, on_result)
-                if give_up is None:
-                    waiting.append(number)
-                else:
-                    started.append(give_up)
-            with collector.scope:
-                if waiting:
-                    async with trio.open_nursery() as nursery:
-                        for number in waiting:
-                            nursery.start_soon(self._vote, number, groups[number], collector)
-                await collector.complete.wait()
-        finally:
-            if not collector.complete.is_set():
-                for stop in started:
-                    stop()
-        return collector.votes
+        """Continue a write on other devices, until `needed` more of the voters have accepted it.
 
-    async def _vote(self, number: int, group: Sequence[Mutation], collector: _Collector) -> None:
-        collector.add(number, await self._commit(number, group))
+        Late answers to the earlier part count too, so the fastest devices of both parts decide.
+        """
+        late = [number for number in earlier.pending if number in voters]
+        if needed <= 0 or not late:
+            return await self.write(groups, Tally(groups, needed))
+        return await self._commits.write_more(earlier, late, groups, needed)
 
-    async def _commit(self, number: int, group: Sequence[Mutation]) -> CommitResult:
-        replica = self.replicas.get(number)
-        if replica is None:
-            return DeviceUnavailableError("it left the cluster")
-        try:
-            return await replica.commit(group, self._deadline_s)
-        except (DeviceUnavailableError, CommitUnknownError) as error:
-            return error.with_traceback(None)
+    def offer(self, number: int, group: Sequence[Mutation]) -> None:
+        """Send a group that nobody waits for, unless the device is away or has a long backlog."""
+        self._commits.offer(number, group)

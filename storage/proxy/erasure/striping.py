@@ -13,7 +13,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Collection, Iterator
 from contextlib import suppress
 from functools import partial
-from itertools import islice
+from itertools import chain, islice
 from typing import TypeVar
 
 import trio
@@ -78,10 +78,13 @@ class Striping:
         self._write_id = write_id
         numbers = context.placement.fragments(name.policy, name.hash)
         self._devices = [context.voters.replicas[number] for number in numbers]
-        self._spare = islice(_handoffs(context, name), HANDOFFS_PER_FRAGMENT * len(numbers))
+        self._spare: Iterator[Replica] = islice(
+            _handoffs(context, name), HANDOFFS_PER_FRAGMENT * len(numbers)
+        )
         self._piece_bytes = piece_size_bytes(policy.data_count)
         self._segment_bytes = self._piece_bytes * policy.data_count
-        self._uploads = SideBySide(policy.acknowledged_min, context.settings.device_patience_s)
+        self._stragglers = context.voters.latencies.uploads
+        self._uploads = SideBySide(policy.acknowledged_min, self._devices, self._stragglers)
         self._offered: list[tuple[int, Replica]] = []
         self._pending: deque[memoryview] = deque()
         self._pending_bytes = 0
@@ -96,7 +99,8 @@ class Striping:
         self._pending_bytes += len(piece)
         share_bytes = self._context.settings.pieces_bytes_max // UNSTREAMED_SHARES
         if not self._uploads.going and self._size_bytes > min(share_bytes, self._segment_bytes):
-            await self._uploads.begin(range(len(self._devices)), self._create)
+            self._replace_stragglers()
+            await self._uploads.begin(self._create)
         while self._pending_bytes > self._segment_bytes:
             await self._send(min((self._pending_bytes - 1) // self._segment_bytes, SEGMENTS_MAX))
 
@@ -156,7 +160,8 @@ class Striping:
         replaced only then, so that an overloaded cluster does not get every fragment twice.
         """
         numbers = range(len(self._devices))
-        stored = await self._uploads.run(numbers, partial(self._put, description))
+        self._replace_stragglers()
+        stored = await self._uploads.first(partial(self._put, description))
         if missing := [number for number in numbers if number not in stored]:
             with trio.move_on_after(self._context.settings.device_patience_s):
                 async with trio.open_nursery() as nursery:
@@ -181,7 +186,9 @@ class Striping:
     async def _put_on_handoff(
         self, description: dict[str, str], number: int, stored: set[int]
     ) -> None:
-        if self._replace(number):
+        if not self._replace(number):
+            return
+        if not self._stragglers.is_straggler(self._devices[number].number, trio.current_time()):
             with suppress(*FAILURES):
                 await self._put(description, number)
                 stored.add(number)
@@ -222,6 +229,14 @@ class Striping:
                 if not self._replace(number):
                     raise
 
+    def _replace_stragglers(self) -> None:
+        """Assign the fragments of stragglers to handoffs, and keep them as the last spares."""
+        now_s, replaced = trio.current_time(), []
+        for number, device in enumerate(self._devices):
+            if self._stragglers.is_straggler(device.number, now_s) and self._replace(number):
+                replaced.append(device)
+        self._spare = chain(self._spare, replaced)
+
     def _replace(self, number: int) -> bool:
         """Assign a fragment to the next handoff; return whether there was one."""
         handoff = next(self._spare, None)
@@ -253,8 +268,10 @@ class Striping:
 
 
 def _handoffs(context: EngineContext, name: Name) -> Iterator[Replica]:
-    """Yield the reachable devices that can take fragments in place of those that fail."""
-    for number in context.placement.handoffs(name.policy, name.hash):
+    """Yield the reachable devices that can take fragments in place of others, stragglers last."""
+    stragglers, now_s = context.voters.latencies.uploads, trio.current_time()
+    numbers = context.placement.handoffs(name.policy, name.hash)
+    for number in sorted(numbers, key=lambda number: stragglers.is_straggler(number, now_s)):
         replica = context.voters.replicas.get(number)
         if replica is not None and replica.is_reachable:
             yield replica

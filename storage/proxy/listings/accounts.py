@@ -32,11 +32,12 @@ from storage.model.shards import root_name
 from storage.model.timestamp import ZERO, ClockDriftError, Timestamp, milliseconds
 from storage.proxy.agreement.capacity import NEW_DATA, Capacity
 from storage.proxy.agreement.coalescing import Coalescing
+from storage.proxy.agreement.commits import Votes
 from storage.proxy.agreement.container_registers import ContainerRegisters
 from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.leases import Leases, run_out
 from storage.proxy.agreement.quorum import Verdict, in_majority, majority
-from storage.proxy.agreement.voters import Voters, Votes
+from storage.proxy.agreement.voters import Voters
 from storage.proxy.listings.containers import Containers
 from storage.proxy.listings.listings import Owner, exact_counters, list_merged
 from storage.replica import reads

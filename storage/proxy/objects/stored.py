@@ -40,6 +40,7 @@ class StoredPayloads:
         self._context = context
         self._placement = context.placement
         self._voters = context.voters
+        self._voters.latencies.uploads.credit_s = context.settings.device_patience_s
         servers = context.settings.cache_servers
         self.cache = PayloadCache(context.world.threads, servers) if servers else None
         self.intakes = Intakes(context.world, context.settings)

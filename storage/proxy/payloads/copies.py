@@ -14,7 +14,7 @@ from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.name import Name
 from storage.proxy.agreement.quorum import majority
 from storage.proxy.payloads.fanout import SideBySide
-from storage.replica.interface import Upload, UploadMode
+from storage.replica.interface import Replica, Upload, UploadMode
 
 DISCARD_DEADLINE_S = 5.0
 
@@ -61,22 +61,23 @@ class Spread(Protocol):
 class Copies:
     """Writes whole copies of a payload to several devices; a majority is enough."""
 
-    __slots__ = ("_digest", "_name", "_uploads", "_voters", "_write_id")
+    __slots__ = ("_devices", "_digest", "_name", "_uploads", "_voters", "_write_id")
 
     def __init__(self, context: EngineContext, name: Name, write_id: bytes) -> None:
         self._voters = context.voters
         self._name = name
         self._write_id = write_id
-        self._uploads = SideBySide(majority(len(name.voters)), context.settings.device_patience_s)
+        self._devices: list[Replica] = []
+        stragglers = context.voters.latencies.uploads
+        self._uploads = SideBySide(majority(len(name.voters)), self._devices, stragglers)
         self._digest = blake3()
 
     async def _open(self) -> None:
         """Begin a file on each device that is still in the cluster."""
         known = self._voters.replicas
-        replicas = {number: known[number] for number in self._name.voters if number in known}
+        self._devices[:] = [known[number] for number in self._name.voters if number in known]
         await self._uploads.begin(
-            list(replicas),
-            lambda number: replicas[number].create_payload(self._write_id, UploadMode.PLAIN),
+            lambda number: self._devices[number].create_payload(self._write_id, UploadMode.PLAIN)
         )
 
     async def write(self, piece: memoryview) -> None:
@@ -94,7 +95,7 @@ class Copies:
         locations: dict[int, Location] = {}
 
         async def publish(number: int, upload: Upload) -> None:
-            locations[number], _ = await upload.publish(description)
+            locations[self._devices[number].number], _ = await upload.publish(description)
 
         await self._uploads.each(publish)
         return Published(self._digest.digest(), locations, {})

@@ -49,6 +49,9 @@ class ImageBuilder:
         """Append data."""
         self._pieces.append(data)
 
+    async def drain(self) -> None:
+        """Do nothing: `write` leaves nothing in flight."""
+
     async def publish(
         self, description: dict[str, str], last: Buffer = b""
     ) -> tuple[Location, bytes]:

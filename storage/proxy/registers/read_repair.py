@@ -33,11 +33,11 @@ from storage.model.object import (
 from storage.model.timestamp import ZERO
 from storage.model.versions import Standing
 from storage.proxy.agreement.ballots import Ballot, OutvotedError
+from storage.proxy.agreement.commits import Votes
 from storage.proxy.agreement.container_registers import ContainerRegisters
 from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.name import Name
 from storage.proxy.agreement.quorum import Tally, Verdict, blocking, majority
-from storage.proxy.agreement.voters import Votes
 from storage.proxy.payloads.copying import ImageBuilder, Taker, copy_payload, set_aside
 from storage.proxy.registers.routing import Router
 from storage.proxy.registers.rows import Listing, Rows

@@ -17,11 +17,11 @@ from storage.model.mutation import Mutation, PutContainer, PutRow, Status, Withd
 from storage.model.path import collection_id
 from storage.model.shards import ROOT, is_plain, root_name, shard_map, shard_name, shard_record
 from storage.model.version_rows import versions_id
+from storage.proxy.agreement.commits import Votes
 from storage.proxy.agreement.container_registers import ContainerRegisters
 from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.leases import Leases
 from storage.proxy.agreement.quorum import Verdict, majority
-from storage.proxy.agreement.voters import Votes
 
 REROUTED: Final = (Status.OUTDATED, Status.GONE, Status.BARRED)
 """The refusals of a shard that only its root's record can explain."""

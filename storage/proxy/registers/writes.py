@@ -21,6 +21,7 @@ from storage.model.errors import (
 from storage.model.event import event_of, has_listeners
 from storage.model.mutation import (
     AmendObject,
+    Authority,
     Mutation,
     OweEvent,
     OweRow,
@@ -31,14 +32,14 @@ from storage.model.mutation import (
     WithdrawObject,
     WithdrawRow,
 )
-from storage.model.object import ObjectRecord, is_moved
+from storage.model.object import Location, ObjectRecord, Where, is_moved
 from storage.model.timestamp import ZERO
 from storage.proxy.agreement.capacity import Capacity
+from storage.proxy.agreement.commits import Votes
 from storage.proxy.agreement.container_registers import ContainerRegisters
 from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.name import Name
 from storage.proxy.agreement.quorum import Tally, Verdict, blocking, majority
-from storage.proxy.agreement.voters import Votes
 from storage.proxy.registers.late_rows import LateRows
 from storage.proxy.registers.owed_rows import OwedRows
 from storage.proxy.registers.routing import Route, Router, is_rerouted
@@ -46,9 +47,11 @@ from storage.proxy.registers.rows import NameRows
 from storage.writer.writer import frees_space
 
 WITHDRAW_DEADLINE_S = 5.0
+_COPIED = (Where.INLINE, Where.FILE)
 _AHEAD = Branch("object: a write from the future was refused, and taken back where it was not")
 _BARRED = Branch("object: its container was about to be deleted")
 _GONE = Branch("object: its container was deleted under the write")
+_REPAIR_REQUESTED = Branch("object: a straggler got the record without its payload")
 _LOST_RACE = Branch("object: a newer write was there, and it was sent again")
 
 
@@ -226,6 +229,32 @@ class Writes:
             await self._list_in_shards(target.route, rows, first=1)
         if owed:
             self.owed_rows.are_listed(unlisted, owed)
+        if votes.withheld or len(asks) < len(target.name.voters):
+            self._request_repair(target, asks, rows, votes)
+
+    def _request_repair(
+        self, target: Target, asks: Mapping[int, Mutation], rows: Sequence[PutRow], votes: Votes
+    ) -> None:
+        """Send an acknowledged record to the stragglers that did not get its payload.
+
+        They enter it in their ledgers, and fetch the payload (`storage.replicator.damage_repair`).
+        Any earlier, the record could displace the payload of the last acknowledged write.
+        """
+        ask = next(iter(asks.values()))
+        if not isinstance(ask, PutObject) or ask.record.location.where not in _COPIED:
+            return
+        record = ask.record._replace(location=Location(Where.DAMAGED, ask.record.location.seal))
+        hollow = PutObject(
+            ask.policy, ask.name_hash, record, null_id=ask.null_id, authority=Authority.MAJORITY
+        )
+        uploads = self._voters.latencies.uploads
+        for number in target.name.voters:
+            if number in votes.withheld or (number not in asks and uploads.was_straggler(number)):
+                _REPAIR_REQUESTED.reached()
+                group: list[Mutation] = [hollow]
+                if number in target.container_voters:
+                    group.extend(target.addressed(rows))
+                self._voters.offer(number, group)
 
     async def _check_space(self, target: Target, asks: Mapping[int, Mutation]) -> None:
         """Raise StoreFullError if too few voters have space, as far as that is worth a probe."""
@@ -262,7 +291,7 @@ class Writes:
         if missing <= 0 and self.late_rows.take(others, rows):
             return
         groups: dict[int, Sequence[Mutation]] = dict.fromkeys(others, rows)
-        more = await self._voters.write(groups, Tally(others, missing))
+        more = await self._voters.write_more(votes, target.container_voters, groups, missing)
         votes.answers |= more.answers
         votes.unsent |= more.unsent
         votes.verdict = more.verdict

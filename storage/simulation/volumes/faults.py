@@ -19,6 +19,8 @@ PAUSE_S_MAX = 25.0
 HANG_S_MAX = 5.0
 DELAY_S_MAX = 0.002
 SLOW_S_MAX = 0.5
+LAG_PHASE = 8
+"""The last machine changes between fast and slow after this many slow messages."""
 DEATH_RATE = 0.001
 
 
@@ -34,7 +36,7 @@ class Troubles:
         fail: the disk fails the operation.
         rot: a bit changes on the first disk.
         wipe: the first disk is replaced by an empty one, if there are others.
-        slow: a message takes long.
+        slow: a message takes long; and the last machine is slow for some of the time.
         loss: a request gets no answer, and arrives late.
         hang: the disk takes no writes for a while, and the process that it holds is replaced.
         death: the first machine dies for good, if enough others stay to hold all copies.
@@ -92,6 +94,8 @@ class Faults:
         return happens
 
     def _delay_s(self) -> float:
+        is_lagging = self.troubles.slow and self._fleet.counts["slow"] // LAG_PHASE % 2
+        self._fleet.machines[-1].lag_s = SLOW_S_MAX if is_lagging else 0.0
         return self._random.random() * (SLOW_S_MAX if self._happens("slow") else DELAY_S_MAX)
 
     def _on_disk(self, machine: Machine, operation: str, path: Path) -> None:

@@ -115,6 +115,7 @@ class Machine:
         is_dead: it has died for good.
         is_leaving: its device is being drained.
         is_hanging: its process finds that the device takes no writes.
+        lag_s: how much longer calls of other nodes take to reach it.
         real: a world and a folder to use instead of the simulated disk.
     """
 
@@ -124,6 +125,7 @@ class Machine:
         self.disk = MemoryDisk(size_bytes)
         self.memory = ModelMemory()
         self.boots = 0
+        self.lag_s = 0.0
         self.secrets = [SECRET]
         self.is_paused = self.is_leaving = self.is_hanging = self.is_dead = False
         self.real: tuple[World, Path] | None = None
@@ -299,6 +301,8 @@ class Process:
         target = machine.process
 
         async def arrive() -> Reply:
+            if machine.lag_s:
+                await trio.sleep(machine.lag_s)
             if target is None or machine.is_paused:
                 raise UnreachableError(f"node {node} does not answer")
             return await target.do(lambda: target.methods[method](sent, *arguments))

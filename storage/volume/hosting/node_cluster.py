@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
+import trio
 from typing_extensions import Buffer
 
 from atoll.world import World
@@ -98,10 +99,10 @@ class NodeCluster:
         return await locate_payload(self._node, device, name)
 
     def homes(self) -> list[Site]:
-        """Return the sites of this node that take new segments."""
+        """Return the sites of this node that take new segments, stragglers last."""
         own = self._shuffled(one for one in self._devices() if one.node == self.node)
         last = [] if self.node == ALONE else [Site(self.node, NO_DEVICE)]
-        return [*filter(self.is_sound, own), *last]
+        return sorted([*filter(self.is_sound, own), *last], key=self._is_straggler)
 
     def choose(self, held: Collection[Site], shunned: Collection[Site]) -> Site | None:
         """Return a site in the region, zone and node that hold the fewest copies."""
@@ -115,8 +116,12 @@ class NodeCluster:
             return len(region), len(zone), sum(one.node == site.node for one in held)
 
         free = self._shuffled(one for one in devices if one not in held and one not in shunned)
+        free.sort(key=self._is_straggler)  # among equals: failure domains matter more
         apart = (one for one in sorted(free, key=crowding) if crowding(one)[2] < share_max)
         return next(filter(self.is_sound, apart), None)
+
+    def _is_straggler(self, site: Site) -> bool:
+        return self.latencies.syncs.is_straggler(site.device, trio.current_time())
 
     def _shuffled(self, sites: Iterable[Site]) -> list[Site]:
         """Return sites in a random order in which heavy ones tend to come first."""

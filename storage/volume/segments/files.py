@@ -36,6 +36,7 @@ from storage.volume.segments.disk_work import DiskWork
 from storage.volume.segments.layout import OPEN_HEAD, PIECE_BLOCKS, Layout
 from storage.volume.segments.table import pieces
 
+FENCED: Final = "the segment is fenced"
 URGENT_MARGIN: Final = 2
 """Room for so many segments stays free if possible: closing and cleaning write before they free."""
 OVERWRITE_MARGIN: Final = 3
@@ -283,13 +284,13 @@ class SegmentFiles:
             FailedError: it takes none any more.
         """
         if name not in self._writable:
-            raise FailedError("the segment is fenced")
+            raise FailedError(FENCED)
         return self._writable[name]
 
     def fence(self, name: str) -> None:
         """Have a copy take nothing any more."""
         if name in self._writable:
-            self._writable.pop(name).fence("the segment is fenced")
+            self._writable.pop(name).fence(FENCED)
 
     async def read(self, name: str, offset: int, size_bytes: int) -> bytearray:
         """Return bytes of a copy, whatever they are."""

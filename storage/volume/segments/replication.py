@@ -4,11 +4,13 @@ Writes go to the home copy. Each mirror has a task that sends it what it lacks, 
 nobody. An entry is synced once a quorum of the copies that the register lists has synced it.
 
 A copy that fails is out for good, and its task makes a new one. That counts only once the register
-lists it, which a writer who was fenced cannot bring about.
+lists it, which a writer who was fenced cannot bring about. A straggler that is far behind when the
+segment is done is given up; the segment is then short, so its owner soon closes it.
 """
 
 from __future__ import annotations
 
+import math
 from array import array
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -31,7 +33,7 @@ from storage.volume.catalog.register import Copy, Listing
 from storage.volume.cluster import NO_DEVICE, Site
 from storage.volume.errors import ERRORS, FailedError, HangingError, NoRoomError, UnreachableError
 from storage.volume.segments.copies import Copies
-from storage.volume.segments.files import URGENT_MARGIN, Writable
+from storage.volume.segments.files import FENCED, URGENT_MARGIN, Writable
 from storage.volume.segments.layout import PIECE_BLOCKS, FileName
 from storage.volume.segments.line import Append, Line
 from storage.volume.waiting import Signal
@@ -59,6 +61,7 @@ class _Follower:
     may_be_listed: bool = False
     is_listed: bool = False
     syncs: int = 0
+    sync_s: float = math.inf  # how long its last sync took
     line: Line | None = None
     next_append: Append | None = None
     has_dialled: bool = False
@@ -103,6 +106,7 @@ class OpenSegment:
         self.number = self.start = self.block = self.synced = 0
         self.is_short = self.is_ended = False
         self._copies = copies
+        self._stragglers = copies.cluster.latencies.syncs
         self._announce = announce
         self._margin = margin
         self._width = copies.cluster.copies
@@ -159,7 +163,7 @@ class OpenSegment:
             return False, None
         now_s = trio.current_time()
         for one in sorted(self._followers, key=lambda one: -one.sent):
-            line = one.line
+            line = None if self._stragglers.is_straggler(one.copy.site.device, now_s) else one.line
             is_free = not one.is_busy and one.synced == one.sent and one.rests_until <= now_s
             if line and is_free and one.is_listed and not (line.is_pending or line.state.is_broken):
                 line.state.sent = line.state.synced = one.sent
@@ -240,6 +244,25 @@ class OpenSegment:
         self._error = self._error or error
         self._scope.cancel()
 
+    def _check_home(self, error: Exception) -> None:
+        """Give up if the home copy has failed. Closing removes it, even while a copy lags."""
+        if self.home.refusal and not (self.is_done and self.home.refusal == FENCED):
+            self._give_up(error)
+
+    def _record_lag(self, follower: _Follower, began_s: float, *, has_synced: bool) -> None:
+        """Compare the time of a copy's step with the last syncs of the fastest quorum."""
+        now_s = trio.current_time()
+        spent_s = now_s - began_s
+        if has_synced:
+            follower.sync_s = spent_s
+        times_s = sorted(other.sync_s for other in self._followers if other.sync_s < math.inf)
+        if len(times_s) >= self._quorum:
+            quorum_s, device = times_s[self._quorum - 1], follower.copy.site.device
+            self._stragglers.record(device, quorum_s, max(0.0, spent_s - quorum_s), now_s)
+
+    def _is_straggler(self, site: Site) -> bool:
+        return self._stragglers.is_straggler(site.device, trio.current_time())
+
     async def _create_home(self) -> None:
         while True:
             with suppress(HangingError):
@@ -268,11 +291,14 @@ class OpenSegment:
             if home.synced == count:
                 return
             first_block = max(0, self.block - (count - home.synced))
+            began_s = trio.current_time()
             try:
                 await self.home.sync(new_blocks=range(first_block, self.block))
             except FailedError as error:
-                self._give_up(error)
+                self._check_home(error)
                 return
+            if count - home.synced <= PIECE_BLOCKS:  # mirrors never sync more at once
+                self._record_lag(home, began_s, has_synced=True)
             home.synced = count
             self._count_synced()
 
@@ -299,8 +325,7 @@ class OpenSegment:
                 await self._mirror(site)
                 return
             except ERRORS as error:
-                if self.home.refusal:
-                    self._give_up(error)
+                self._check_home(error)
                 failed[site] = error
                 self._sites.remove(site)
 
@@ -319,6 +344,9 @@ class OpenSegment:
         self._members.notify()
         try:
             while not self.is_ended or mirror.synced < self.count:
+                lag = self.count - mirror.sent
+                if self.is_done and lag > PIECE_BLOCKS and self._is_straggler(site):
+                    raise UnreachableError(f"it is {lag} entries behind the quorum")
                 await self._send(mirror)
             if (line := mirror.line) and await line.end():
                 mirror.line = None
@@ -345,13 +373,14 @@ class OpenSegment:
                 or self.is_ended
             )
         )
-        mirror.is_busy = True
+        mirror.is_busy, began_s = True, trio.current_time()
         if mirror.line and mirror.line.is_pending:
             await mirror.line.wait_pending()
             mirror.rests_until, syncs = trio.current_time() + LATE_REST_S, True
         else:
             syncs = await self._append(mirror)
         mirror.is_busy = False
+        self._record_lag(mirror, began_s, has_synced=syncs)
         if syncs:
             mirror.synced, is_overtaken = mirror.sent, self.synced >= mirror.sent
             mirror.syncs += 1
@@ -404,10 +433,14 @@ class OpenSegment:
         is_new = not all(one.is_listed for one in self._followers)
         return is_new and current >= self._quorum and not self._error
 
+    def _lacks_only_stragglers(self) -> bool:
+        created = [follower.copy.site for follower in self._followers]
+        return all(site in created or self._is_straggler(site) for site in self._sites)
+
     async def _keep_listed(self) -> None:
         await self._members.until(self._can_list)
         with trio.move_on_after(GRACE_S):
-            await self._members.until(lambda: len(self._followers) == len(self._sites))
+            await self._members.until(self._lacks_only_stragglers)
         while True:
             await self._members.until(lambda: self._can_list() or self.is_done)
             if not self._can_list():

@@ -7,8 +7,8 @@ from itertools import permutations, product
 import pytest
 
 from storage.model.mutation import Outcome, Status
+from storage.proxy.agreement.commits import Votes
 from storage.proxy.agreement.quorum import Tally, Verdict, blocking, majority, strongest, together
-from storage.proxy.agreement.voters import Votes
 
 
 @pytest.mark.parametrize("voters", range(1, 10))

@@ -9,6 +9,7 @@ import trio
 from trio.testing import MockClock
 
 from storage.model.container import ContainerRecord
+from storage.model.errors import UnavailableError
 from storage.proxy.engine import Attributes
 from tests.storage.memory_store import BytesBody, MemoryStore, memory_store
 
@@ -82,6 +83,18 @@ async def test_a_slow_device_does_not_hold_up_a_write(
         for method in ("create_payload",):
             delattr(filled.devices[number].replica, method)
         assert await read(filled, "new") == DATA
+
+
+async def test_a_retry_uses_the_straggler_if_another_device_hangs(
+    autojump_clock: MockClock,
+) -> None:
+    async with memory_store(devices=3, replicas=3) as memory:
+        await memory.store.create_container("a", "c", {})
+        memory.voters.latencies.uploads.record(0, 0.0, 10.0, trio.current_time())
+        slow_inside(memory, 1, "create_payload", "write")
+        with pytest.raises(UnavailableError):
+            await memory.store.put_object(await found(memory), "new", PLAIN, BytesBody(DATA))
+        await memory.store.put_object(await found(memory), "new", PLAIN, BytesBody(DATA))
 
 
 @pytest.mark.parametrize("step", ["open", "read_blocks"])

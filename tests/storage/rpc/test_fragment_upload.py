@@ -1,6 +1,7 @@
 """A fragment is stored alike on a local device, on another node, and on an older node."""
 
 from contextlib import asynccontextmanager
+from dataclasses import replace
 
 import pytest
 import trio
@@ -119,3 +120,13 @@ async def test_data_may_be_longer_than_a_message():
         _, digest = await upload.publish({})
         upload.abandon()
         assert digest == blake3(data).digest()
+
+
+async def test_cancelled_creations_leave_no_upload_on_the_other_node(autojump_clock):
+    async with replica_pair(settings=replace(SETTINGS, held_max=2)) as seen:
+        (await seen.remote.create_payload(at(5))).abandon()
+        for _ in range(3):
+            with trio.move_on_after(0):
+                await seen.remote.create_payload(at(5))
+            await trio.testing.wait_all_tasks_blocked()
+        await seen.remote.create_payload(at(5))

@@ -312,3 +312,38 @@ async def test_segments_that_are_opened_together_keep_their_order(
         assert created != sorted(created)
         await node.restart()
         assert await node.read(export) == numbers
+
+
+async def test_closing_a_segment_whose_mirror_lags_leaves_the_volume_open(
+    autojump_clock: MockClock,
+) -> None:
+    async with nodes(3) as (owner, _, slow):
+        export = await owner.attach()
+        await owner.write(export, 0, 1)
+        (volume,) = owner.volumes.owner.open.values()
+        slow.machine.lag_s = 3.0
+        await owner.write(export, 1, 2)
+        await owner.write(export, 2, 3)
+        await owner.close_all()
+        await trio.sleep(10)
+        assert not volume.log.failure
+        assert await owner.read(export) == [1, 2, 3]
+
+
+async def test_a_slow_mirror_delays_no_flush_and_is_given_up(
+    autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("storage.volume.segments.replication.PIECE_BLOCKS", 2)
+    async with nodes(3) as (owner, _, slow):
+        export = await owner.attach()
+        await owner.write(export, 0, 1)
+        (volume,) = owner.volumes.owner.open.values()
+        slow.machine.lag_s = 2.5
+        await owner.write(export, 0, 2)
+        await trio.sleep(3)
+        began_s = trio.current_time()
+        await owner.write(export, 0, 3, 2 * LAYOUT.blocks)
+        assert trio.current_time() - began_s < 0.02
+        with trio.fail_after(3):
+            while not volume.log.is_short:
+                await trio.sleep(0.01)
