@@ -25,6 +25,8 @@ from benchmarks.report import Row, lines
 
 SUITES = (
     "clusters",
+    "three_sites",
+    "idle_nodes",
     "peers",
     "disks.space",
     "disks.syncs",

@@ -52,10 +52,14 @@ class Cloud:
     pids: Mapping[str, int]
 
     def __init__(
-        self, data: Path, flags: Sequence[str] = ("--workers", "1", "--devices", "1")
+        self,
+        data: Path,
+        flags: Sequence[str] = ("--workers", "1", "--devices", "1"),
+        start_deadline_s: float = START_DEADLINE_S,
     ) -> None:
         self.data = data
         self._flags = flags
+        self._deadline_s = start_deadline_s
         self.port = free_port(PORTS)
         self._process: subprocess.Popen[bytes] | None = None
 
@@ -93,7 +97,7 @@ class Cloud:
                 [ATOLL, "up", "--data", self.data, *flags], stdout=log, stderr=log
             )
         while not self._is_healthy():
-            if self._process.poll() is not None or time.monotonic() - begin_s > START_DEADLINE_S:
+            if self._process.poll() is not None or time.monotonic() - begin_s > self._deadline_s:
                 raise RefusedRequestError(f"the cloud does not start: {log.name}")
             time.sleep(0.002)
         spent_s = time.monotonic() - begin_s

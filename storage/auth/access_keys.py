@@ -31,6 +31,7 @@ from storage.model.listing import LIMIT_MAX, Query
 from storage.model.object import ObjectRecord
 from storage.model.reserved import ACCESS_KEYS, SYSTEM_ACCOUNT
 from storage.model.timestamp import Timestamp
+from storage.proxy.agreement.request_scope import note_record_read
 from storage.proxy.engine import Attributes, BytesBody, Engine
 from storage.proxy.system_containers import ensure_container
 
@@ -76,8 +77,8 @@ class AccessKeys:
         fixed = self._fixed.get(access_key)
         if fixed is not None or not ACCESS_KEY_FORM.fullmatch(access_key):
             return fixed
-        container = await self._engine.container(SYSTEM_ACCOUNT, ACCESS_KEYS)
-        record = None if container is None else await self._engine.object(container, access_key)
+        note_record_read()
+        record = (await self._engine.look_up(SYSTEM_ACCOUNT, ACCESS_KEYS, access_key)).record
         identity = None if record is None else self._identities.get(record.system[_USER])
         if record is None or identity is None:
             return None

@@ -17,6 +17,9 @@ SPARSE_PAGE = ReleaseFeature("sparse_page", "0.4.0", Scope.PEER, "listings that 
 SPARSE_RANGES = ReleaseFeature(
     "sparse_ranges", "0.4.0", Scope.PEER, "counts that skip deleted rows"
 )
+UNSHARDED_ENTRIES = ReleaseFeature(
+    "unsharded_entries", "0.4.0", Scope.PEER, "part listings in one round trip"
+)
 REMOTE_REPLACEMENT = ReleaseFeature("replace", "0.3.0", Scope.PEER, "remote disk replacements")
 JOIN_CLASSES = ReleaseFeature("join-classes", "0.3.0", Scope.PEER, "joins with device classes")
 HEALING = ReleaseFeature("healing", "0.3.0", Scope.PEER, "automatic repairs and weight changes")

@@ -185,6 +185,22 @@ one that readers see. Raises SealedError if it has no key for the object."""
 OpenedPayload = AbstractAsyncContextManager[Payload]
 
 
+class Lookup(NamedTuple):
+    """An object and its container, each None if it does not exist; see `Engine.look_up`."""
+
+    container: ContainerRecord | None
+    record: ObjectRecord | None = None
+    payload: OpenedPayload | None = None
+
+
+class PreparedAmendment(NamedTuple):
+    """A round of agreement in which a majority of the voters held a record when they promised."""
+
+    record: ObjectRecord
+    ballot: Timestamp
+    voters: Sequence[int]
+
+
 class Engine(Protocol):
     """What a front door may ask. The front door validates names.
 
@@ -204,6 +220,9 @@ class Engine(Protocol):
 
     async def account(self, account: str) -> tuple[AccountRecord, Counters] | None:
         """Return an account with its exact counters (rows: containers), or None."""
+
+    async def request_account(self, account: str) -> AccountRecord | None:
+        """Return an account's record with the quotas that apply to the current request."""
 
     async def counters_by_policy(self, record: AccountRecord) -> Mapping[int, Counters]:
         """Return an account's counters by storage policy. This reads all of its containers."""
@@ -235,6 +254,15 @@ class Engine(Protocol):
 
         A change to the container may be missing only until the change is acknowledged.
         """
+
+    async def request_container(self, account: str, container: str) -> ContainerRecord | None:
+        """Return what `recent_container` does, or did when the current request arrived."""
+
+    def needs_lookup(self, container: ContainerRecord, *, with_account: bool) -> bool:
+        """Tell whether the current request must renew the lease on a container or its account."""
+
+    def has_replicas(self, container: ContainerRecord) -> bool:
+        """Tell whether several devices hold a container."""
 
     async def counters(self, container: ContainerRecord) -> Counters:
         """Return a container's exact counters."""
@@ -293,6 +321,11 @@ class Engine(Protocol):
             version: a write id or `NULL_VERSION`, to get that version, which may be a delete
                 marker.
         """
+
+    async def look_up(
+        self, account: str, container: str, name: str, *, with_payload: bool = False
+    ) -> Lookup:
+        """Do `request_container`, and `object` or `get_object`, usually in one round trip."""
 
     async def trace_object(
         self, container: ContainerRecord, name: str, version: bytes
@@ -406,6 +439,17 @@ class Engine(Protocol):
             QuotaExceededError: a quota of the container or account is used up; nothing was stored.
         """
 
+    async def prepare_amendment(
+        self, container: ContainerRecord, record: ObjectRecord
+    ) -> PreparedAmendment | None:
+        """Start a round of agreement, so that one later `amend_object` takes one round trip.
+
+        Only for reserved containers, which have no versions. Use the result in the same request.
+
+        Returns:
+            None if that failed or is not needed. `amend_object` then starts its own round.
+        """
+
     async def amend_object(
         self,
         container: ContainerRecord,
@@ -414,6 +458,7 @@ class Engine(Protocol):
         version: bytes | None = None,
         *,
         bypass_governance: bool = False,
+        prepared: PreparedAmendment | None = None,
     ) -> ObjectRecord:
         """Replace content type, metadata and system metadata; the payload stays.
 

@@ -5,8 +5,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
 from typing import Final
 
+from atoll.concurrency import both
 from atoll.features import FeatureGate, FixedFeatures
 from atoll.invariant import invariant
 from atoll.world import World
@@ -24,6 +26,7 @@ from storage.model.timestamp import ZERO, HybridClock, Timestamp
 from storage.model.version_rows import VersionEntry, VersionQuery
 from storage.placement.voters import Placement
 from storage.proxy.agreement.context import EngineContext
+from storage.proxy.agreement.request_scope import request_time
 from storage.proxy.agreement.voters import Voters
 from storage.proxy.engine import (
     Attributes,
@@ -31,7 +34,9 @@ from storage.proxy.engine import (
     BytesBody,
     Condition,
     Deletion,
+    Lookup,
     OpenedPayload,
+    PreparedAmendment,
     Shown,
     Unseal,
     Versioning,
@@ -98,7 +103,7 @@ class Store:
         self.accounts = Accounts(context, records.containers, self.containers)
         self.objects = Objects(records, self.payloads)
         self._tier_reader = TierReader(placement, self.containers, self.objects)
-        self.composites = Composites(self.containers.find, self._find_segment)
+        self.composites = Composites(self.containers.recent, self._find_segment)
         usages = Usages(context, self.containers, self.accounts)
         self.quotas = Quotas(context, Ledgers(self), usages)  # ledgers are objects of the store
         self.migration = NameMigration(records, self.payloads)
@@ -128,6 +133,9 @@ class Store:
     async def account(self, account: str) -> tuple[AccountRecord, Counters] | None:
         return await self.accounts.summary(account)
 
+    async def request_account(self, account: str) -> AccountRecord | None:
+        return await self.accounts.leased(account)
+
     async def counters_by_policy(self, record: AccountRecord) -> Mapping[int, Counters]:
         return await self.accounts.counters_by_policy(record)
 
@@ -147,6 +155,18 @@ class Store:
 
     async def recent_container(self, account: str, container: str) -> ContainerRecord | None:
         return await self.containers.recent(account, container)
+
+    async def request_container(self, account: str, container: str) -> ContainerRecord | None:
+        return await self.containers.recent(account, container, request_time())
+
+    def needs_lookup(self, container: ContainerRecord, *, with_account: bool) -> bool:
+        account, at = container.account, request_time()
+        if with_account and self.accounts.is_expired(account, at):
+            return True
+        return self.containers.expired(account, container.name, at) is not None
+
+    def has_replicas(self, container: ContainerRecord) -> bool:
+        return len(self._placement.container(self.hasher(container.account, container.name))) > 1
 
     async def counters(self, container: ContainerRecord) -> Counters:
         return await self.containers.counters(container)
@@ -203,6 +223,28 @@ class Store:
             return record if is_shown else None
         return await self.objects.find(container, name, version)
 
+    async def look_up(
+        self, account: str, container: str, name: str, *, with_payload: bool = False
+    ) -> Lookup:
+        guess = self.containers.expired(account, container, request_time())
+        if guess is None or guess.is_importing:
+            current = await self.request_container(account, container)
+        else:
+            current, peeked = await both(
+                partial(self.request_container, account, container),
+                partial(self.objects.peek, guess, name, with_payload),
+            )
+            if peeked is not None and current == guess:
+                if peeked.record is None or peeked.payload is None:
+                    return peeked
+                return peeked._replace(payload=self._readable(guess, peeked.record, peeked.payload))
+        if current is None:
+            return Lookup(None)
+        if not with_payload:
+            return Lookup(current, await self.object(current, name))
+        found = await self.get_object(current, name)
+        return Lookup(current) if found is None else Lookup(current, found[0], found[1])
+
     async def trace_object(
         self, container: ContainerRecord, name: str, version: bytes
     ) -> ObjectRecord | None:
@@ -224,9 +266,14 @@ class Store:
         if found is None:
             return None
         record, stored = found
+        return record, self._readable(container, record, stored)
+
+    def _readable(
+        self, container: ContainerRecord, record: ObjectRecord, stored: OpenedPayload
+    ) -> OpenedPayload:
         if self._placement.known.has_tiers or TIER in record.system:
             stored = self._tier_reader.open(container, record, stored)
-        return record, self._decode(record, stored, None)
+        return self._decode(record, stored, None)
 
     def open(
         self, container: ContainerRecord, record: ObjectRecord, unseal: Unseal | None = None
@@ -314,6 +361,11 @@ class Store:
         )
         return await self.puts.put(new, write_id)
 
+    async def prepare_amendment(
+        self, container: ContainerRecord, record: ObjectRecord
+    ) -> PreparedAmendment | None:
+        return await self._amendments.prepare(container, record)
+
     async def amend_object(
         self,
         container: ContainerRecord,
@@ -322,6 +374,7 @@ class Store:
         version: bytes | None = None,
         *,
         bypass_governance: bool = False,
+        prepared: PreparedAmendment | None = None,
     ) -> ObjectRecord:
         if container.is_importing:
             await self._imports_of(container).fetch(container, name, version)
@@ -332,6 +385,7 @@ class Store:
             change,
             version,
             bypass_governance=bypass_governance,
+            prepared=prepared,
         )
 
     async def delete_object(

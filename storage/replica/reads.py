@@ -60,6 +60,7 @@ from storage.model.object import (
 from storage.model.paging import PageRequest, Run, count_ranges, read_page
 from storage.model.row import Counters, Row, decode_counters, read_row, scan_rows, scan_rows_back
 from storage.model.seal import DamagedError, unpack_body
+from storage.model.shards import is_plain
 from storage.model.sparse_rows import SparseSnapshot
 from storage.model.sums import read_subrange_cursor
 from storage.model.version_rows import VersionEntry, VersionQuery, list_versions, versions_id
@@ -154,6 +155,15 @@ def _source(snapshot: Snapshot, owner_id: bytes) -> Source:
 
 def _entries(snapshot: Snapshot, owner_id: bytes, query: Query) -> list[Entry]:
     return list_rows(_source(SparseSnapshot(snapshot), owner_id), query)
+
+
+def _unsharded_entries(
+    snapshot: Snapshot, name_hash: bytes, owner_id: bytes, query: Query
+) -> list[Entry] | None:
+    record = read_container(snapshot, name_hash)
+    if record is None or not record.alive or record.id != owner_id or not is_plain(record):
+        return None
+    return _entries(snapshot, owner_id, query)
 
 
 def _version_entries(
@@ -328,6 +338,15 @@ DUE_FROM = Read("due_from", _due_from, (plain, plain, plain), many(named(Due)), 
 
 ENTRIES = Read("entries", _entries, (plain, named(Query)), many(named(Entry, row=maybe(_ROW))))
 """A page of a listing, from this replica's rows."""
+
+UNSHARDED_ENTRIES = Read(
+    "unsharded_entries",
+    _unsharded_entries,
+    (plain, *ENTRIES.arguments),
+    maybe(ENTRIES.answer),
+    is_optional=True,
+)
+"""`ENTRIES` of a container; None if it is deleted, or has begun to split."""
 
 VERSION_ENTRIES = Read(
     "version_entries",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 from typing import Final
 
 import trio
@@ -18,6 +19,7 @@ from storage.model.container import ContainerRecord
 from storage.model.errors import OUTAGES, StoreError
 from storage.model.event import Occasion, occasion
 from storage.placement.epochs import Epochs
+from storage.proxy.agreement.request_scope import RequestScope, request_scope
 from storage.proxy.engine import Engine
 from storage.proxy.multipart.multipart import Multipart
 from storage.ratelimit.limits import RateLimits
@@ -41,6 +43,7 @@ from storage.s3.names import BucketNames, missing_bucket
 from storage.s3.objects import handlers as objects
 from storage.s3.operations import Level
 from storage.s3.parameters import Parameters
+from storage.s3.prefetch import Hint, Prefetcher
 from storage.s3.rate_limits import RateLimitedAuthorizer
 from storage.s3.request import Request
 from storage.s3.response import XML, Response, of_store_error
@@ -68,6 +71,7 @@ _ANONYMOUS_OPERATIONS: Final = frozenset(("Preflight",))
 _NO_BUCKET_OPERATIONS: Final = frozenset(("CreateBucket", "Preflight", "PostObject"))
 """Operations that find their bucket themselves, if they need one. PostObject authenticates late."""
 
+_LISTINGS: Final = frozenset(("ListObjects", "ListObjectsV2"))
 _READING: Final = frozenset(("GET", "HEAD"))
 _EXPECTED_OWNER: Final = b"x-amz-expected-bucket-owner"
 
@@ -119,6 +123,7 @@ class S3App:
         sessions = sessions or NoSessions()
         self._authentication = Authentication(keys, sessions, settings, world.clock, tokens)
         self._names = BucketNames(engine)
+        self._prefetcher = Prefetcher(engine)
         self._configurations = Configurations(engine)
         self._authorizer: Authorizer = Gate(
             engine, self._configurations, settings, world, read_only
@@ -165,6 +170,7 @@ class S3App:
         scope["atoll"] = {"request_id": request.id, "s3": request}
         scope["explain"] = request.explain
         response: Response | None = None
+        outer_scope = request_scope.set(RequestScope())
         try:
             response = await self._answer(request)
         except (S3Error, StoreError, FeatureUnavailableError) as error:
@@ -179,6 +185,7 @@ class S3App:
             log.error("request failed", error, method=request.method)
             response = self._refusal(S3Error("InternalError"), request)
         finally:
+            request_scope.reset(outer_scope)
             if request.address.level is Level.BUCKET:
                 audit_bucket_request(request, response)
         if response is not None:
@@ -205,8 +212,7 @@ class S3App:
         operation, handler = self.routes.find(request)
         request.operation = operation
         await keep_step()
-        if operation.name not in _ANONYMOUS_OPERATIONS:
-            await self._authentication.identify(request)
+        hint = None if operation.name in _ANONYMOUS_OPERATIONS else await self._identify(request)
         await keep_step()
         if handler is None:
             raise S3Error("NotImplemented")
@@ -217,6 +223,8 @@ class S3App:
             occasion.set(_occasion(request))
         if address.level is not Level.SERVICE and operation.name not in _NO_BUCKET_OPERATIONS:
             request.container = await self._bucket(request)
+            if hint is not None and not hint.holds_for(request):
+                request.prefetched = None
             if CORS_POINTER in request.container.metadata:
                 await let_page_read(request, self._configurations)
         if operation.action:
@@ -225,7 +233,19 @@ class S3App:
                 action, version = operation.version_action, asked_version(request)
             resource = Resource(request.container, address.bucket, address.key, version)
             await self._authorizer.authorize(request, action, resource)
+        self._prefetcher.remember(request)
         return await handler(request)
+
+    async def _identify(self, request: Request) -> Hint | None:
+        """Authenticate a request; return the hint by which something was prefetched meanwhile."""
+        claim = self._authentication.claim_of(request)
+        hint = self._prefetcher.hint_for(request, "" if claim is None else claim.access_key)
+        if hint is None:
+            await self._authentication.verify(request, claim)
+        else:
+            verify = partial(self._authentication.verify, request, claim)
+            await self._prefetcher.run_with(verify, request, hint)
+        return hint
 
     async def _bucket(self, request: Request) -> ContainerRecord:
         """Return the container of the requested bucket.
@@ -235,7 +255,7 @@ class S3App:
                 that the client expects.
         """
         name = request.address.bucket
-        is_for_object = request.address.level is Level.OBJECT
+        is_for_object = request.address.level is Level.OBJECT or request.operation.name in _LISTINGS
         container = await self._names.find(name, request.identity, for_object=is_for_object)
         if container is None:
             raise missing_bucket(name)

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from contextlib import suppress
+from functools import partial
 
 import trio
 
 from atoll.aws.xml import document as xml_document
+from atoll.concurrency import gather
 from storage.auth.authenticator import Identity
 from storage.model.container import ContainerRecord
 from storage.model.dates import iso
@@ -284,16 +286,19 @@ class Buckets:
 
     async def _purge(self, account: str, name: str) -> None:
         """Delete the hidden containers of a bucket that was deleted, or is not created yet."""
-        for hidden in (*hidden_of(name), *tiers_of(name, self._engine.policies).values()):
-            container = await self._engine.container(account, hidden)
-            if container is None:
-                continue
-            marker = ""
-            while entries := await self._engine.list_objects(container, Query(PURGE_PAGE, marker)):
-                await self._parts.delete(container, [entry.name for entry in entries])
-                marker = entries[-1].name  # deleted entries may stay listed for a while
-            with suppress(ContainerNotEmptyError):  # the keeper deletes it later
-                await self._engine.delete_container(account, hidden)
+        hidden = (*hidden_of(name), *tiers_of(name, self._engine.policies).values())
+        await gather(partial(self._delete_hidden, account), hidden)
+
+    async def _delete_hidden(self, account: str, hidden: str) -> None:
+        container = await self._engine.container(account, hidden)
+        if container is None:
+            return
+        marker = ""
+        while entries := await self._engine.list_objects(container, Query(PURGE_PAGE, marker)):
+            await self._parts.delete(container, [entry.name for entry in entries])
+            marker = entries[-1].name  # deleted entries may stay listed for a while
+        with suppress(ContainerNotEmptyError):  # the keeper deletes it later
+            await self._engine.delete_container(account, hidden)
 
 
 def _known(request: Request) -> Identity:

@@ -28,6 +28,7 @@ from storage.s3.errors import S3Error
 OWNER: Final = "x-s3-owner"
 """Marks the container that owns its bucket name. The value is the owner's user name."""
 
+FOREIGN_KNOWN_MAX: Final = 1024
 _NAME: Final = re.compile(r"[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]")
 _NO_LABEL: Final = re.compile(r"\.[.-]|-\.")
 """Sequences that no host name contains. Bucket names must be valid host names."""
@@ -90,6 +91,7 @@ class BucketNames:
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
+        self._foreign: dict[tuple[str, str], ContainerRecord] = {}  # by caller's account and name
 
     async def find(
         self, name: str, identity: Identity | None, *, for_object: bool = False
@@ -101,9 +103,16 @@ class BucketNames:
 
         Args:
             identity: the caller's identity, if known.
-            for_object: whether the request is for an object; see `Engine.recent_container`.
+            for_object: whether the request is for objects; see `Engine.request_container`.
         """
-        look = self._engine.recent_container if for_object else self._engine.container
+        look = self._engine.request_container if for_object else self._engine.container
+        asked = ("" if identity is None else identity.account, name)
+        known = self._foreign.get(asked)
+        if known is not None:
+            # A name cannot change hands while the container that has its claim is unchanged.
+            if await look(known.account, name) == known:
+                return known
+            self._foreign.pop(asked, None)
         own = None
         if identity is not None:
             own = await look(identity.account, name)
@@ -117,6 +126,10 @@ class BucketNames:
             if found is not None:
                 if not is_marked(found):
                     await self._adopt(name, claim.account, claim.owner)
+                elif await self._claim(name) == claim:  # so it had the claim in this state
+                    if len(self._foreign) >= FOREIGN_KNOWN_MAX:
+                        self._foreign.clear()
+                    self._foreign[asked] = found
                 return found
         if own is None or identity is None:
             return None
@@ -207,10 +220,7 @@ class BucketNames:
             return  # the name was already released, or was claimed again
 
     async def _claim(self, name: str) -> Claim | None:
-        container = await self._engine.recent_container(SYSTEM_ACCOUNT, BUCKET_NAMES)
-        if container is None:
-            return None
-        record = await self._engine.object(container, name)
+        record = (await self._engine.look_up(SYSTEM_ACCOUNT, BUCKET_NAMES, name)).record
         if record is None:
             return None
         return Claim(record.system["account"], record.system["owner"], record.write_id)

@@ -9,6 +9,7 @@ from atoll.http.asgi import Receive, Scope, Send
 from storage.auth.authenticator import Identity
 from storage.auth.keys import AccessKey
 from storage.model.container import ContainerRecord
+from storage.proxy.engine import Lookup
 from storage.s3.addressing import SERVICE, Address
 from storage.s3.body import UNSIGNED, RequestBody, read_body
 from storage.s3.errors import Header, S3Error, error_document
@@ -47,6 +48,7 @@ class Request:
         claim: the claim of its signature, which was checked; None if it is anonymous.
         body_terms: the body's encoding, and what the signature requires of it.
         container: the bucket's container, if the operation needs an existing bucket.
+        prefetched: its object or upload, if `storage.s3.prefetch` has read that already.
         more_headers: additional headers for the response, even if it is an error.
         tags: the tags in the body's document; None if there is no document, or it was not read.
         document_keys: the condition keys that the document determines, with their values.
@@ -73,6 +75,7 @@ class Request:
         "more_headers",
         "operation",
         "parameters",
+        "prefetched",
         "query_string",
         "raw_path",
         "receive",
@@ -99,6 +102,7 @@ class Request:
         self.access_key: AccessKey | None = None
         self.claim: Claim | PostClaim | None = None
         self.container: ContainerRecord | None = None
+        self.prefetched: Lookup | None = None
         self.more_headers: list[Header] = []
         self.tags: Mapping[str, str] | None = None
         self.document_keys: Mapping[str, Sequence[str]] = _NONE

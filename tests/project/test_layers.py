@@ -107,6 +107,7 @@ ROOMS = {
         "body",
         "response",
         "request",
+        "prefetch",
         "routes",
         "documents",
         "configuration",

@@ -29,17 +29,44 @@ class Leases(Generic[K, T]):
     def __init__(self, ask: Callable[[K], Awaitable[T | None]]) -> None:
         self._ask = ask
         self._held: dict[K, tuple[T, float]] = {}
+        self._renewals: dict[K, tuple[trio.Event, float]] = {}
 
-    async def record(self, key: K) -> T | None:
-        """Return a record that was the newest at most `LEASE_S` ago."""
-        now = trio.current_time()
-        held = self._held.get(key)
-        if held is not None and now < held[1]:
-            return held[0]
-        record = await self._ask(key)
+    async def record(self, key: K, at: float | None = None) -> T | None:
+        """Return a record with all changes that were acknowledged by a time, by default by now."""
+        since = trio.current_time() if at is None else at
+        record = self.valid(key, since)
         if record is not None:
-            self.grant(key, record, now)
-        return record
+            return record
+        renewal = self._renewals.get(key)
+        if renewal is not None and since < renewal[1]:
+            await renewal[0].wait()
+            record = self.valid(key, since)
+        return await self._renew(key) if record is None else record
+
+    async def _renew(self, key: K) -> T | None:
+        now, done = trio.current_time(), trio.Event()
+        self._renewals[key] = (done, now + LEASE_S)
+        try:
+            record = await self._ask(key)
+            if record is None:
+                self.drop(key)
+            else:
+                self.grant(key, record, now)
+            return record
+        finally:
+            done.set()
+            if key in self._renewals and self._renewals[key][0] is done:
+                del self._renewals[key]
+
+    def valid(self, key: K, at: float) -> T | None:
+        """Return a record if its lease had not expired at a time."""
+        held = self._held.get(key)
+        return held[0] if held is not None and at < held[1] else None
+
+    def expired(self, key: K, at: float) -> T | None:
+        """Return a record if its lease had expired at a time. It only predicts the current one."""
+        held = self._held.get(key)
+        return held[0] if held is not None and at >= held[1] else None
 
     def grant(self, key: K, record: T, read_at: float) -> None:
         """Start a lease on a record whose read from a majority started at a time of trio's."""

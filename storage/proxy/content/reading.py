@@ -134,10 +134,10 @@ async def find_content(
     stored = await engine.get_object(container, name, version)
     if stored is None:
         return None
-    record, prefetched = stored
-    if record.system and (is_link(record) or is_dynamic(record)):
-        return await content_of(engine, container, record, access, follows=follows, joins=joins)
-    return ObjectContent(engine, container, record, prefetched)
+    record, payload = stored
+    return await content_of(
+        engine, container, record, access, follows=follows, joins=joins, payload=payload
+    )
 
 
 async def content_of(
@@ -148,13 +148,17 @@ async def content_of(
     *,
     follows: bool = True,
     joins: bool = True,
+    payload: OpenedPayload | None = None,
 ) -> ObjectContent:
     """Return the data that an object stands for. Raises the errors of `access`.
 
     Args:
         follows: false if the client has asked for a symlink itself.
         joins: false if the client has asked for a manifest itself.
+        payload: the record's own, if `Engine.get_object` has returned it.
     """
+    if not (record.system and (is_link(record) or is_dynamic(record))):
+        return ObjectContent(engine, container, record, payload)
     content = ObjectContent(engine, container, record)
     if follows and is_link(record):
         content.container, content.record = await follow(engine, Found(container, record), access)

@@ -37,6 +37,7 @@ from storage.proxy.agreement.container_registers import ContainerRegisters
 from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.leases import Leases, run_out
 from storage.proxy.agreement.quorum import Verdict, in_majority, majority
+from storage.proxy.agreement.request_scope import request_time
 from storage.proxy.agreement.voters import Voters
 from storage.proxy.listings.containers import Containers
 from storage.proxy.listings.listings import Owner, exact_counters, list_merged
@@ -69,14 +70,18 @@ class Accounts:
         return record if record is not None and record.alive else None
 
     async def leased(self, account: str) -> AccountRecord | None:
-        """Return a living account's record as it was at most `LEASE_S` ago, or None.
+        """Return a living account's record from a lease of the current request, or None.
 
         For quotas: each upload needs it, and a change of quotas is acknowledged only once all
         processes know it.
         """
         if len(self._placement.account(self._hasher(account))) == 1:
             return await self.find(account)
-        return await self._leases.record(account)
+        return await self._leases.record(account, request_time())
+
+    def is_expired(self, account: str, at: float) -> bool:
+        """Tell whether the lease on an account had expired at a time."""
+        return self._leases.expired(account, at) is not None
 
     async def newest(self, name_hash: bytes) -> AccountRecord | None:
         """Return what a majority knows of an account, even if it is deleted.

@@ -77,16 +77,22 @@ class Containers:
             record = await self._reachable.container(name_hash, error)
         return record if record is not None and record.alive else None
 
-    async def recent(self, account: str, container: str) -> ContainerRecord | None:
-        """Return what `find` does, from a lease: for requests about objects, which are frequent."""
+    async def recent(
+        self, account: str, container: str, at: float | None = None
+    ) -> ContainerRecord | None:
+        """Return what `find` does, from a lease that is valid at a time, by default now."""
         name_hash = self._hasher(account, container)
         if len(self._placement.container(name_hash)) == 1:
             return await self.find(account, container)
         try:
-            return await self._leases.record(name_hash)
+            return await self._leases.record(name_hash, at)
         except UnavailableError as error:
             record = await self._reachable.container(name_hash, error)
             return record if record is not None and record.alive else None
+
+    def expired(self, account: str, container: str, at: float) -> ContainerRecord | None:
+        """Return a container's last known record if `recent` would have to read it again."""
+        return self._leases.expired(self._hasher(account, container), at)
 
     async def _renew_lease(self, name_hash: bytes) -> ContainerRecord | None:
         """Read a record from a majority. A listing that follows confirms its map by the lease."""

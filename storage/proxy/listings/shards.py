@@ -16,6 +16,7 @@ from atoll.branch import Branch
 from storage.model.container import ContainerRecord
 from storage.model.errors import StoreError, UnavailableError
 from storage.model.listing import Entry, Query
+from storage.model.reserved import bucket_of_parts
 from storage.model.row import Counters
 from storage.model.shard_listing import JoinedPage
 from storage.model.shards import ROOT, is_plain, is_shard, shard_map
@@ -24,6 +25,7 @@ from storage.proxy.listings.counting import agreed_counters, batches, sampled_co
 from storage.proxy.listings.listings import Owner, list_merged, list_versions_merged
 from storage.proxy.registers.records import Records
 from storage.proxy.registers.routing import Location
+from storage.replica import reads
 
 SHARDS_AT_ONCE: Final = 16
 _REPEATED = Branch("shards: a read was repeated, because its shards had been replaced")
@@ -52,6 +54,10 @@ class ShardReader:
 
     async def entries(self, record: ContainerRecord, query: Query) -> list[Entry]:
         """List a container's objects."""
+        if query.prefix and bucket_of_parts(record.name) and is_plain(record):
+            agreed = await self._agreed_entries(record, query)
+            if agreed is not None:
+                return agreed
 
         async def read(root: ContainerRecord) -> list[Entry]:
             if is_plain(root):
@@ -64,6 +70,24 @@ class ShardReader:
             return page.entries
 
         return await self._confirmed(record, read) or []
+
+    async def _agreed_entries(self, root: ContainerRecord, query: Query) -> list[Entry] | None:
+        """Return a page if a majority has the same one and knows of no shards; otherwise None.
+
+        That takes one round trip, even while other rows change. Each of these replicas sends the
+        whole page, so it is used only for the parts of one upload.
+        """
+        location = self._router.location(root, ROOT)
+        try:
+            pages = await self._voters.read(
+                location.voters,
+                lambda one: one.read(reads.UNSHARDED_ENTRIES, location.name_hash, root.id, query),
+                lambda _: True,
+            )
+        except UnavailableError:
+            return None  # older nodes do not offer this read
+        first, *others = pages.values()
+        return first if all(other == first for other in others) else None
 
     async def versions(
         self, record: ContainerRecord, query: VersionQuery, marked: bytes | None

@@ -7,18 +7,20 @@ removed by looking at what is stored, without any state of its own (`part_reclai
 A completion claims the upload, chooses the parts, writes the manifest as the object, and marks the
 upload as completed. Whoever finds an expired claim checks which of these steps were done and goes
 on from there. So an upload is either completed once or aborted, however often processes die in
-between.
+between. Steps that change no state overlap with these; see docs/design/round-trips.md.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from typing import Final, NamedTuple
 
 import trio
 
+from atoll.concurrency import both
 from atoll.config import setting
 from atoll.world import World, wall_ms, wall_s
 from storage.model.container import ContainerRecord
@@ -27,7 +29,15 @@ from storage.model.object import ObjectRecord
 from storage.model.reserved import parts_of, uploads_of
 from storage.model.row import STORAGE_CLASS
 from storage.model.timestamp import HybridClock, Timestamp
-from storage.proxy.engine import Attributes, Body, Condition, Engine, Versioning
+from storage.proxy.engine import (
+    Attributes,
+    Body,
+    Condition,
+    Engine,
+    Lookup,
+    PreparedAmendment,
+    Versioning,
+)
 from storage.proxy.multipart.checksums import ChecksumPlan, checksum_key, etag_of_parts
 from storage.proxy.multipart.completion import (
     CompletedPart,
@@ -37,7 +47,8 @@ from storage.proxy.multipart.completion import (
 )
 from storage.proxy.multipart.errors import NoSuchUploadError
 from storage.proxy.multipart.part_reclaim import PartReclaimer
-from storage.proxy.multipart.parts import PART_NUMBER_MAX, Parts, part_name, upload_prefix
+from storage.proxy.multipart.parts import PART_NUMBER_MAX, Parts, newest, part_name, upload_prefix
+from storage.proxy.multipart.selection import PartSelection
 from storage.proxy.multipart.uploads import (
     Completion,
     Upload,
@@ -145,24 +156,28 @@ class Multipart:
     async def _make_ready(self, bucket: ContainerRecord) -> None:
         """Create the containers beside a bucket. One task does it, so that none compete."""
         for name in (uploads_of(bucket.name), parts_of(bucket.name)):
-            if await self._engine.container(bucket.account, name) is None:
+            if await self._engine.request_container(bucket.account, name) is None:
                 async with self._making:
                     await ensure_container(self._engine, bucket.account, name, bucket.policy)
 
-    async def find(self, bucket: ContainerRecord, key: str, upload_id: str) -> Upload:
+    async def find(
+        self, bucket: ContainerRecord, key: str, upload_id: str, prefetched: Lookup | None = None
+    ) -> Upload:
         """Return an upload that is not completed.
 
         Raises:
             NoSuchUploadError: there is none.
         """
-        upload = await self.look(bucket, key, upload_id)
+        upload = await self.look(bucket, key, upload_id, prefetched)
         if upload is None or upload.completion is not None:
             raise NoSuchUploadError(upload_id)
         return upload
 
-    async def look(self, bucket: ContainerRecord, key: str, upload_id: str) -> Upload | None:
+    async def look(
+        self, bucket: ContainerRecord, key: str, upload_id: str, prefetched: Lookup | None = None
+    ) -> Upload | None:
         """Return an upload in any state, or None. A completed one has no attributes."""
-        return await self._uploads.find(bucket, key, upload_id)
+        return await self._uploads.find(bucket, key, upload_id, prefetched)
 
     async def upload_part(
         self,
@@ -190,7 +205,8 @@ class Multipart:
             NoSuchUploadError: the upload was completed or aborted meanwhile; the part is not
                 stored.
         """
-        for attempt in await self._parts.attempts(bucket, upload.key, upload.id, number):
+        older = await self._parts.attempts(bucket, upload.key, upload.id, number)
+        for attempt in older:
             self._clock.observe(attempt.written)  # so that this attempt is newer
         name = part_name(upload.key, upload.id, number, self._world.random.randbytes(8))
         if STORAGE_CLASS in upload.attributes.system:  # it selects the policy of the part
@@ -204,8 +220,8 @@ class Multipart:
         except NoSuchUploadError:
             await self.reclaim_parts(bucket.account, bucket.name, upload.key, upload.id)
             raise
-        if now.state is UploadState.OPEN:
-            await self._parts.drop_older(bucket, record)
+        if older and now.state is UploadState.OPEN:
+            await self._parts.drop(bucket, older)
         return record
 
     async def list_parts(
@@ -227,9 +243,10 @@ class Multipart:
             NoSuchUploadError: there is none.
         """
         upload = await self.find(bucket, key, upload_id)
-        found = await self._parts.newest(bucket, key, upload_id, after, limit + 1)
+        found = newest(await self._parts.of_upload(bucket, key, upload_id, after, limit))
         records = await self._parts.records(bucket, found[:limit])
-        return PartPage(upload, list(records.items()), len(found) > limit)
+        parts = [(part.number, record) for part, record in records.items()]
+        return PartPage(upload, parts, len(found) > limit)
 
     async def list_uploads(self, bucket: ContainerRecord, query: UploadQuery) -> UploadPage:
         """List the uploads that are neither completed nor aborted."""
@@ -247,6 +264,7 @@ class Multipart:
         condition: Condition | None = None,
         versioned: Versioning = Versioning.OFF,
         write_id: Timestamp | None = None,
+        known: Upload | None = None,
     ) -> Completion:
         """Make the parts an object. Repeating this after success returns the same answer.
 
@@ -261,6 +279,7 @@ class Multipart:
             condition: see `Engine.put_composite`; if it refuses, the upload remains.
             versioned: see `Engine.put_composite`.
             write_id: see `Engine.put_object`; unused if another request completes the upload.
+            known: the result of `look`, which saves a read. It may be outdated.
 
         On cancel: steps that were begun are finished first.
 
@@ -280,30 +299,35 @@ class Multipart:
             check_order(parts), checksum, size_bytes, condition, versioned, write_id
         )
         while True:
-            held = await self._unclaimed(bucket, key, upload_id)
+            held, known = await self._unclaimed(bucket, key, upload_id, known), None
             if held.completion is not None:
                 if await self._engine.object(bucket, key) is None:
                     raise NoSuchUploadError("what it made was deleted")
                 return _repeated(held.completion, request)
+            selection = PartSelection(self._parts, bucket, held, request.parts)
             with trio.move_on_after(self._settings.completion_s_max, shield=True):
-                claimed = await self._uploads.change(bucket, held, self._claim(held))
+                claimed = await self._claim(bucket, held, selection)
                 if claimed is None:
                     continue
-                completion = await self._complete(bucket, held, claimed, request)
+                completion = await self._complete(bucket, held, claimed, request, selection)
                 break
             raise OutcomeUnknownError("the completion took too long")
-        with suppress(StoreError):  # the sweep removes what is left
-            await self.reclaim_parts(bucket.account, bucket.name, key, upload_id)
+        if not selection.uses_all:  # an attempt that was stored later is removed by its sender
+            with suppress(StoreError):  # the sweep removes what is left
+                await self.reclaim_parts(bucket.account, bucket.name, key, upload_id)
         return completion
 
-    async def abort(self, bucket: ContainerRecord, key: str, upload_id: str) -> None:
+    async def abort(
+        self, bucket: ContainerRecord, key: str, upload_id: str, prefetched: Lookup | None = None
+    ) -> None:
         """End an upload and remove its parts.
 
         Raises:
             NoSuchUploadError: there is none, or it is completed already.
         """
+        known = await self.look(bucket, key, upload_id, prefetched)
         while True:
-            held = await self._unclaimed(bucket, key, upload_id)
+            held, known = await self._unclaimed(bucket, key, upload_id, known), None
             if held.state is UploadState.CLAIMED:
                 composites = await self._reclaimer.composites_of(bucket, key, upload_id)
                 if composites:
@@ -316,20 +340,35 @@ class Multipart:
         prefix = upload_prefix(key, upload_id)
         await self._parts.discard(bucket.account, bucket.name, prefix)
 
-    def _claim(self, held: Upload) -> Upload:
-        now_ms = wall_ms(self._world.clock)
-        return held._replace(
+    async def _claim(
+        self, bucket: ContainerRecord, held: Upload, selection: PartSelection
+    ) -> Upload | None:
+        """Claim an upload, and prefetch its parts meanwhile; return None if it has changed."""
+        wanted = held._replace(
             state=UploadState.CLAIMED,
             claim=self._world.random.randbytes(8).hex(),
-            lease_ms=now_ms + int(2000 * self._settings.completion_s_max),
+            lease_ms=wall_ms(self._world.clock) + int(2000 * self._settings.completion_s_max),
         )
 
-    async def _unclaimed(self, bucket: ContainerRecord, key: str, upload_id: str) -> Upload:
+        async def claim() -> Upload | None:
+            prepared = await self._uploads.prepare(bucket, held)
+            return await self._uploads.change(bucket, held, wanted, prepared)
+
+        return (await both(claim, selection.prefetch))[0]
+
+    async def _unclaimed(
+        self, bucket: ContainerRecord, key: str, upload_id: str, known: Upload | None = None
+    ) -> Upload:
         """Wait until no completion holds the upload, then return it.
+
+        Args:
+            known: an earlier state, if the caller's next write is conditional on it.
 
         Raises:
             NoSuchUploadError: there is none (any more).
         """
+        if known is not None and known.state is UploadState.OPEN:
+            return known
         while True:
             upload = await self._uploads.find(bucket, key, upload_id)
             if upload is None:
@@ -340,7 +379,12 @@ class Multipart:
             await trio.sleep(_POLL_INTERVAL_S)
 
     async def _complete(
-        self, bucket: ContainerRecord, held: Upload, claimed: Upload, request: CompletionRequest
+        self,
+        bucket: ContainerRecord,
+        held: Upload,
+        claimed: Upload,
+        request: CompletionRequest,
+        selection: PartSelection,
     ) -> Completion:
         """Complete an upload: finish the steps that an expired claim left, or do all of them."""
         try:
@@ -349,20 +393,24 @@ class Multipart:
                 if earlier:
                     completion = await self._finish(bucket, claimed, earlier[0][0])
                     return _repeated(completion, request)
-            record = await self._put(bucket, claimed, request)
+            records, prepared = await both(
+                selection.select, partial(self._uploads.prepare, bucket, claimed)
+            )
+            record = await self._put(bucket, claimed, request, records)
         except Exception as error:
             if not await self._release(bucket, claimed):
                 raise NoSuchUploadError(held.id) from error
             raise
-        return await self._finish(bucket, claimed, record)
+        return await self._finish(bucket, claimed, record, prepared)
 
     async def _put(
-        self, bucket: ContainerRecord, upload: Upload, request: CompletionRequest
+        self,
+        bucket: ContainerRecord,
+        upload: Upload,
+        request: CompletionRequest,
+        records: Mapping[int, ObjectRecord],
     ) -> ObjectRecord:
         """Write the manifest as the object."""
-        newest = await self._parts.newest(bucket, upload.key, upload.id)
-        asked = [part for part in newest if part.number in request.parts]
-        records = await self._parts.records(bucket, asked)
         settings = self._settings
         limits = (settings.part_size_bytes_min, settings.object_size_bytes_max)
         manifest, etag, attributes = assemble(upload, request, records, limits)
@@ -390,7 +438,11 @@ class Multipart:
         return True
 
     async def _finish(
-        self, bucket: ContainerRecord, claimed: Upload, record: ObjectRecord
+        self,
+        bucket: ContainerRecord,
+        claimed: Upload,
+        record: ObjectRecord,
+        prepared: PreparedAmendment | None = None,
     ) -> Completion:
         """Mark the upload as completed with this object.
 
@@ -411,7 +463,8 @@ class Multipart:
             forget_at_s=now_s + self._settings.completed_keep_s,
         )
         held = claimed
-        while await self._uploads.change(bucket, held, done) is None:  # it lost the claim
+        while await self._uploads.change(bucket, held, done, prepared) is None:
+            prepared = None  # it lost the claim
             try:
                 held = await self._unclaimed(bucket, claimed.key, claimed.id)
             except NoSuchUploadError:

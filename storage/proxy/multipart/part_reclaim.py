@@ -21,6 +21,7 @@ from storage.model.listing import Query
 from storage.model.object import ObjectRecord
 from storage.model.reserved import parts_of, uploads_of
 from storage.model.version_rows import VersionQuery
+from storage.proxy.agreement.request_scope import advance_request_time
 from storage.proxy.engine import Engine
 from storage.proxy.manifest import Manifest
 from storage.proxy.multipart.parts import Parts, upload_prefix
@@ -110,6 +111,7 @@ class PartReclaimer:
         record = await self._engine.container(account, bucket)
         keep: set[str] = set()
         if record is not None:
+            advance_request_time()  # the container of uploads must not be older than the bucket
             upload = await self._uploads.find(record, key, upload_id)
             if upload is not None and upload.completion is None:
                 return 0

@@ -6,11 +6,12 @@ object, and the newest one counts. So a part that a completion has chosen can ne
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
 from typing import Final, NamedTuple
 
 import trio
 
+from atoll.concurrency import gather
 from storage.model.container import ContainerRecord
 from storage.model.errors import ContainerMissingError, ObjectMissingError, StoreError
 from storage.model.listing import Query
@@ -23,7 +24,7 @@ PART_NUMBER_MAX: Final = 10_000
 _PAST_ATTEMPTS: Final = "~"  # sorts after every attempt
 _PAGE: Final = 1000
 _DELETIONS_AT_ONCE: Final = 16
-_READS_AT_ONCE: Final = 64
+_READS_AT_ONCE: Final = 256
 
 
 class Part(NamedTuple):
@@ -63,6 +64,12 @@ def _number_prefix(key: str, upload_id: str, number: int) -> str:
     return f"{upload_prefix(key, upload_id)}{number:05d}/"
 
 
+def newest(attempts: Iterable[Part]) -> list[Part]:
+    """Return the newest attempt at each part, by number."""
+    ordered = sorted(attempts, key=lambda one: (one.number, one.written))
+    return list({one.number: one for one in ordered}.values())
+
+
 class Parts:
     """The parts of all uploads.
 
@@ -73,11 +80,14 @@ class Parts:
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
 
+    async def _container(self, bucket: ContainerRecord) -> ContainerRecord | None:
+        return await self._engine.request_container(bucket.account, parts_of(bucket.name))
+
     async def attempts(
         self, bucket: ContainerRecord, key: str, upload_id: str, number: int
     ) -> list[Part]:
         """Return all attempts at a part."""
-        container = await self._engine.container(bucket.account, parts_of(bucket.name))
+        container = await self._container(bucket)
         prefix = _number_prefix(key, upload_id, number)
         return [] if container is None else await self._list(container, prefix)
 
@@ -95,60 +105,54 @@ class Parts:
         Raises:
             ContainerMissingError: the bucket has no container for uploads (any more).
         """
-        container = await self._engine.container(bucket.account, parts_of(bucket.name))
+        container = await self._container(bucket)
         if container is None:
             raise ContainerMissingError(bucket.name)
         return await self._engine.put_object(
             container, name, attributes, body, size_bytes=size_bytes, etag=etag
         )
 
-    async def drop_older(self, bucket: ContainerRecord, newest: ObjectRecord) -> None:
+    async def drop(self, bucket: ContainerRecord, attempts: Iterable[Part]) -> None:
         """Delete attempts that a newer one replaces. Only while no completion can see them."""
-        container = await self._engine.container(bucket.account, parts_of(bucket.name))
+        container = await self._container(bucket)
         if container is not None:
-            attempts = await self._list(container, newest.name.rpartition("/")[0] + "/")
-            older = [one.name for one in attempts if one.written < newest.created]
-            await self.delete(container, older)
+            await self.delete(container, [one.name for one in attempts])
 
-    async def newest(
+    async def of_upload(
         self, bucket: ContainerRecord, key: str, upload_id: str, after: int = 0, limit: int = 0
     ) -> list[Part]:
-        """Return the newest attempt at each part, by number.
+        """Return all attempts at the parts of an upload, by number.
 
         Args:
             after: only return greater part numbers.
-            limit: maximum number of parts; 0 for all.
+            limit: only the attempts at this many parts must be complete; 0 for all.
         """
-        container = await self._engine.container(bucket.account, parts_of(bucket.name))
+        container = await self._container(bucket)
         if container is None:
             return []
         marker = _number_prefix(key, upload_id, after) + _PAST_ATTEMPTS
-        prefix = upload_prefix(key, upload_id)
-        found: dict[int, Part] = {}
+        found: list[Part] = []
         while True:
-            page = await self._list(container, prefix, marker)
-            for part in page:
-                held = found.get(part.number)
-                if held is None or part.written > held.written:
-                    found[part.number] = part
-            if len(page) < _PAGE or 0 < limit < len(found):
-                return list(found.values())[: limit or None]
+            page = await self._list(container, upload_prefix(key, upload_id), marker)
+            found += page
+            if len(page) < _PAGE or 0 < limit < len(newest(found)):
+                return found
             marker = page[-1].name
 
     async def records(
-        self, bucket: ContainerRecord, parts: Iterable[Part]
-    ) -> dict[int, ObjectRecord]:
-        """Return the records of those attempts that still exist, by part number."""
-        container = await self._engine.container(bucket.account, parts_of(bucket.name))
-        found: dict[int, ObjectRecord] = {}
-        if container is not None:
-            for place, part in enumerate(parts):
-                if place % _READS_AT_ONCE == 0:
-                    await trio.lowlevel.checkpoint()  # the reads below may not yield
-                record = await self._engine.object(container, part.name)
-                if record is not None:
-                    found[part.number] = record
-        return found
+        self, bucket: ContainerRecord, parts: Sequence[Part]
+    ) -> dict[Part, ObjectRecord]:
+        """Return the records of those attempts that still exist."""
+        container = await self._container(bucket) if parts else None
+        if container is None:
+            return {}
+
+        async def read(part: Part) -> ObjectRecord | None:
+            await trio.lowlevel.checkpoint()  # a local read does not yield
+            return await self._engine.object(container, part.name)
+
+        records = await gather(read, parts, _READS_AT_ONCE)
+        return {part: one for part, one in zip(parts, records, strict=True) if one is not None}
 
     async def discard(
         self, account: str, bucket: str, prefix: str, keep: Collection[str] = ()
@@ -157,7 +161,7 @@ class Parts:
 
         On cancel: some are deleted.
         """
-        container = await self._engine.container(account, parts_of(bucket))
+        container = await self._engine.request_container(account, parts_of(bucket))
         if container is None:
             return 0
         discarded, marker = 0, ""
@@ -197,7 +201,7 @@ class Parts:
         async def delete(name: str) -> None:
             async with gate:
                 try:
-                    await self._engine.delete_object(container, name)
+                    await self._engine.delete_object(container, name, is_exact=False)
                 except (ObjectMissingError, ContainerMissingError):
                     return
                 except StoreError as error:

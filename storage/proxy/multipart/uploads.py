@@ -22,12 +22,13 @@ from storage.model.errors import (
     ObjectMissingError,
     OutcomeUnknownError,
     PreconditionFailedError,
+    StoreError,
     UnavailableError,
 )
 from storage.model.listing import Query
 from storage.model.object import ObjectRecord
 from storage.model.reserved import uploads_of
-from storage.proxy.engine import Attributes, BytesBody, Engine
+from storage.proxy.engine import Attributes, BytesBody, Engine, Lookup, PreparedAmendment
 from storage.proxy.multipart.checksums import ChecksumAlgorithm, ChecksumPlan, ChecksumType
 from storage.proxy.multipart.parts import initiated_ms
 
@@ -76,7 +77,7 @@ class Upload(NamedTuple):
         claim: identifies one claim.
         lease_ms: when the claim expires, in milliseconds since 1970.
         forget_at_s: when a completed upload is forgotten, in seconds since 1970.
-        changed: timestamp of this state.
+        record: the record that stores this state; None if it is not stored yet.
     """
 
     key: str
@@ -90,7 +91,12 @@ class Upload(NamedTuple):
     lease_ms: int = 0
     completion: Completion | None = None
     forget_at_s: int = 0
-    changed: bytes = b""
+    record: ObjectRecord | None = None
+
+    @property
+    def changed(self) -> bytes:
+        """The timestamp of this state."""
+        return b"" if self.record is None else self.record.modified
 
     @property
     def initiated_ms(self) -> int:
@@ -100,7 +106,12 @@ class Upload(NamedTuple):
     @property
     def name(self) -> str:
         """The name of its record. Uploads of the same key sort by the time they began."""
-        return self.key + SEPARATOR + self.id
+        return upload_name(self.key, self.id)
+
+
+def upload_name(key: str, upload_id: str) -> str:
+    """Return the name of an upload's record."""
+    return key + SEPARATOR + upload_id
 
 
 class UploadQuery(NamedTuple):
@@ -151,36 +162,55 @@ class Uploads:
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
 
+    async def _container(self, bucket: ContainerRecord) -> ContainerRecord | None:
+        return await self._engine.request_container(bucket.account, uploads_of(bucket.name))
+
     async def create(self, bucket: ContainerRecord, upload: Upload) -> None:
         """Store a new upload.
 
         Raises:
             ContainerMissingError: the bucket has no container for uploads yet.
         """
-        container = await self._engine.container(bucket.account, uploads_of(bucket.name))
+        container = await self._container(bucket)
         if container is None:
             raise ContainerMissingError(bucket.name)
         attributes = _to_attributes(upload)
         await self._engine.put_object(container, upload.name, attributes, BytesBody(), size_bytes=0)
 
-    async def find(self, bucket: ContainerRecord, key: str, upload_id: str) -> Upload | None:
+    async def find(
+        self, bucket: ContainerRecord, key: str, upload_id: str, prefetched: Lookup | None = None
+    ) -> Upload | None:
         """Return an upload in any state, or None."""
-        container = await self._engine.container(bucket.account, uploads_of(bucket.name))
-        if container is None:
+        name = upload_name(key, upload_id)
+        found = prefetched or await self._engine.look_up(
+            bucket.account, uploads_of(bucket.name), name
+        )
+        if found.record is None:
             return None
-        record = await self._engine.object(container, key + SEPARATOR + upload_id)
-        if record is None:
-            return None
-        upload = _from_record(record)
+        upload = _from_record(found.record)
         return upload if upload.bucket_id == bucket.id else None
 
-    async def change(self, bucket: ContainerRecord, held: Upload, to: Upload) -> Upload | None:
+    async def prepare(self, bucket: ContainerRecord, held: Upload) -> PreparedAmendment | None:
+        """Start the round of agreement for the next `change`. This changes no state."""
+        with suppress(StoreError):
+            container = await self._container(bucket)
+            if container is not None and held.record is not None:
+                return await self._engine.prepare_amendment(container, held.record)
+        return None
+
+    async def change(
+        self,
+        bucket: ContainerRecord,
+        held: Upload,
+        to: Upload,
+        prepared: PreparedAmendment | None = None,
+    ) -> Upload | None:
         """Replace an upload's state; return it as stored, or None if it has changed since `held`.
 
         Raises:
             OutcomeUnknownError: too few replicas answer to tell the outcome.
         """
-        container = await self._engine.container(bucket.account, uploads_of(bucket.name))
+        container = await self._container(bucket)
         if container is None:
             return None
         wanted = _to_attributes(to)
@@ -191,7 +221,9 @@ class Uploads:
             return wanted
 
         try:
-            record = await self._engine.amend_object(container, held.name, change)
+            record = await self._engine.amend_object(
+                container, held.name, change, prepared=prepared
+            )
         except (_ChangedMeanwhileError, ObjectMissingError):
             return None
         except OutcomeUnknownError:  # two changes competed; the present state tells who won
@@ -203,7 +235,7 @@ class Uploads:
             if found.system[_FIELD] != wanted.system[_FIELD]:
                 return None
             record = found
-        return to._replace(changed=record.modified)
+        return to._replace(record=record)
 
     async def delete(self, bucket: ContainerRecord, held: Upload) -> bool:
         """Delete an upload's record, unless it has changed; return whether it is gone.
@@ -211,7 +243,7 @@ class Uploads:
         Raises:
             OutcomeUnknownError: too few replicas answer to tell the outcome.
         """
-        container = await self._engine.container(bucket.account, uploads_of(bucket.name))
+        container = await self._container(bucket)
         if container is None:
             return True
 
@@ -250,7 +282,7 @@ class Uploads:
 
     async def list(self, bucket: ContainerRecord, query: UploadQuery) -> UploadPage:
         """List uploads that are not completed."""
-        container = await self._engine.container(bucket.account, uploads_of(bucket.name))
+        container = await self._container(bucket)
         page = UploadPage([], [])
         if container is None or query.limit <= 0:
             return page
@@ -356,5 +388,5 @@ def _from_record(record: ObjectRecord) -> Upload:
         lease_ms,
         completion and Completion(bytes.fromhex(completion[0]), *completion[1:]),
         record.delete_at_s or 0,
-        record.modified,
+        record,
     )

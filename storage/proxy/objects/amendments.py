@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
+from atoll.invariant import invariant
 from storage.model.container import ContainerRecord
 from storage.model.errors import (
     ObjectMissingError,
     VersionMissingError,
 )
 from storage.model.lineage import lineage_after
-from storage.model.mutation import AmendObject, Authority
+from storage.model.mutation import AmendObject, Authority, Mutation, Promise
 from storage.model.object import (
     LINEAGE,
     NULL_VERSION,
@@ -18,10 +19,12 @@ from storage.model.object import (
     ObjectRecord,
     dated,
 )
+from storage.model.reserved import is_reserved
 from storage.model.row import STORAGE_CLASS
-from storage.model.timestamp import Timestamp
+from storage.model.timestamp import ZERO, Timestamp
 from storage.proxy.agreement.ballots import Ballot
-from storage.proxy.engine import Attributes
+from storage.proxy.agreement.quorum import Verdict
+from storage.proxy.engine import Attributes, PreparedAmendment
 from storage.proxy.objects.put import of_new_write
 from storage.proxy.registers.agreement import Attempts
 from storage.proxy.registers.records import Records
@@ -41,6 +44,28 @@ class Amendments:
         self._writes = records.writes
         self._agreement = records.agreement
         self._recorder = records.recorder
+        self._voters = records.context.voters
+
+    async def prepare(
+        self, container: ContainerRecord, record: ObjectRecord
+    ) -> PreparedAmendment | None:
+        """Do a round's promise and read in one step; see `Engine.prepare_amendment`."""
+        invariant(is_reserved(container.name), "it has no versions", container=container.name)
+        where = self._writes.name(container, record.name)
+        if len(where.voters) == 1 or container.is_moving:
+            return None
+        self._clock.observe(record.changed)
+        ballot = self._clock.now()
+        # A device that holds exactly this record accepts the amendment as a duplicate. Any other
+        # refuses it, and with it the promise, because no record has the expected timestamp.
+        group: list[Mutation] = [
+            AmendObject(where.policy, where.hash, record, expected=ZERO),
+            Promise(where.prefix, ballot),
+        ]
+        votes = await self._voters.write(dict.fromkeys(where.voters, group), where.voters)
+        if votes.verdict is not Verdict.ENOUGH:
+            return None
+        return PreparedAmendment(record, ballot, where.voters)
 
     async def amend(
         self,
@@ -50,6 +75,7 @@ class Amendments:
         version: bytes | None = None,
         *,
         bypass_governance: bool = False,
+        prepared: PreparedAmendment | None = None,
     ) -> ObjectRecord:
         """Replace an object's metadata; see `storage.proxy.engine.Engine.amend_object`."""
 
@@ -64,7 +90,7 @@ class Amendments:
             return dated(amended, record.written, self._clock.told(timestamp))
 
         authority = Authority.BYPASS if bypass_governance else Authority.CLIENT
-        return await self.rewrite(container, name, rewrite, version, authority)
+        return await self.rewrite(container, name, rewrite, version, authority, prepared)
 
     async def rewrite(
         self,
@@ -73,6 +99,7 @@ class Amendments:
         change: Rewrite,
         version: bytes | None,
         authority: Authority = Authority.CLIENT,
+        prepared: PreparedAmendment | None = None,
     ) -> ObjectRecord:
         """Replace the record of a version. `change` is called again if another change came first.
 
@@ -80,12 +107,19 @@ class Amendments:
             ObjectMissingError: there is no such version.
         """
         target = self._writes.target(container, name)
+        if prepared is not None and (container.is_moving or prepared.voters != target.name.voters):
+            prepared = None
         async with self._key_locks.of(target.name.hash):
             attempts = Attempts(self._agreement, target, is_judged=True)
             while await attempts.need_another():
                 try:
-                    ballot = await attempts.ballot()
-                    return await self._amend(target, change, version, authority, ballot)
+                    if prepared is None:
+                        ballot = await attempts.ballot()
+                        held, is_current = await self._find_to_amend(target, version, ballot)
+                    else:
+                        ballot = Ballot(prepared.ballot, prepared.voters)
+                        held, is_current, prepared = prepared.record, True, None
+                    return await self._amend(target, change, held, is_current, authority, ballot)
                 except Exception as error:
                     attempts.failure = error
             return attempts.counted
@@ -94,11 +128,11 @@ class Amendments:
         self,
         target: Target,
         change: Rewrite,
-        version: bytes | None,
+        held: ObjectRecord,
+        is_current: bool,
         authority: Authority,
         ballot: Ballot | None,
     ) -> ObjectRecord:
-        held, is_current = await self._find_to_amend(target, version, ballot)
         self._clock.observe(held.changed)
         timestamp = self._clock.now() if ballot is None else ballot.timestamp
         record = change(held, timestamp)

@@ -11,7 +11,7 @@ from storage.model.object import (
     ObjectRecord,
 )
 from storage.proxy.agreement.name import Name
-from storage.proxy.engine import OpenedPayload
+from storage.proxy.engine import Lookup, OpenedPayload
 from storage.proxy.objects.stored import StoredPayloads
 from storage.proxy.payloads.reading import InlinePayload
 from storage.proxy.registers.records import Records
@@ -78,6 +78,21 @@ class Objects:
         except UnavailableError as error:
             return await self._reachable.object(container, where, version, error)
 
+    async def peek(
+        self, container: ContainerRecord, name: str, with_payload: bool
+    ) -> Lookup | None:
+        """Look an object up in a container that may be outdated; None if one read cannot tell."""
+        if container.is_moving or container.policy not in self._placement.policies:
+            return None
+        where = self._writes.name(container, name)
+        answer = await self._registers.peek(where, with_payload)
+        if answer is None:
+            return None
+        record, whole = answer[0].head, answer[1]
+        if record is None or not self._recorder.lives(record, container):
+            return Lookup(container)
+        return Lookup(container, record, self._open(record, where, whole) if with_payload else None)
+
     async def settle(self, policy: int, name_hash: bytes) -> None:
         """Finish or take back what only a minority holds of a name; see `Registers`."""
         voters = self._placement.object(policy, name_hash)
@@ -101,6 +116,9 @@ class Objects:
                 record = await self._reachable.object(container, where, version, error)
         if record is None or not self._is_shown(record, container, version):
             return None
+        return record, self._open(record, where, whole)
+
+    def _open(self, record: ObjectRecord, where: Name, whole: bytes | None) -> OpenedPayload:
         if whole is not None:
-            return record, InlinePayload(whole)
-        return record, self._payloads.open_cached(record, where.policy, where.hash)
+            return InlinePayload(whole)
+        return self._payloads.open_cached(record, where.policy, where.hash)

@@ -15,11 +15,13 @@ If nothing is limited, a write only looks up the account's record.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from functools import partial
 from types import TracebackType
 from typing import Final
 
 import trio
 
+from atoll.concurrency import both
 from atoll.log import get_logger
 from atoll.ticking import rest
 from storage.model.container import ContainerRecord
@@ -40,6 +42,7 @@ from storage.model.quotas import (
 from storage.model.reserved import bucket_of_payloads, is_reserved
 from storage.model.timestamp import ClockDriftError
 from storage.proxy.agreement.context import EngineContext
+from storage.proxy.agreement.request_scope import advance_request_time
 from storage.proxy.engine import Body
 from storage.proxy.payloads.hashing import Hashes
 from storage.proxy.quotas.lease import QuotaLease
@@ -224,9 +227,16 @@ class Quotas:
         return self._world.clock.monotonic_s()
 
     async def current(self, container: ContainerRecord) -> ContainerRecord:
-        """Return the present record of a container, or the given one if the container is gone."""
-        found = await self._usages.container(container.account, container.name)
-        return found or container
+        """Renew the leases that `find` uses, and return the container's record to pass to it."""
+        if is_reserved(container.account):
+            return container
+        advance_request_time()
+        account, bucket = container.account, bucket_of_payloads(container.name)
+        found, _ = await both(
+            partial(self._usages.container, account, bucket or container.name),
+            partial(self._usages.account, account),
+        )
+        return container if bucket or found is None else found
 
     async def find(self, container: ContainerRecord, is_transition: bool = False) -> list[_Limited]:
         """Return the quotas that apply to a write to a container.

@@ -20,6 +20,7 @@ from storage.model.reserved import parts_of
 from storage.model.row import Counters
 from storage.model.tiers import tiers_of
 from storage.proxy.agreement.context import EngineContext
+from storage.proxy.agreement.request_scope import request_time
 from storage.proxy.listings.accounts import Accounts
 from storage.proxy.listings.containers import Containers
 from storage.replica import reads
@@ -47,8 +48,8 @@ class Usages:
         self._accounts = accounts
 
     async def container(self, account: str, container: str) -> ContainerRecord | None:
-        """Return a living container's record, or None."""
-        return await self._containers.find(account, container)
+        """Return a living container's record, with all quotas in force, or None."""
+        return await self._containers.recent(account, container, request_time())
 
     async def account(self, account: str) -> AccountRecord | None:
         """Return a living account's record, with all quotas in force, or None."""

@@ -129,6 +129,19 @@ class Registers:
             return answer[0]
         return await self._standing(name, lambda replica: replica.read(reads.STANDING, prefix))
 
+    async def peek(self, name: Name, with_payload: bool) -> tuple[Standing, bytes | None] | None:
+        """Return the state of a name if a majority agrees at once, and otherwise None.
+
+        This repairs nothing, so it is harmless if the name has long left its policy.
+        """
+        payload_bytes = BATCH_PAYLOAD_BYTES if with_payload else 0
+        try:
+            (answer,) = await self._read_batch(payload_bytes, name.voters, [name.prefix])
+            _see_here(None if answer is None else answer[0].head)
+        except (UnavailableError, MovedError):
+            return None
+        return answer
+
     async def _read_batch(
         self, payload_bytes: int, voters: Sequence[int], prefixes: list[bytes]
     ) -> list[tuple[Standing, bytes | None] | None]:

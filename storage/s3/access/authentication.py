@@ -54,14 +54,23 @@ class Authentication:
             S3Error: the signature is malformed, wrong, expired, or made with an unknown key. A
                 request without a signature is anonymous.
         """
+        await self.verify(request, self.claim_of(request))
+
+    def claim_of(self, request: Request) -> Claim | None:
+        """Return the unverified claim of a request's signature; None if it has no signature."""
+        if request.headers.get(b"authorization", b"").startswith(TOKEN_SCHEME):
+            return None
+        return read_claim(request.signed, allow_v2=self._allow_v2)
+
+    async def verify(self, request: Request, claim: Claim | None) -> None:
+        """Do the rest of `identify` after `claim_of`."""
         signed = request.signed
-        authorization = request.headers.get(b"authorization", b"")
-        if authorization.startswith(TOKEN_SCHEME):
-            await self._by_token(request, authorization[len(TOKEN_SCHEME) :].decode("latin-1"))
-            return
-        claim = read_claim(signed, allow_v2=self._allow_v2)
         if claim is None:
-            request.body_terms = body_terms(signed, None)
+            authorization = request.headers.get(b"authorization", b"")
+            if authorization.startswith(TOKEN_SCHEME):
+                await self._by_token(request, authorization[len(TOKEN_SCHEME) :].decode("latin-1"))
+            else:
+                request.body_terms = body_terms(signed, None)
             return
         found = await find_key(self._keys, self._sessions, claim.access_key, claim.token)
         claim.check_terms(signed, int(wall_s(self._clock)), self._region)

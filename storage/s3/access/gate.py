@@ -15,6 +15,7 @@ from atoll.world import World, wall_s
 from storage.auth.keys import AccessKey
 from storage.model.container import ContainerRecord
 from storage.model.object import ObjectRecord
+from storage.proxy.agreement.request_scope import note_record_read
 from storage.proxy.engine import Engine
 from storage.s3.access.acl import (
     ACL,
@@ -168,7 +169,7 @@ class Gate:
         policies = [*(rights.policies or ()), *(rights.session or ())]
         if policy is not None:
             policies.append(policy)
-        record = await self._record(action, resource, policies)
+        record = await self._record(request, action, resource, policies)
         facts = Facts(
             self._question(request, caller, action, resource, record),
             rights,
@@ -218,7 +219,7 @@ class Gate:
         return bucket_acl(container) if action in PERMISSION_ON_BUCKET else None
 
     async def _record(
-        self, action: str, resource: Resource, policies: Iterable[Policy]
+        self, request: Request, action: str, resource: Resource, policies: Iterable[Policy]
     ) -> ObjectRecord | None:
         """Return the record of the requested object, if the decision needs it."""
         container = resource.container
@@ -229,6 +230,11 @@ class Gate:
         )
         if not reads_tags and action not in PERMISSION_ON_OBJECT:
             return None
+        note_record_read()
+        found = request.prefetched
+        is_requested = resource.key == request.key and resource.version is None
+        if found is not None and is_requested and found.container == container:
+            return found.record
         return await self._engine.object(container, resource.key, resource.version)
 
 

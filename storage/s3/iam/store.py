@@ -27,6 +27,7 @@ from storage.model.errors import ObjectMissingError, PreconditionFailedError
 from storage.model.listing import Query
 from storage.model.reserved import DIRECTORIES, IAM_KEYS, SYSTEM_ACCOUNT
 from storage.model.timestamp import milliseconds
+from storage.proxy.agreement.request_scope import note_record_read
 from storage.proxy.engine import Attributes, BytesBody, Engine, if_unchanged
 from storage.proxy.system_containers import ensure_container
 from storage.s3.iam.directory_format import decode, encode, features_of
@@ -91,8 +92,8 @@ class DirectoryStore:
 
     async def get(self, account: str) -> Snapshot:
         """Return an account's current directory. It may be empty."""
-        container = await self._engine.container(SYSTEM_ACCOUNT, DIRECTORIES)
-        record = None if container is None else await self._engine.object(container, account)
+        note_record_read()
+        container, record, _ = await self._engine.look_up(SYSTEM_ACCOUNT, DIRECTORIES, account)
         write_id = b"" if record is None else record.write_id
         known = self._known.get(account)
         if known is not None and known.write_id == write_id:

@@ -55,7 +55,7 @@ class Completions:
         upload_id = request.parameters.text("uploadId")
         body = await request.document(self._document_bytes_max)
         root = parse_document(body, "CompleteMultipartUpload")
-        upload = await self._multipart.look(container, key, upload_id)
+        upload = await self._multipart.look(container, key, upload_id, request.prefetched)
         plan = None if upload is None else upload.plan
         encryption = (
             self._encryption.of_completion(request, upload.attributes.system) if upload else []
@@ -84,6 +84,7 @@ class Completions:
                     condition=condition,
                     versioned=versioning_of(container),
                     write_id=write_id,
+                    known=upload,
                 )
             return _answer(request, completion, plan, encryption)
 

@@ -93,7 +93,9 @@ class MultipartUploads:
         """AbortMultipartUpload."""
         upload_id = request.parameters.text("uploadId")
         with multipart_refusals(upload_id):
-            await self._multipart.abort(request.existing, request.key, upload_id)
+            await self._multipart.abort(
+                request.existing, request.key, upload_id, request.prefetched
+            )
         return Response(204)
 
     async def list(self, request: Request) -> Response:

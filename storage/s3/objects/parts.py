@@ -69,7 +69,9 @@ class UploadedParts:
         if not request.body.is_declared:
             raise S3Error("MissingContentLength")
         with multipart_refusals(upload_id):
-            upload = await self._multipart.find(request.existing, request.key, upload_id)
+            upload = await self._multipart.find(
+                request.existing, request.key, upload_id, request.prefetched
+            )
             body = PartBody(request, upload.plan)
             check_size(body.length_bytes, self._size_bytes_max)
             sealing = self._encryption.of_part(request, upload.attributes.system)

@@ -101,6 +101,11 @@ class Reads:
     async def _find(self, request: Request, version: bytes | None) -> ObjectContent | None:
         engine, container, key = self._engine, request.existing, request.key
         access = S3Access(self._services, request, key)
+        found, request.prefetched = request.prefetched, None
+        if found is not None and found.container == container:
+            if found.record is None:
+                return None
+            return await content_of(engine, container, found.record, access, payload=found.payload)
         if request.method != "HEAD":
             return await find_content(engine, container, key, version, access)
         record = await engine.object(container, key, version)

@@ -60,7 +60,7 @@ async def test_version_1_is_read(env: Env) -> None:
     await store(env, STORED)
     found = await Uploads(env.store).find(env.bucket, "k/é", UPLOAD_ID)
     assert found is not None
-    assert found._replace(changed=b"") == HELD
+    assert found._replace(record=None) == HELD
 
 
 async def test_version_1_is_written(env: Env) -> None:

@@ -181,6 +181,7 @@ async def test_every_read_is_the_same_from_another_node(kind: str, tmp_path: Pat
             "due": (1 << 40, 10),
             "due_from": (1 << 40, 10, b""),
             "entries": (CONTAINER_ID, Query(limit=7, marker="o1")),
+            "unsharded_entries": (CONTAINER_HASH, CONTAINER_ID, Query(prefix="o")),
             "version_entries": (CONTAINER_ID, VersionQuery(), None),
             "page": (CONTAINER_ID, first._replace(backwards=True)),
             "ranges": (CONTAINER_ID, b"", None),

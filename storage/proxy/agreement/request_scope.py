@@ -1,0 +1,53 @@
+"""Lets a request use the leases that were valid when it arrived.
+
+A request must see only the changes that were acknowledged before it arrived. So it need not look a
+container up again when a lease expires between two of its steps, as it does on slow links.
+"""
+
+from __future__ import annotations
+
+from contextvars import ContextVar
+from typing import Final
+
+import trio
+
+AGE_S_MAX: Final = 2.0
+"""Older requests need current leases, so a client cannot evade a change by sending slowly."""
+
+
+class RequestScope:
+    """What the lookups of one request share.
+
+    Attributes:
+        arrived: by trio's clock.
+        has_read_records: whether it needed a record that no lease covers, such as an access key.
+    """
+
+    __slots__ = ("arrived", "has_read_records")
+
+    def __init__(self) -> None:
+        self.arrived = trio.current_time()
+        self.has_read_records = False
+
+
+request_scope: Final[ContextVar[RequestScope | None]] = ContextVar("request_scope", default=None)
+
+
+def request_time() -> float:
+    """Return the time at which a lease must be valid for the current request."""
+    scope, now = request_scope.get(), trio.current_time()
+    return scope.arrived if scope is not None and now - scope.arrived < AGE_S_MAX else now
+
+
+def advance_request_time() -> None:
+    """Make the current request see all changes that have been acknowledged by now."""
+    scope = request_scope.get()
+    if scope is not None:
+        scope.arrived = trio.current_time()
+
+
+def note_record_read() -> None:
+    """Set `has_read_records` of the current request."""
+    scope = request_scope.get()
+    if scope is not None:
+        scope.has_read_records = True
