@@ -165,7 +165,7 @@ USERS: Sequence[str] = ("identity.roster.offline:RosterUsers",)
 """Sources of users whom the store accepts besides its own.
 
 ``def open(data, secret, config, world)`` returns a `storage.auth.authenticator.Authenticator` that
-is also a `storage.auth.keys.Keys` and a `storage.access_review.actions.ProjectKeys`. A rotation
+is also a `storage.sites.credentials.ProjectSource`. A rotation
 of the cluster's keys waits while its ``has_retired_keys()`` is true.
 """
 
@@ -295,6 +295,7 @@ COMMANDS: Mapping[str, tuple[str, str]] = MappingProxyType(
             "storage.importer.cli:import_group",
             "Import buckets from S3, MinIO or Swift.",
         ),
+        "site": ("storage.sites.site_cli:site_group", "Keep a standby site, and switch to it."),
         "replication": (
             "storage.sites.replication_cli:replication_group",
             "Add targets of bucket replication; compare and repair both sides.",
@@ -330,7 +331,7 @@ TASKS: Mapping[str, Sequence[str]] = MappingProxyType(
         "Store data": ("key", "import", "replication", "volume", "csi", "container", "policy"),
         "See what happens": ("status", "health", "top", "logs", "durability", "fsck", "meter"),
         "Operate a cluster": (
-            *("cluster", "node", "device", "keeper", "upgrade"),
+            *("cluster", "node", "device", "keeper", "upgrade", "site"),
             *("compute", "net", "identity", "control"),
         ),
     }

@@ -43,6 +43,7 @@ SUITES = (
     "s3",
     "swift",
     "imports",
+    "sites",
     "cluster",
     "commit_log",
     "node_tls",

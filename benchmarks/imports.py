@@ -39,12 +39,12 @@ def run(quick: bool) -> list[Row]:
         def by_import(cloud: Cloud) -> None:
             source = ("--from", _url(minio), "--user", minio.access_key)
             command = (ATOLL, "import", "run", "bench", "--data", cloud.data, *source)
-            _call(command, {"ATOLL_IMPORT_SECRET": minio.secret})
+            call(command, {"ATOLL_IMPORT_SECRET": minio.secret})
 
         def by_rclone(cloud: Cloud) -> None:
             flags = (f"--transfers={CONNECTIONS_MAX}", f"--checkers={CONNECTIONS_MAX}")
             command = (rclone, "sync", *flags, f"old:{BUCKET}", f"new:{BUCKET}")
-            _call(command, _remote("OLD", minio) | _remote("NEW", cloud.signer()))
+            call(command, rclone_remote("OLD", minio) | rclone_remote("NEW", cloud.signer()))
 
         expected = small * SMALL_BYTES + large * LARGE_BYTES
         compared = compare(
@@ -65,7 +65,10 @@ def _fill(rclone: str, folder: Path, minio: Signer, small: int, large: int) -> N
     for number in range(1, large):
         (files / f"large-{number:02}").hardlink_to(files / "large-00")
     flags = ("--transfers=8", f"--s3-upload-cutoff={PART_BYTES}B", f"--s3-chunk-size={PART_BYTES}B")
-    _call((rclone, "copy", *flags, "--s3-no-head", files, f"old:{BUCKET}"), _remote("OLD", minio))
+    call(
+        (rclone, "copy", *flags, "--s3-no-head", files, f"old:{BUCKET}"),
+        rclone_remote("OLD", minio),
+    )
     shutil.rmtree(files)
 
 
@@ -98,7 +101,8 @@ def _url(server: Signer) -> str:
     return f"http://{HOST}:{server.port}"
 
 
-def _remote(name: str, server: Signer) -> dict[str, str]:
+def rclone_remote(name: str, server: Signer) -> dict[str, str]:
+    """Return the variables that define a remote of rclone."""
     values = {
         "TYPE": "s3",
         "PROVIDER": "Minio",
@@ -109,7 +113,8 @@ def _remote(name: str, server: Signer) -> dict[str, str]:
     return {f"RCLONE_CONFIG_{name}_{key}": value for key, value in values.items()}
 
 
-def _call(command: Sequence[object], variables: dict[str, str]) -> None:
+def call(command: Sequence[object], variables: dict[str, str]) -> None:
+    """Run a command that must succeed."""
     environment = {"PATH": os.environ["PATH"], "RCLONE_CONFIG": os.devnull, **variables}
     done = subprocess.run(
         list(map(str, command)), env=environment, capture_output=True, text=True, check=False

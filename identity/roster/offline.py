@@ -154,6 +154,20 @@ class RosterUsers:
             return None
         return known.key
 
+    def revision(self) -> bytes:
+        """Return a value that changes with the roster."""
+        tokens = self._tokens or self._open()
+        return b"" if tokens is None else tokens.roster.state()
+
+    def accounts(self) -> list[str]:
+        """Return the accounts of all projects."""
+        tokens = self._tokens or self._open()
+        if tokens is None:
+            return []
+        with tokens.roster.view() as view:
+            projects = {name: find_project(view, name) for name in view.ids(EntryKind.PROJECT)}
+        return [ACCOUNT_PREFIX + name for name, p in projects.items() if p and p.domain_id]
+
     def keys_of(self, account: str) -> list[tuple[str, str, str]]:
         """Return the id of each of an account's keys, with its user's name and id."""
         tokens = self._tokens or self._open()

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from atoll.cluster_secret import Secret
 from atoll.sealer import Sealer
-from atoll.world import World
+from atoll.world import Random, World
 from storage.auth.authenticator import Identity
 from storage.auth.keys import (
     ACCESS_KEY_FORM,
@@ -67,7 +67,7 @@ class AccessKeys:
     ) -> None:
         self._engine = engine
         self._random = world.random
-        self._sealer = Sealer(secret, _CONTEXT, world.random)
+        self._sealer = stored_key_sealer(secret, world.random)
         self._identities = {user.name: identity_of(user) for user in users.values()}
         self._fixed = {key.access_key: key for key in _keys_of(users.values(), self._identities)}
         self._read = lru_cache(maxsize=KEYS_KNOWN_MAX)(self._decrypt)
@@ -93,6 +93,7 @@ class AccessKeys:
             KeyError: there is no such user.
         """
         identity = self._identities[user]
+        await self._engine.check_writable(identity.account)
         access_key = new_access_key(self._random.randbytes(ACCESS_KEY_RANDOM_BYTES))
         secret = new_secret_key(self._random.randbytes(SECRET_KEY_RANDOM_BYTES))
         attributes = Attributes("", {}, {_USER: user, _SECRET: self._encrypt(access_key, secret)})
@@ -120,6 +121,8 @@ class AccessKeys:
 
     async def delete(self, access_key: str) -> bool:
         """Delete a key from the store; return whether it existed."""
+        if key := await self.find(access_key):
+            await self._engine.check_writable(key.identity.account)
         container = await self._engine.container(SYSTEM_ACCOUNT, ACCESS_KEYS)
         if container is None:
             return False
@@ -134,6 +137,11 @@ class AccessKeys:
 
     def _decrypt(self, access_key: str, text: str) -> str:
         return self._sealer.open(b64decode(text), access_key.encode()).decode()
+
+
+def stored_key_sealer(secret: Secret, random: Random) -> Sealer:
+    """Return what encrypts the secrets of the keys in the store."""
+    return Sealer(secret, _CONTEXT, random)
 
 
 def _keys_of(users: Iterable[User], identities: Mapping[str, Identity]) -> Iterable[AccessKey]:

@@ -5,6 +5,7 @@ takes the record. So a crash cannot separate the two. An event is removed once i
 first byte of a key tells what the entry is:
 
     00                  how many events the device has ever taken
+    00 ‖ …              see `storage.device.change_log`
     01 ‖ container id   how many of these were of one container
     02 ‖ number         the events, in the order of their commits
 """

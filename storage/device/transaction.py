@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from typing_extensions import Buffer
 
+from storage.device.change_log import ChangeLog
 from storage.device.pack_appender import PackAppender
 from storage.device.pack_format import PACKED_BYTES_MAX
 from storage.device.pack_index import PackUpdates, find_place
@@ -68,6 +69,7 @@ class Transaction:
     Attributes:
         batch: for reads, and for writes to tables that are not cached here.
         packs: the changes to the places of packed payloads.
+        changes: the log for a standby site.
         folders: payload folders to sync before the commit.
         retired: by the names of payload files, what to do with each once the commit is durable.
         has_shards: whether it stores a record that programs without sharding would misread.
@@ -84,6 +86,7 @@ class Transaction:
     ) -> None:
         self._appender = appender or PackAppender(payloads)
         self.packs = PackUpdates(batch)
+        self.changes = ChangeLog(batch)
         self.batch = batch
         self.payloads = payloads
         self._reclaim_age_s = reclaim_age_s

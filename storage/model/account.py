@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 import xxhash
 
-from storage.model.index import Snapshot, lookup
+from storage.model.index import Snapshot, lookup, walk
 from storage.model.metadata import Metadata, merge, thaw, visible
 from storage.model.seal import DamagedError, pack, unpack_body
 from storage.model.sums import range_bytes
@@ -95,6 +95,11 @@ def read_account(snapshot: Snapshot, name_hash: bytes) -> AccountRecord | None:
     """
     body = lookup(snapshot, TABLE, name_hash)
     return None if body is None else _decode(name_hash, body)
+
+
+def account_names(snapshot: Snapshot) -> list[str]:
+    """Return the names of all accounts on a device, also of deleted ones; raises DamagedError."""
+    return [_decode(key, body).name for key, body in walk(snapshot, TABLE, b"", b"")]
 
 
 @lru_cache(maxsize=RECORDS_KNOWN_MAX)

@@ -28,6 +28,8 @@ MOVE: Final = "x-atoll-move"
 """In a container's metadata: the state of its move to another storage policy."""
 IMPORT: Final = "x-s3-import"
 """In a container's metadata: the import that it belongs to; see `storage.importer.links`."""
+READ_ONLY: Final = "x-atoll-read-only"
+"""In a container's metadata: clients write it at another site; see `storage.model.sites`."""
 UNSURE: Final = "x-atoll-unsure"
 """In the metadata of a record that no majority confirmed. No write may rely on such a record."""
 
@@ -120,6 +122,12 @@ class ContainerRecord(NamedTuple):
         """Whether it belongs to an import that has not been finished."""
         held = self.metadata.get(IMPORT)
         return held is not None and held[0] != ""
+
+    @property
+    def is_read_only(self) -> bool:
+        """Whether this site is its standby, or has been demoted."""
+        mark = self.metadata.get(READ_ONLY)
+        return mark is not None and mark[0] != ""
 
     @property
     def local(self) -> ContainerRecord:

@@ -101,6 +101,13 @@ class QuotaExceededError(StoreError):
         super().__init__(f"{path}: the write would exceed the quota")
 
 
+class ReadOnlyError(StoreError):
+    """Clients write this account at another site; the caller's mistake."""
+
+    def __init__(self) -> None:
+        super().__init__("This site is read-only. Write to the primary site.")
+
+
 class StoreFullError(StoreError):
     """The devices have no room left."""
 

@@ -105,7 +105,8 @@ def occasion_now() -> Occasion:
 def has_listeners(container: ContainerRecord) -> bool:
     """Tell whether anybody wants the events of a container."""
     metadata = container.metadata
-    return any(name in metadata and metadata[name][0] != "" for name in LISTENERS)
+    is_wanted = any(name in metadata and metadata[name][0] != "" for name in LISTENERS)
+    return is_wanted and not container.is_read_only  # the primary site reports them
 
 
 def event_of(

@@ -29,13 +29,19 @@ def source_version(record: ObjectRecord) -> str:
     return record.system.get(SOURCE_VERSION, "") if record.created < NATIVE else ""
 
 
+def import_salt(container: ContainerRecord) -> bytes:
+    """Return the id of the container that was imported. Its copies on standbys store that."""
+    mark = container.metadata[IMPORTED][0]
+    return container.id if mark == "yes" else bytes.fromhex(mark)
+
+
 def foreign_write_id(container: ContainerRecord | None, text: str) -> bytes | None:
     """Return the write id for a source's version id; None if the container cannot have it."""
     if container is None or IMPORTED not in container.metadata:
         return None
     if not (0 < len(text) <= VERSION_ID_LENGTH_MAX and text.isascii() and text.isprintable()):
         return None
-    return blake3(container.id + text.encode()).digest(TIMESTAMP_SIZE_BYTES)
+    return blake3(import_salt(container) + text.encode()).digest(TIMESTAMP_SIZE_BYTES)
 
 
 def position_after(older: bytes, modified_ms: int, version: bytes) -> Timestamp:

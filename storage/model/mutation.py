@@ -5,6 +5,7 @@ A *group* of mutations is atomic on its device: either all are applied in one tr
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from enum import IntEnum
 from typing import Any, NamedTuple
 
@@ -235,6 +236,14 @@ class WithdrawEvent(NamedTuple):
     event_id: bytes
 
 
+class UpdateChangeLog(NamedTuple):
+    """Clear keys of `storage.device.change_log`. A token opens it, and an empty one closes it."""
+
+    cleared: Sequence[bytes]
+    token: bytes | None = None
+    accounts: Sequence[str] = ()
+
+
 class PutFragment(NamedTuple):
     """Record a fragment whose archive is published. From then on the fragment is durable."""
 
@@ -446,6 +455,7 @@ Mutation = (
     | PurgeRows
     | PackFragment
     | SumSubranges
+    | UpdateChangeLog
 )
 
 # A mutation's position in this tuple is its kind on the wire, so only append.
@@ -482,6 +492,7 @@ _KINDS: tuple[Any, ...] = (
     PurgeRows,
     SumSubranges,
     PackFragment,
+    UpdateChangeLog,
 )
 _KIND_OF = {kind: number for number, kind in enumerate(_KINDS)}
 _NESTED: dict[type, dict[int, Any]] = {

@@ -45,6 +45,12 @@ class ClusterDocument:
                 continue  # it was replaced in the meantime
         raise self.contended()
 
+    async def write_id(self, engine: Engine) -> bytes:
+        """Return only the write id, to tell whether the document has changed."""
+        container = await engine.container(SYSTEM_ACCOUNT, RINGS)
+        record = None if container is None else await engine.object(container, self.name)
+        return b"" if record is None else record.write_id
+
     async def replace(self, engine: Engine, content: object, write_id: bytes) -> bool:
         """Store new content if the document still has this write id; return whether it had."""
         container = await ensure_container(engine, SYSTEM_ACCOUNT, RINGS)

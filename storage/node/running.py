@@ -21,6 +21,7 @@ from atoll.world import World, real_world
 from storage.model.errors import StoreError
 from storage.model.index import IndexFailedError
 from storage.node.node import Node, open_node
+from storage.node.site_record import SiteGuard
 
 COMMAND_SLOT = 4094
 """Tells a command's timestamps from those of the workers and the keeper."""
@@ -93,6 +94,7 @@ def run_on_cloud(
     async def main() -> tuple[list[T], OperatorError | StoreError | None]:
         """Return the result or the error; raised through the nursery, it would become a group."""
         async with open_node(world, folder.root, config, COMMAND_SLOT) as node:
+            node.store.guard = SiteGuard(node.store).check
             await node.peers.meet_all()
             try:
                 with trio.move_on_after(timeout_s):

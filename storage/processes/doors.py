@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import cache, partial
 from typing import Any
@@ -13,8 +14,9 @@ from atoll.aws.settings import AwsApiSettings
 from atoll.config import Config, MetricsSettings
 from atoll.control.addresses import url_of_dashboard
 from atoll.data_folder import DataFolder
-from atoll.errors import RefusedError
+from atoll.errors import OperatorError, RefusedError
 from atoll.http import App, Receive, Scope, Send
+from atoll.log import get_logger
 from atoll.metrics import exposition
 from atoll.metrics import read as read_metric
 from atoll.metrics.access import read_access
@@ -22,6 +24,8 @@ from atoll.oidc import load_providers
 from atoll.oidc.settings import OidcSettings
 from atoll.registry import USERS, load
 from atoll.roles import RoleContext
+from atoll.sealer import UnsealError
+from atoll.ticking import rest
 from atoll.world import World
 from atoll.world.shared_region import SharedRegion
 from storage.access_review.actions import AccessReview
@@ -31,14 +35,16 @@ from storage.auth.chain import Authenticators, SeveralKeys
 from storage.auth.key_usage import KeyUsage
 from storage.auth.static_users import StaticUsers, identity_of
 from storage.auth.suspensions import Suspensions
-from storage.auth.users_file import User, read_users_file
+from storage.auth.users_file import User
 from storage.data_folder import StorageFolder
+from storage.duties.failures import EXPECTED
 from storage.importer.fall_through import FallThrough
 from storage.minio.app import MinioApp
 from storage.minio.cluster import ClusterView
 from storage.model.path import PathHasher
 from storage.node.node import Node
 from storage.node.report import ask_supervisor
+from storage.node.site_record import SiteGuard
 from storage.processes.front import Front
 from storage.processes.relay import Relay
 from storage.processes.tenants import Tenants
@@ -59,11 +65,17 @@ from storage.s3.provision_settings import ProvisionSettings
 from storage.s3.provisioning import provide_buckets
 from storage.s3.settings import S3Settings
 from storage.settings import StorageSettings
+from storage.sites import credentials
+from storage.sites.primary import Primary
+from storage.sites.site import Site
 from storage.swift.app import SwiftApp
 from storage.swift.operator.local_view import LocalView
 from storage.swift.operator.read_only import ReadOnly
 from storage.swift.settings import SwiftSettings
 from storage.swift.sync.realms import Realms
+
+SITE_INTERVAL_S, SITE_TIMEOUT_S = 1.0, 3.0
+log = get_logger()
 
 
 class Doors:
@@ -86,6 +98,10 @@ class Doors:
         self._context = context
         self._node = node
         self._usage = usage
+        self._inherited: list[credentials.Credential] = []
+        self._inherited_id = b""
+        self._guard = SiteGuard(node.store)
+        node.store.guard = self._guard.check
         secret = node.secret
         self._others = [
             load(path)(context.data, secret, context.config, context.world) for path in USERS
@@ -105,6 +121,26 @@ class Doors:
         """Return the account whose share a request uses under overload."""
         return await self._tenants.identify(scope)
 
+    async def follow_site(self, task_status: trio.TaskStatus[None]) -> None:
+        """Accept the credentials from other sites, and their changes, until cancelled."""
+        await self._read_inherited()
+        task_status.started()
+        while True:
+            await rest(SITE_INTERVAL_S)
+            await self._read_inherited()
+
+    async def _read_inherited(self) -> None:
+        try:
+            with suppress(*EXPECTED), trio.move_on_after(SITE_TIMEOUT_S):
+                write_id = await credentials.DOCUMENT.write_id(self._node.store)
+                if write_id != self._inherited_id:
+                    await self._guard.refresh()
+                    self._inherited = await credentials.read_credentials(Site.of(self._node))
+                    await self._read_again()
+                    self._inherited_id = write_id
+        except (OperatorError, UnsealError) as error:
+            log.warning("cannot apply another site's credentials; will retry", reason=str(error))
+
     async def provide_buckets(self) -> None:
         """Create the buckets of `provision.buckets`; raises RefusedError."""
         if buckets := self._context.config[ProvisionSettings].buckets:
@@ -113,13 +149,16 @@ class Doors:
             await provide_buckets(self._s3.services, identity_of(self._first_user), buckets)
 
     def _open(self) -> tuple[App, S3App, User | None, Tenants]:
-        return _open(self._context, self._node, self._others, self._rate_limits, self._usage)
+        return _open(
+            self._context, self._node, self._others, self._inherited, self._rate_limits, self._usage
+        )
 
 
 def _open(
     context: RoleContext,
     node: Node,
-    others: Sequence[Any],
+    sources: Sequence[Any],
+    from_other_sites: Sequence[credentials.Credential],
     rate_limits: RateLimits | None,
     usage: KeyUsage | None,
 ) -> tuple[App, S3App, User | None, Tenants]:
@@ -127,9 +166,11 @@ def _open(
     world, config = context.world, context.config
     swift_settings, s3_settings = _api_settings(config)
     secret = node.secret
-    users = read_users_file(StorageFolder(context.data).users, world)
+    site = Site.of(node).with_fixed_users()
+    inherited = credentials.Inherited(site, from_other_sites, sources)
+    users, others = inherited.users, [inherited, *sources] if from_other_sites else sources
     suspended = Suspensions(others, users.values())
-    fixed = StaticUsers(users, secret, world.clock, suspended=suspended)
+    inherited.issuer = fixed = StaticUsers(users, secret, world.clock, suspended=suspended)
     keyring = open_keyring(node.cluster.encryption_secrets, s3_settings.kms_key_file, world)
     realms = Realms.load(swift_settings.sync_realms_file, swift_settings.sync_cluster)
     node.store.keys = keyring
@@ -181,6 +222,7 @@ def _open(
         s3.control,
         minio=MinioApp(s3, iam, principals.other_keys, cluster, first.account if first else ""),
         volumes=_volume_api(world, node),
+        site=Primary(site, sources),
     )
     return _with_aliases(front, swift_settings, world), s3, first, Tenants(s3, tokens)
 

@@ -28,7 +28,9 @@ METRICS_PATH: Final = b"/-/metrics"
 HEALTH_PATH: Final = b"/healthcheck"
 _MONITORING_PATHS: Final = HEALTH_PATHS | {HEALTH_PATH, METRICS_PATH}
 VOLUMES_PREFIX: Final = b"/-/volumes/"
+SITE_PREFIX: Final = b"/-/site/"
 _PREFIXES: Final = (
+    SITE_PREFIX,
     b"/v1/",
     b"/v1.0/",
     b"/auth/v1.0/",
@@ -64,6 +66,7 @@ class Front:
         s3_control: S3 Control, if enabled.
         minio: MinIO's APIs, if enabled; it passes other requests on to S3.
         volumes: the remote API of standalone volumes.
+        site: serves a standby site.
     """
 
     def __init__(
@@ -80,9 +83,11 @@ class Front:
         s3_control: App | None = None,
         minio: App | None = None,
         volumes: App | None = None,
+        site: App | None = None,
     ) -> None:
         self._swift = swift
         self._volumes = s3 if volumes is None else volumes
+        self._site = s3 if site is None else site
         self._s3 = s3
         self._bucket_of_host = bucket_of_host
         self._exposition = exposition
@@ -110,6 +115,8 @@ class Front:
                 door = self._minio
             elif path.startswith(VOLUMES_PREFIX) and not self._swift_claims(scope):
                 door = self._s3 if self._is_s3(scope) else self._volumes
+            elif path.startswith(SITE_PREFIX) and not self._swift_claims(scope):
+                door = self._s3 if self._is_s3(scope) else self._site
             else:
                 door = self._s3 if self._is_s3(scope) else self._swift
             await door(scope, receive, send)

@@ -120,6 +120,7 @@ async def main(context: RoleContext) -> None:
                 nursery.start_soon(_serve_nodes, context, node, listener)
             await node.peers.meet_all()
             await nursery.start(serve_jobs, site, context.name)
+            await nursery.start(doors.follow_site)
             await doors.provide_buckets()
             context.ready()
             await host(

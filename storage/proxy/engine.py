@@ -218,6 +218,9 @@ class Engine(Protocol):
 
     # accounts
 
+    async def check_writable(self, account: str) -> None:
+        """Raise ReadOnlyError if clients write an account at another site, as all writes do."""
+
     async def account(self, account: str) -> tuple[AccountRecord, Counters] | None:
         """Return an account with its exact counters (rows: containers), or None."""
 

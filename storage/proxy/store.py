@@ -4,7 +4,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Final
 
@@ -20,8 +20,10 @@ from storage.model.listing import Entry, Query
 from storage.model.object import FRAGMENTS, NULL_VERSION, PAYLOAD, STORED_SIZE, TIER, ObjectRecord
 from storage.model.path import PathHasher
 from storage.model.policies import Policies
+from storage.model.reserved import is_reserved
 from storage.model.row import Counters
 from storage.model.shards import belongs_to, is_shard, root_name
+from storage.model.sites import is_following, require_writable
 from storage.model.timestamp import ZERO, HybridClock, Timestamp
 from storage.model.version_rows import VersionEntry, VersionQuery
 from storage.placement.voters import Placement
@@ -78,6 +80,7 @@ class Store:
         features: decides which formats may be written. The node sets it.
         keys: for sealed objects. Roles that read those set them, also at each reload.
         imports: serves the containers that are being imported. Roles that use those set it.
+        guard: implements `check_writable`, in the processes that act for clients.
     """
 
     def __init__(
@@ -92,6 +95,7 @@ class Store:
         self.features: FeatureGate = FixedFeatures()
         self.keys: SealKeys = NoKeys()
         self.imports: Imports | None = None
+        self.guard: Callable[[str], Awaitable[None]] | None = None
         self.world = world
         self.clock = clock
         self.hasher = hasher
@@ -130,6 +134,10 @@ class Store:
 
     # accounts
 
+    async def check_writable(self, account: str) -> None:
+        if self.guard is not None and not is_reserved(account) and not is_following.get():
+            await self.guard(account)
+
     async def account(self, account: str) -> tuple[AccountRecord, Counters] | None:
         return await self.accounts.summary(account)
 
@@ -140,9 +148,11 @@ class Store:
         return await self.accounts.counters_by_policy(record)
 
     async def update_account(self, account: str, values: Mapping[str, str]) -> None:
+        await self.check_writable(account)
         await self.accounts.update(account, values)
 
     async def delete_account(self, account: str) -> None:
+        await self.check_writable(account)
         await self.accounts.delete(account)
 
     async def list_containers(self, account: str, query: Query) -> list[Entry]:
@@ -178,6 +188,7 @@ class Store:
         self, account: str, container: str, values: Mapping[str, str], policy: int | None = None
     ) -> bool:
         """Create a container and, where it is missing, its account."""
+        await self.check_writable(account)
         await self.accounts.ensure(account)
         if policy is None:
             policy = self.policies.default.number
@@ -186,9 +197,11 @@ class Store:
     async def update_container(
         self, account: str, container: str, values: Mapping[str, str]
     ) -> None:
+        await self.check_writable(account)
         await self.containers.update(account, container, values)
 
     async def delete_container(self, account: str, container: str) -> None:
+        await self.check_writable(account)
         record = await self.containers.find(account, container)
         is_importing = record is not None and record.is_importing
         if record is not None and is_importing and await self.list_versions(record, _FIRST):
@@ -279,7 +292,7 @@ class Store:
         self, container: ContainerRecord, record: ObjectRecord, unseal: Unseal | None = None
     ) -> OpenedPayload:
         """Open an object's payload."""
-        return self._decode(record, self._open_stored(container, record), unseal)
+        return self._decode(record, self.open_stored(container, record), unseal)
 
     def _decode(
         self, record: ObjectRecord, stored: OpenedPayload, unseal: Unseal | None
@@ -294,7 +307,7 @@ class Store:
         """Return the manifest of a composite; None for a plain object."""
         if not record.manifest_size_bytes:
             return None
-        return await self.composites.manifest(record, self._open_stored(container, record))
+        return await self.composites.manifest(record, self.open_stored(container, record))
 
     async def _find_segment(
         self, container: ContainerRecord, name: str
@@ -302,9 +315,10 @@ class Store:
         if not container.is_importing:
             return await self._tier_reader.find_with_payload(container, name)
         record = await self.object(container, name)
-        return None if record is None else (record, self._open_stored(container, record))
+        return None if record is None else (record, self.open_stored(container, record))
 
-    def _open_stored(self, container: ContainerRecord, record: ObjectRecord) -> OpenedPayload:
+    def open_stored(self, container: ContainerRecord, record: ObjectRecord) -> OpenedPayload:
+        """Open the bytes as they are stored: ciphertext, or a manifest."""
         if record.changed == ZERO:
             return self._imports_of(container).open(container, record)
         name_hash = self.hasher(record.account, record.container, record.name)
@@ -334,6 +348,7 @@ class Store:
         versioned: Versioning = Versioning.OFF,
         write_id: Timestamp | None = None,
     ) -> ObjectRecord:
+        require_writable(container)
         if condition is not None and container.is_importing:
             await self._imports_of(container).fetch(container, name, None, condition)
         new = NewObject(container, name, attributes, body, size_bytes, etag, condition, versioned)
@@ -352,6 +367,7 @@ class Store:
         versioned: Versioning = Versioning.OFF,
         write_id: Timestamp | None = None,
     ) -> ObjectRecord:
+        require_writable(container)
         invariant(bool(manifest), "a manifest has bytes", container=container.name, name=name)
         if condition is not None and container.is_importing:
             await self._imports_of(container).fetch(container, name, None, condition)
@@ -376,6 +392,7 @@ class Store:
         bypass_governance: bool = False,
         prepared: PreparedAmendment | None = None,
     ) -> ObjectRecord:
+        require_writable(container)
         if container.is_importing:
             await self._imports_of(container).fetch(container, name, version)
         return await change_at_home(
@@ -398,6 +415,7 @@ class Store:
         marked: Mapping[str, str] | None = None,
         is_exact: bool = True,
     ) -> Deletion:
+        require_writable(container)
         if container.is_importing:
             imports = self._imports_of(container)
             return await imports.delete_object(container, name, condition, versioned, marked)
@@ -414,6 +432,7 @@ class Store:
     async def delete_objects(
         self, container: ContainerRecord, names: Sequence[str], *, is_exact: bool = True
     ) -> list[Deletion | StoreError]:
+        require_writable(container)
         if not container.is_importing:
             return await self._mass_deletion.delete(container, names, is_exact)
         results: list[Deletion | StoreError] = []
@@ -433,6 +452,7 @@ class Store:
         *,
         bypass_governance: bool = False,
     ) -> ObjectRecord:
+        require_writable(container)
         if container.is_importing:
             return await self._imports_of(container).delete_version(
                 container, name, version, condition, bypass_governance

@@ -105,6 +105,8 @@ async def _settle(due: Due, store: Store, replica: LocalReplica, report: DueRepo
     if due.kind == DueKind.EXPIRE:
         account, container_name, name, version = due.names
         container = await store.container(account, container_name)
+        if container is not None and container.is_read_only:
+            return False  # the primary site decides, until this one is promoted
         if container is not None:
             write_id = due.subject[PREFIX_SIZE_BYTES:]
             report.expired += await store.expire_object(container, name, version, write_id)

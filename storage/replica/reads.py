@@ -13,6 +13,7 @@ from typing import Any, Final, Generic, NamedTuple, TypeVar, TypeVarTuple
 from atoll.world import DiskError
 from storage.container.shards import SourcePage, Survey, continue_survey, read_source_page
 from storage.container.stretch import RowStretch, read_row_stretch
+from storage.device.change_log import LogPage, read_log
 from storage.device.comparison import (
     CollectionDigest,
     Copy,
@@ -36,7 +37,7 @@ from storage.device.ledger import (
     range_states,
 )
 from storage.device.packed_snapshot import read_inline
-from storage.model.account import AccountRecord, read_account
+from storage.model.account import AccountRecord, account_names, read_account
 from storage.model.container import ContainerRecord, read_container
 from storage.model.due import Due, read_due
 from storage.model.event import Event
@@ -61,6 +62,7 @@ from storage.model.paging import PageRequest, Run, count_ranges, read_page
 from storage.model.row import Counters, Row, decode_counters, read_row, scan_rows, scan_rows_back
 from storage.model.seal import DamagedError, unpack_body
 from storage.model.shards import is_plain
+from storage.model.sites import Subject
 from storage.model.sparse_rows import SparseSnapshot
 from storage.model.sums import read_subrange_cursor
 from storage.model.version_rows import VersionEntry, VersionQuery, list_versions, versions_id
@@ -509,6 +511,13 @@ EVENTS = Read(
     is_vote=False,
 )
 """Events that must be delivered, in order, with numbers greater than `after`."""
+
+CHANGES = Read(
+    "changes", read_log, (plain, plain), named(LogPage, entries=many(both(plain, named(Subject))))
+)
+"""The changes for a standby site, after a key. Like the next, it needs the feature `sites`."""
+
+ACCOUNT_NAMES = Read("account_names", account_names, (), many(plain))
 
 FRAGMENTS = Read("fragments", read_fragments, (plain, plain), _FRAGMENTS, is_vote=False)
 """The fragments of a payload that the device has, including damaged ones."""

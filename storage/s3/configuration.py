@@ -16,13 +16,14 @@ from storage.model.container import ContainerRecord
 from storage.model.errors import ObjectMissingError, PreconditionFailedError, UnavailableError
 from storage.model.object import ObjectRecord
 from storage.model.reserved import configuration_of
+from storage.model.sites import require_writable
 from storage.proxy.engine import Attributes, BytesBody, Engine, if_unchanged
 from storage.proxy.system_containers import ensure_container
 from storage.s3.errors import S3Error
 
 DOCUMENTS_KNOWN_MAX: Final = 1024
 LOOKS_MAX: Final = 8
-_POINTER: Final = "x-s3-config-"
+POINTER: Final = "x-s3-config-"
 
 log = get_logger(part="configurations")
 
@@ -99,6 +100,7 @@ class Configurations:
         Raises:
             ContainerMissingError: the bucket was deleted meanwhile.
         """
+        require_writable(bucket)
         container = await ensure_container(
             self._engine, bucket.account, configuration_of(bucket.name)
         )
@@ -121,6 +123,7 @@ class Configurations:
         Raises:
             UnavailableError: the document kept being replaced.
         """
+        require_writable(bucket)
         for _ in range(LOOKS_MAX):
             container = await self._engine.container(bucket.account, configuration_of(bucket.name))
             former = None if container is None else await self._engine.object(container, kind)
@@ -146,7 +149,7 @@ class Configurations:
         raise UnavailableError(f"The {kind} of {bucket.name} kept changing during an update.")
 
     async def _point(self, bucket: ContainerRecord, kind: str, document: ObjectRecord) -> None:
-        pointer = {_POINTER + kind: document.write_id.hex()}
+        pointer = {POINTER + kind: document.write_id.hex()}
         await self._engine.update_container(bucket.account, bucket.name, pointer)
 
     async def delete(self, bucket: ContainerRecord, kind: str) -> bool:
@@ -157,7 +160,7 @@ class Configurations:
         """
         if not pointer_of(bucket, kind):
             return False
-        await self._engine.update_container(bucket.account, bucket.name, {_POINTER + kind: ""})
+        await self._engine.update_container(bucket.account, bucket.name, {POINTER + kind: ""})
         container = await self._engine.container(bucket.account, configuration_of(bucket.name))
         if container is not None:
             try:
@@ -179,7 +182,7 @@ class Configurations:
             if found is None:
                 return None
             record, opening = found
-            if record.write_id.hex() != pointer:
+            if record.write_id.hex() != pointer and not bucket.is_read_only:
                 await self._point(bucket, kind, record)
             try:
                 async with opening as payload:
@@ -194,5 +197,5 @@ class Configurations:
 
 def pointer_of(bucket: ContainerRecord, kind: str) -> str:
     """Return the write id of a bucket's document in hexadecimal; empty if it has none."""
-    held = bucket.metadata.get(_POINTER + kind)
+    held = bucket.metadata.get(POINTER + kind)
     return held[0] if held is not None else ""

@@ -18,6 +18,7 @@ from storage.model.errors import (
     ContainerMissingError,
     ObjectMissingError,
     PreconditionFailedError,
+    ReadOnlyError,
 )
 from storage.model.object import ObjectRecord
 from storage.model.reserved import BUCKET_NAMES, SYSTEM_ACCOUNT
@@ -139,7 +140,10 @@ class BucketNames:
     async def _adopt(self, name: str, account: str, owner: str) -> None:
         """Take a name, unless another request takes it for the same account just now."""
         try:
+            await self._engine.check_writable(account)
             await self.take(name, account, owner)
+        except ReadOnlyError:
+            return  # its own account can read it without a claim
         except S3Error:
             if await self.claim_of(name, account) is None:
                 raise

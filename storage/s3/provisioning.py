@@ -11,7 +11,13 @@ import trio
 from atoll.errors import RefusedError
 from atoll.log import get_logger
 from storage.auth.authenticator import Identity
-from storage.model.errors import OUTAGES, ContainerMissingError, StoreError, UnavailableError
+from storage.model.errors import (
+    OUTAGES,
+    ContainerMissingError,
+    ReadOnlyError,
+    StoreError,
+    UnavailableError,
+)
 from storage.s3.access.gate import POLICY
 from storage.s3.access.granting import block_of
 from storage.s3.buckets import Buckets
@@ -51,6 +57,8 @@ async def provide_buckets(services: Services, owner: Identity, buckets: Sequence
             try:
                 await _provide(services, owner, name, access)
                 break
+            except ReadOnlyError:
+                return  # a standby has the buckets of its primary
             except (S3Error, StoreError) as error:
                 is_race = isinstance(error, S3Error) and error.code == "OperationAborted"
                 if not (is_race or isinstance(error, (*OUTAGES, ContainerMissingError))):

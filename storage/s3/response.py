@@ -20,6 +20,7 @@ from storage.model.errors import (
     PayloadLostError,
     PreconditionFailedError,
     QuotaExceededError,
+    ReadOnlyError,
     SealedError,
     StoreError,
     StoreFullError,
@@ -44,6 +45,7 @@ CODE_OF_STORE_ERROR: dict[type[StoreError], str] = {
     OutcomeUnknownError: "ServiceUnavailable",
     PayloadLostError: "InternalError",
     StoreFullError: "InsufficientStorage",
+    ReadOnlyError: "AccessDenied",
     QuotaExceededError: "QuotaExceeded",
     VersionMissingError: "NoSuchVersion",
     LockedError: "AccessDenied",
@@ -80,6 +82,8 @@ def of_store_error(error: StoreError, bucket: str, key: str) -> S3Error:
         bucket: the requested bucket.
         key: the requested key.
     """
+    if isinstance(error, ReadOnlyError):
+        return S3Error("AccessDenied", str(error))
     if isinstance(error, EtagMismatchError):
         return wrong_md5(error.announced, error.etag)
     if isinstance(error, BodyTooLargeError):

@@ -18,6 +18,7 @@ from storage.model.errors import (
     PayloadLostError,
     PreconditionFailedError,
     QuotaExceededError,
+    ReadOnlyError,
     SealedError,
     StoreError,
     StoreFullError,
@@ -84,6 +85,7 @@ STATUS_OF_STORE_ERROR: dict[type[StoreError], int] = {
     ContainerNotEmptyError: 409,
     PreconditionFailedError: 412,
     BodyTooLargeError: 413,
+    ReadOnlyError: 405,
     QuotaExceededError: 413,
     EtagMismatchError: 422,
     BodyIncompleteError: 499,
@@ -166,6 +168,8 @@ def page(status: int, *headers: Header) -> Response:
 
 def of_store_error(error: StoreError) -> Response:
     """Return the response for an error of the store."""
+    if isinstance(error, ReadOnlyError):
+        return Response(405, [HTML], str(error).encode())
     if isinstance(error, QuotaExceededError):
         of_policy = b"" if error.policy is None else b"policy "
         return Response(413, [HTML], b"Upload exceeds %bquota." % of_policy)

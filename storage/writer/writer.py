@@ -69,6 +69,7 @@ from storage.model.mutation import (
     PutStretch,
     Status,
     SumSubranges,
+    UpdateChangeLog,
     WithdrawEvent,
     WithdrawObject,
     WithdrawRow,
@@ -116,6 +117,10 @@ def _withdraw_event(txn: Transaction, ask: WithdrawEvent) -> Decision:
     return Decision(ACCEPTED, lambda: withdraw_event(txn.batch, ask.event_id))
 
 
+def _update_change_log(txn: Transaction, ask: UpdateChangeLog) -> Decision:
+    return Decision(ACCEPTED, lambda: txn.changes.update(ask.cleared, ask.token, ask.accounts))
+
+
 def _owe_listing(txn: Transaction, ask: OweListing) -> Decision:
     def effect() -> None:
         for number in ask.ranges:
@@ -160,6 +165,7 @@ _SERVERS: dict[type, Callable[[Transaction, Any], Decision]] = {
     OweRow: _owe_row,
     ClearEvents: _clear_events,
     WithdrawEvent: _withdraw_event,
+    UpdateChangeLog: _update_change_log,
     PutFragment: storage.object.fragment_server.put,
     PackFragment: storage.object.fragment_server.put_packed,
     DropFragments: storage.object.fragment_server.drop,
@@ -470,6 +476,7 @@ class Writer:
                 )
                 self._index_deferred(txn)
                 change(txn)
+                txn.changes.finish()
                 txn.finish()
                 if txn.has_shards and self._allow_shards is not None:
                     self._allow_shards()
@@ -507,6 +514,9 @@ class Writer:
             for decision in decisions:
                 if decision.effect is not None:
                     decision.effect()
+            if txn.changes.token:
+                for mutation in group:
+                    txn.changes.record(mutation)
         except DamagedError as error:
             raise _GroupFailedError(number) from error
         return outcomes

@@ -55,13 +55,15 @@ class Run:
         try:
             for fault in faults:
                 _report(fault)
-                self._work_during(fault, self._batch)
+                self.work_during(fault)
             self._work_until_settled()
             self._verify()
         finally:
             verification.check_logs(self._cluster)  # a traceback explains most other failures
 
-    def _work_during(self, fault: Fault, count: int) -> None:
+    def work_during(self, fault: Fault, count: int | None = None) -> None:
+        """Let each client do some operations, by default a batch."""
+        count = self._batch if count is None else count
         with ThreadPoolExecutor(len(self.buckets)) as pool:
             clients = [pool.submit(_operate, bucket, count) for bucket in self.buckets]
             fault(self._cluster)
@@ -74,7 +76,7 @@ class Run:
         for _ in range(STEPS_MAX):
             epoch = cluster.epoch()
             _report(f"epoch {epoch}, {cluster.rings().file.stage.name}")
-            self._work_during(no_fault, self._batch // 6)
+            self.work_during(no_fault, self._batch // 6)
             if retry(partial(self._is_last_step, epoch)):
                 return
         raise Violation(f"the rings still change after {STEPS_MAX} steps")

@@ -30,7 +30,7 @@ from storage.proxy.agreement.ballots import Ballot
 from storage.proxy.registers.agreement import Attempts
 from storage.proxy.registers.recorder import null_id, placed, rows_of_current
 from storage.proxy.registers.records import Records
-from storage.proxy.registers.writes import Target
+from storage.proxy.registers.writes import HasVersionsError, LostRaceError, Target
 
 
 class Graft(NamedTuple):
@@ -102,10 +102,15 @@ class Grafts:
         """
         async with self._key_locks.of(target.name.hash):
             attempts = Attempts(self._agreement, target, is_judged=True)
+            has_versions = not record.is_null or target.container.versioned_since != ZERO
             while await attempts.need_another():
                 try:
                     ballot = await attempts.ballot()
-                    return await self._attempt(target, record, graft, ballot, locations, payload)
+                    return await self._attempt(
+                        target, record, graft, ballot, locations, payload, has_versions
+                    )
+                except HasVersionsError:  # tombstones from an earlier container of this name
+                    has_versions, attempts.failure = True, LostRaceError()
                 except Exception as error:
                     attempts.failure = error
             return attempts.counted
@@ -118,6 +123,7 @@ class Grafts:
         ballot: Ballot | None,
         locations: Mapping[int, Location] | None,
         payload: bytes,
+        has_versions: bool,
     ) -> ObjectRecord:
         sight = await self._recorder.see(target, graft.version, ballot)
         held, head = sight.version, sight.standing.head
@@ -133,7 +139,6 @@ class Grafts:
         if ballot is not None:
             lineage = lineage_after(held, timestamp)
             record = record._replace(system={**record.system, LINEAGE: lineage})
-        has_versions = not record.is_null or target.container.versioned_since != ZERO
         ask = PutObject(
             target.name.policy,
             target.name.hash,

@@ -40,6 +40,7 @@ from storage.model.quotas import (
     container_limit,
 )
 from storage.model.reserved import bucket_of_payloads, is_reserved
+from storage.model.sites import is_following
 from storage.model.timestamp import ClockDriftError
 from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.request_scope import advance_request_time
@@ -245,7 +246,7 @@ class Quotas:
         multipart objects and tier objects also count towards their bucket. Account quotas do not
         apply to resellers.
         """
-        if is_reserved(container.account):
+        if is_reserved(container.account) or is_following.get():  # the primary has checked
             return []
         found: list[_Limited] = []
         counts_objects = not is_reserved(container.name)

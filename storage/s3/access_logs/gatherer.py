@@ -56,7 +56,7 @@ class Gatherer:
     def record(self, request: Request, status: int, sent_bytes: int, duration_s: float) -> None:
         """Record a response, if its bucket is logged."""
         bucket = request.container
-        if bucket is None or not pointer_of(bucket, LOGGING):
+        if bucket is None or not pointer_of(bucket, LOGGING) or bucket.is_read_only:
             return
         at_s = wall_s(self._world.clock) - duration_s
         line = log_line(request, at_s, status, sent_bytes, duration_s)

@@ -65,6 +65,7 @@ class Seal(NamedTuple):
         bucket_key: whether the client, or the bucket, asked for a bucket key.
         check: check value by which a customer's key is recognized.
         wrapped_key: the encrypted data key; empty if the parts have their own.
+        bucket: the bucket that the data key is bound to, if the object was moved out of it.
     """
 
     mode: Mode
@@ -75,6 +76,7 @@ class Seal(NamedTuple):
     bucket_key: bool = False
     check: bytes = b""
     wrapped_key: bytes = b""
+    bucket: str = ""
 
     def to_system(self) -> dict[str, str]:
         """Return the system metadata that stores the seal."""
@@ -88,6 +90,7 @@ class Seal(NamedTuple):
             "bucket_key": self.bucket_key,
             "check": b64encode(self.check).decode("ascii"),
             "key": b64encode(self.wrapped_key).decode("ascii"),
+            "bucket": self.bucket,
         }
         kept = {name: value for name, value in fields.items() if value}
         return {SEAL: json.dumps(kept, separators=(",", ":"))}
@@ -130,6 +133,7 @@ class Seal(NamedTuple):
 
     def _bound(self, place: Place) -> bytes:
         """Return the data that the encrypted data key is bound to."""
+        place = place._replace(bucket=self.bucket) if self.bucket else place
         facts = (VERSION, self.mode, self.kms_key, self.context, *place)
         return json.dumps(facts).encode()
 
@@ -155,6 +159,7 @@ def seal_of(system: Mapping[str, str]) -> Seal | None:
         fields.get("bucket_key", False),
         b64decode(fields.get("check", "")),
         b64decode(fields.get("key", "")),
+        fields.get("bucket", ""),
     )
 
 

@@ -18,7 +18,7 @@ from atoll.world import World, wall_s
 from storage.auth.key_usage import KeyUsage
 from storage.auth.keys import AccessKey, TokenKeys
 from storage.auth.users_file import User as FixedUser
-from storage.model.errors import BodyIncompleteError, StoreError
+from storage.model.errors import BodyIncompleteError, ReadOnlyError, StoreError
 from storage.s3.access.authentication import TOKEN_SCHEME, find_key, find_token_key
 from storage.s3.access.global_keys import Situation
 from storage.s3.access.owner import display_name
@@ -343,6 +343,8 @@ def _explain(error: Exception) -> IamError:
         return IamError(_CODE_OF_OIDC_ERROR[type(error)], str(error))
     if isinstance(error, BodyIncompleteError):
         return IamError("IncompleteSignature", "The body broke off.")
+    if isinstance(error, ReadOnlyError):
+        return IamError("AccessDenied", str(error))
     if isinstance(error, FeatureUnavailableError):
         return IamError("ServiceUnavailable", str(error))
     if isinstance(error, StoreError | UnavailableError):

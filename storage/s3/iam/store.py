@@ -163,6 +163,7 @@ class DirectoryStore:
                 directory; LimitExceeded, the directory would be too large.
             FeatureUnavailableError: a node could not read the changed directory.
         """
+        await self._engine.check_writable(account)
         container = await ensure_container(self._engine, SYSTEM_ACCOUNT, DIRECTORIES)
         for _ in range(ATTEMPTS_MAX):
             snapshot = await self.get(account)
@@ -219,6 +220,8 @@ class DirectoryStore:
 
         The account's directory must already contain the key.
         """
+        if overwrite:
+            await self._engine.check_writable(account)
         container = await ensure_container(self._engine, SYSTEM_ACCOUNT, IAM_KEYS)
         attributes = _key_attributes(account, limits)
         condition = None if overwrite else if_unchanged(b"")
@@ -232,6 +235,7 @@ class DirectoryStore:
         Raises:
             IamError: EntityAlreadyExists, another account or a concurrent request has the id.
         """
+        await self._engine.check_writable(account)
         container = await ensure_container(self._engine, SYSTEM_ACCOUNT, IAM_KEYS)
         attributes = _key_attributes(account, limits)
         former = await self._engine.object(container, key)

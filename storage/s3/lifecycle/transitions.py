@@ -109,7 +109,7 @@ class TransitionWorker:
         with self._epochs.request():
             buckets = [
                 (bucket.account, bucket.name)
-                async for bucket in configured_buckets(self._store, LIFECYCLE)
+                async for bucket in configured_buckets(self._store, LIFECYCLE, with_read_only=True)
                 if self._is_ours(bucket)
             ]
         for account, name in buckets:

@@ -332,6 +332,7 @@ async def s3_api(
     rate_limits: RateLimitSettings | None = None,
     oidc: OidcSettings | None = None,
     accepts_any_class: bool = False,
+    secret: bytes = bytes(range(32)),
     **store: Any,
 ) -> AsyncIterator[S3]:
     """Open the API over a store in memory."""
@@ -343,10 +344,10 @@ async def s3_api(
         settings = settings or S3Settings()
         users = {user.name: user for user in USERS}
         directories = DirectoryStore(memory.store)
-        principals = Principals(keys, users, directories, bytes(range(32)), memory.world)
+        principals = Principals(keys, users, directories, secret, memory.world)
         providers = load_providers(oidc or OidcSettings(), memory.world)
         iam = IamApp(principals, directories, users, settings, memory.world, providers)
-        keyring = Keyring([bytes(range(32))], KMS_KEYS)
+        keyring = Keyring([secret], KMS_KEYS)
         memory.store.keys = keyring
         limiter = RateLimiter(OwnRegion(), memory.world.clock, bytes(32))
         app = S3App(

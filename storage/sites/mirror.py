@@ -1,0 +1,251 @@
+"""Makes subjects here equal to their present state at the primary.
+
+Only one task at a time reads and applies a subject, so an older state never follows a newer one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import aclosing, suppress
+from typing import Final
+
+from atoll.concurrency import gather
+from storage.duties.failures import isolate
+from storage.importer.history import local_versions
+from storage.importer.source import SourceError
+from storage.model.container import READ_ONLY, TIMES, ContainerRecord
+from storage.model.errors import ContainerMissingError
+from storage.model.listing import Query
+from storage.model.lock import COMPLIANCE, MODE, protects, retained_until_s
+from storage.model.object import ObjectRecord
+from storage.model.reserved import SYSTEM_ACCOUNT, configuration_of
+from storage.model.sites import Subject, is_followed
+from storage.model.timestamp import ZERO
+from storage.node.site_record import SiteRecord
+from storage.proxy.agreement.key_locks import KeyLocks
+from storage.proxy.system_containers import delete_prefix
+from storage.s3.configuration import Configurations
+from storage.s3.names import OWNER, BucketNames
+from storage.sites.exports import BucketState, Exports
+from storage.sites.protocol import TIMEOUT_S, SiteReader, State, state_of
+from storage.sites.recovery import RECOVERED, Recovery
+from storage.sites.site import Site
+from storage.sites.stored_keys import KeyObject, StoredKeys
+from storage.sites.versions import Versions, has_same_attributes
+
+WRITES_AT_ONCE: Final = 128
+CONTAINERS_KNOWN_MAX: Final = 10_000
+_LOCK_MARGIN_S: Final = 600
+"""A compliance lock that ends this soon is waited for, because the clocks may differ."""
+
+
+class PostponedError(Exception):
+    """A subject takes long, or needs another attempt. This is no failure."""
+
+
+class Mirror:
+    """Applies the primary's state. The task must have set `is_following`."""
+
+    def __init__(self, site: Site, record: SiteRecord, primary: SiteReader) -> None:
+        self.recovery = Recovery(site, record)
+        self._site = site
+        self._store = site.store
+        self._accounts = record.accounts
+        self._primary = primary
+        self._local = Exports(site, record.accounts)
+        self._versions = Versions(site)
+        self._busy: set[Subject] = set()
+        self._locks = KeyLocks(TIMEOUT_S)
+        self._applied: dict[Subject, bytes] = {}
+
+    async def update(
+        self, subjects: Sequence[Subject], *, is_quick: bool
+    ) -> Mapping[Subject, bytes | Exception]:
+        """Return for each subject the primary's timestamp that it now has here, or an error.
+
+        Args:
+            is_quick: postpone whatever would delay the others.
+
+        Raises:
+            StoreError: one of the sites is unavailable.
+        """
+        results: dict[Subject, bytes | Exception] = dict.fromkeys(subjects, PostponedError())
+        free = [subject for subject in results if subject not in self._busy]
+        self._busy.update(free)
+        try:
+            versions = [s for s in free if s.name and s.account != SYSTEM_ACCOUNT]
+            stored = dict(zip(versions, await gather(self._stored, versions), strict=True))
+            wanted = [(s, r.created if r and r.is_visible else b"") for s, r in stored.items()]
+            fetched = await self._primary.states(wanted) if wanted else []
+            states = dict(zip(versions, fetched, strict=True))
+
+            async def apply(subject: Subject) -> None:
+                with suppress(PostponedError):
+                    with isolate(subject.path, PostponedError) as attempt:
+                        if subject in states:
+                            await self._version(subject, stored[subject], states[subject], is_quick)
+                            results[subject] = states[subject].changed
+                        else:
+                            results[subject] = await self._settings(subject, is_quick)
+                    results[subject] = attempt.error or results[subject]
+
+            await gather(apply, free, WRITES_AT_ONCE)
+        finally:
+            self._busy.difference_update(free)
+        return results
+
+    async def _stored(self, subject: Subject) -> ObjectRecord | None:
+        container = await self._store.recent_container(subject.account, subject.container)
+        return await self._store.trace_object(container, *subject[2:]) if container else None
+
+    async def _version(
+        self, subject: Subject, stored: ObjectRecord | None, state: State, is_quick: bool
+    ) -> None:
+        if state.error:
+            raise SourceError(f"the primary cannot read it: {state.error}")
+        parent = Subject(subject.account, subject.container)
+        if not state.container:
+            # It may exist again by the time its own change is applied, and then stays here.
+            former = await self._store.recent_container(subject.account, subject.container)
+            is_copy = former is not None and former.is_read_only and RECOVERED not in former.values
+            if former is not None and is_copy and stored is not None and stored.is_visible:
+                await self._remove(former, stored)
+            return
+        if self._applied.get(parent, b"") < state.container:
+            await self._settings(parent, is_quick, state.container)
+        container = await self._store.recent_container(subject.account, subject.container)
+        if container is None or not container.is_read_only:
+            raise ContainerMissingError(subject.container)
+        remote = None if state.value is None else ObjectRecord(*state.value)
+        if stored is not None and stored.is_visible:
+            if not await self._revise(container, stored, remote):
+                return
+        elif stored is not None and remote is not None:
+            await self.recovery.keep(container, stored)
+            if not stored.is_null:
+                await self._versions.forget(container, stored)
+                stored = None
+        if remote is None:
+            return
+        if is_quick and remote.is_data and (state.data is None or remote.manifest_size_bytes):
+            raise PostponedError
+        local = remote._replace(container_id=container.id)
+        await self._versions.copy(self._primary, state, local, stored.changed if stored else ZERO)
+
+    async def _revise(
+        self, container: ContainerRecord, stored: ObjectRecord, remote: ObjectRecord | None
+    ) -> bool:
+        """Amend or remove a version; return true instead if a copy should replace it."""
+        if remote is not None and remote.created == stored.created:
+            if has_same_attributes(stored, remote):
+                return False
+            if self._store.records.recorder.lives(stored, container):
+                await self.recovery.keep(container, stored)
+                await self._versions.amend(container, remote)
+                return False
+        elif remote is not None and _overwrites(remote, stored):
+            await self.recovery.keep(container, stored)
+            return True
+        if await self._remove(container, stored) and remote is not None:
+            raise PostponedError  # the next attempt copies it
+        return False
+
+    async def _remove(self, container: ContainerRecord, stored: ObjectRecord) -> bool:
+        """Remove a version; return false if it stays, because only this site has locked it."""
+        await self.recovery.keep(container, stored)
+        left_s = retained_until_s(stored.system) - self._site.now_ms() / 1000
+        if stored.system.get(MODE) == COMPLIANCE and left_s > _LOCK_MARGIN_S:
+            return False
+        await self._versions.remove(container, stored)
+        return True
+
+    async def _settings(self, subject: Subject, is_quick: bool, needed: bytes = b"") -> bytes:
+        """Update an account, a key or a container, unless it has the `needed` timestamp by now."""
+        async with self._locks.of(subject.path.encode()):
+            if needed and self._applied.get(subject, b"") >= needed:
+                return needed
+            self._applied.pop(subject, None)
+            state = await state_of(self._primary, subject)
+            if not is_followed(self._accounts, subject):
+                return state.changed
+            if subject.container and not subject.name and state.value is None:
+                await self._delete_container(subject, is_quick)
+                return state.changed
+            with self._site.request():
+                if subject.name:
+                    key = None if state.value is None else KeyObject(*state.value)
+                    await StoredKeys(self._site).write(subject, key, self._accounts)
+                elif subject.container:
+                    await self._container(subject, BucketState(*state.value))
+                else:
+                    await self._account(subject.account, state.value)
+            if len(self._applied) >= CONTAINERS_KNOWN_MAX:
+                self._applied.clear()
+            self._applied[subject] = state.changed
+            return state.changed
+
+    async def _account(self, name: str, values: Mapping[str, str] | None) -> None:
+        store = self._store
+        account = await store.accounts.find(name)
+        if values is None:  # while it has containers, the deletion of the last one comes here
+            if account and not await store.list_containers(name, Query(1)):
+                await store.delete_account(name)
+        elif account is None or account.values != values:
+            await store.update_account(name, _changes(account.values if account else {}, values))
+
+    async def _container(self, subject: Subject, remote: BucketState) -> None:
+        store, account, name = self._store, subject.account, subject.container
+        local: BucketState | None = (await state_of(self._local, subject)).value
+        changes = _changes(local.values if local else {}, remote.values)
+        owner = changes.pop(OWNER) if changes.get(OWNER) else ""
+        if local is None:
+            policy = (store.policies.find(remote.policy) or store.policies.default).number
+            async with self._locks.of(account.encode()):  # not while it is being deleted
+                await store.create_container(account, name, {READ_ONLY: "yes"}, policy)
+        if (container := await store.container(account, name)) is None:
+            raise ContainerMissingError(name)
+        # A policy may deny what an ACL grants, so the documents come first.
+        documents, configurations = local.documents if local else {}, Configurations(store)
+        for kind, document in remote.documents.items() - documents.items():
+            await configurations.put(container, kind, document)
+        if container.written != remote.written:
+            changes[TIMES] = remote.written.hex() * 2
+        if changes or not container.is_read_only:
+            await store.update_container(account, name, changes | {READ_ONLY: "yes"})
+        for kind in documents.keys() - remote.documents.keys():
+            await configurations.delete(container, kind)
+        if owner:
+            if await BucketNames(store).is_others(name, account):
+                raise SourceError("another account of this site has a bucket with this name")
+            await BucketNames(store).take(name, account, owner)
+
+    async def _delete_container(self, subject: Subject, is_quick: bool) -> None:
+        store, account, name = self._store, subject.account, subject.container
+        container, is_empty = await store.container(account, name), True
+        if container is not None and RECOVERED not in container.values:
+            async with aclosing(local_versions(store, container)) as entries:
+                async for entry in entries:
+                    if is_quick:
+                        raise PostponedError
+                    stored = await store.trace_object(container, entry.name, entry.version)
+                    if stored is not None and stored.is_visible:
+                        is_empty &= await self._remove(container, stored)
+            if not is_empty:
+                return
+            with self._site.request():
+                await store.delete_container(account, name)
+                if documents := await store.container(account, configuration_of(name)):
+                    await delete_prefix(store, documents, "")
+                    await store.delete_container(account, documents.name)
+        await self._settings(Subject(account), is_quick)
+
+
+def _overwrites(remote: ObjectRecord, stored: ObjectRecord) -> bool:
+    is_locked = protects(stored.system, remote.changed_s, bypass_governance=False)
+    return remote.is_null and remote.created > stored.created and not is_locked
+
+
+def _changes(stored: Mapping[str, str], desired: Mapping[str, str]) -> dict[str, str]:
+    """Return the metadata update that leads from one state to another."""
+    removed = {name: "" for name, value in stored.items() if value and name not in desired}
+    return removed | dict(desired.items() - stored.items())

@@ -1,0 +1,251 @@
+"""The operator's actions on two sites. They change the site's record, and keepers do the work."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
+from contextlib import aclosing
+from typing import Any, Final, NamedTuple
+
+import trio
+
+from atoll.errors import OperatorError
+from storage.importer.history import local_versions
+from storage.importer.source import SourceError
+from storage.model.container import ContainerRecord
+from storage.model.features import SITES
+from storage.model.sites import Subject, is_selected
+from storage.model.timestamp import DRIFT_MS_MAX
+from storage.model.version_rows import VersionEntry, VersionQuery
+from storage.node.site_record import (
+    Checkpoint,
+    Role,
+    ScanPosition,
+    SiteRecord,
+    read_site,
+    update_site,
+)
+from storage.s3.iam.store import DirectoryStore
+from storage.sites.exports import Exports
+from storage.sites.listings import side_by_side
+from storage.sites.protocol import SECRET_BYTES, PrimaryClient, SiteReader
+from storage.sites.recovery import RECOVERED
+from storage.sites.site import Site
+from storage.sites.walk import collections, walk
+
+TOKEN_PREFIX: Final = "atoll-site-1-"  # noqa: S105
+TOKEN_LIFETIME_MS: Final = 3_600_000
+POLL_S: Final = 0.25
+
+
+class Offer(NamedTuple):
+    """A primary, as its token shows it; see `Primary.describe`.
+
+    Attributes:
+        usage: the containers, objects and bytes of each account.
+    """
+
+    url: str
+    ca_pem: str
+    token: bytes
+    cluster_id: str
+    accounts: Sequence[str]
+    usage: Mapping[str, tuple[int, int, int]]
+    peer: str
+    has_standby: bool
+    checkpoint: Sequence[Any]
+
+
+class _Listed(NamedTuple):
+    name: str
+    subject: Subject
+    summary: object
+
+
+class Operations:
+    """Methods raise OperatorError, or SourceError for the other site. They can be repeated."""
+
+    def __init__(self, site: Site) -> None:
+        self.site = site
+        self._store = site.store
+
+    async def record(self) -> SiteRecord:
+        """Return the site's record."""
+        return (await read_site(self._store))[0]
+
+    async def invite(self, accounts: Sequence[str]) -> str:
+        """Return a token with which another site can follow some accounts, or all."""
+        for account in accounts:
+            if not is_selected((), account) or await self._store.accounts.find(account) is None:
+                raise OperatorError(f"there is no account {account!r}; its name is like AUTH_demo")
+        secret = self._store.world.random.randbytes(SECRET_BYTES)
+        expires_ms = self.site.now_ms() + TOKEN_LIFETIME_MS
+        invitation = self.site.seal(secret), expires_ms, sorted(set(accounts))
+        await self._store.features.activate(SITES)
+        await self._change((Role.ALONE, Role.PRIMARY), invitation=invitation)
+        return TOKEN_PREFIX + secret.hex()
+
+    async def examine(self, url: str, ca_pem: str, token: str) -> Offer:
+        """Return what a token offers, if this site can follow it. This changes nothing."""
+        if not re.fullmatch(f"{TOKEN_PREFIX}[0-9a-f]{{{2 * SECRET_BYTES}}}", token):
+            raise OperatorError("the token is incomplete, or is not from `atoll site token`")
+        secret = bytes.fromhex(token.removeprefix(TOKEN_PREFIX))
+        async with aclosing(PrimaryClient(self._store.world, url, ca_pem, secret)) as client:
+            offer = Offer(url, ca_pem, secret, **await client.call("describe"))
+        record = await self.record()
+        if offer.cluster_id == self.site.cluster_id:
+            raise OperatorError("the token is from this site; run this command at the other one")
+        is_peer = offer.cluster_id == record.peer
+        if record.secret and not is_peer:
+            command = "detach" if record.has_standby else "promote --force"
+            raise OperatorError(f"this site is paired with another; run `atoll site {command}`")
+        is_wider = not offer.accounts or (
+            record.accounts and {*record.accounts} <= {*offer.accounts}
+        )
+        if not record.is_writable and not is_wider:
+            raise OperatorError("the token must include all accounts that are read-only here")
+        used = set(await DirectoryStore(self._store).accounts())
+        for subject, _ in await collections(Exports(self.site, offer.accounts)):
+            if subject.container and (container := await self._store.container(*subject[:2])):
+                if container.is_importing:
+                    raise OperatorError(f"{subject.path} is being imported; finish that first")
+                if await self._store.list_versions(container, VersionQuery(1)):
+                    used.add(subject.account)
+        for account in sorted(used):
+            was_shared = is_peer and is_selected(record.accounts, account)
+            if is_selected(offer.accounts, account) and not was_shared:
+                raise OperatorError(
+                    f"account {account} has objects or IAM users here, which following would "
+                    "replace; choose other accounts with `atoll site token --account`"
+                )
+        return offer
+
+    async def follow(self, offer: Offer) -> None:
+        """Become the standby of an examined primary; return when this site is read-only."""
+        site, world = self.site, self._store.world
+        secret = world.random.randbytes(SECRET_BYTES)
+        await self._store.features.activate(SITES)
+        async with aclosing(PrimaryClient(world, offer.url, offer.ca_pem, offer.token)) as client:
+            await client.call("pair", site.cluster_id, secret)
+
+        def change(old: SiteRecord) -> SiteRecord:
+            keeps_from_ms: int | None = 0
+            checkpoint = Checkpoint()
+            if offer.accounts == old.accounts and offer.cluster_id == old.peer:
+                if old.has_standby and offer.peer == site.cluster_id:
+                    checkpoint = Checkpoint(*offer.checkpoint)  # the logs here tell what it lacks
+                elif old.role is Role.ALONE and old.complete_ms:
+                    keeps_from_ms = old.since_ms - DRIFT_MS_MAX  # its promotion was a drill
+                elif old.role is Role.STANDBY:
+                    keeps_from_ms = old.keeps_from_ms
+            link = offer.accounts, offer.cluster_id, offer.url, offer.ca_pem, site.seal(secret)
+            return SiteRecord(Role.JOINING, site.now_ms(), *link)._replace(
+                holder=old.holder,
+                renewals=old.renewals,
+                checkpoint=checkpoint,
+                keeps_from_ms=keeps_from_ms,
+            )
+
+        await update_site(self._store, change)
+        await self.wait(lambda record: record.role is not Role.JOINING)
+
+    async def check_switch(self) -> None:
+        """Refuse a planned switch that could not finish."""
+        record = await self.record()
+        async with aclosing(self._primary(record)) as client:
+            try:
+                await client.states([])
+            except SourceError as error:
+                raise OperatorError(f"{error}; if it is lost, use --force") from error
+        if record.problem or record.scan is not None:
+            reason = record.problem or "a full comparison is running"
+            raise OperatorError(f"this site has not caught up: {reason}")
+
+    async def switch(self) -> None:
+        """Make the primary read-only, copy the rest, and take over."""
+        await self.check_switch()
+        async with aclosing(self._primary(await self.record())) as client:
+            ticket = await client.call("settle", True)
+        await self.wait(lambda record: record.scan is None and record.checkpoint.final >= ticket)
+        await self.promote()
+
+    async def promote(self) -> SiteRecord:
+        """Accept writes, whatever the other site does."""
+        record = await self.record()
+        link = {} if record.has_standby else {"secret": "", "url": "", "ca_pem": "", "problem": ""}
+        if record.role is not Role.PROMOTING:
+            roles = Role.JOINING, Role.STANDBY, Role.DEMOTED
+            await self._change(roles, role=Role.PROMOTING, since_ms=self.site.now_ms(), **link)
+        return await self.wait(lambda current: current.role is not Role.PROMOTING)
+
+    async def detach(self) -> None:
+        """Refuse the standby from now on, and stop logging changes for it."""
+        fields = {"secret": "", "invitation": None, "complete_ms": 0}
+        await self._change((Role.PRIMARY,), role=Role.ALONE, **fields)
+
+    async def rescan(self) -> None:
+        """Have the standby compare every version with the primary."""
+        record = await self.record()
+        resealed = self.site.seal(self.site.unseal(record.secret))  # so that its keeper restarts
+        await self._change((Role.STANDBY,), scan=ScanPosition(), secret=resealed)
+
+    async def wait(self, condition: Callable[[SiteRecord], bool]) -> SiteRecord:
+        """Return the record once it meets a condition. The caller sets the deadline."""
+        while not condition(record := await self.record()):
+            await trio.sleep(POLL_S)
+        return record
+
+    async def verify(self, report: Callable[[Subject, str], None]) -> int:
+        """Report what differs in the listings and settings; return the number of names."""
+        record, count = await self.record(), 0
+        async with aclosing(self._primary(record)) as client:
+            kept = {container[1:3] for container in await self._recovered_buckets()}
+            sides = _listed(Exports(self.site, record.accounts)), _listed(client)
+            async with aclosing(side_by_side(*sides)) as names:
+                async for _, ours, theirs in names:
+                    count += 1
+                    if ours != theirs and (theirs or ours[0].subject[:2] not in kept):
+                        finding = "differs" if theirs else "only here"
+                        report((ours or theirs)[0].subject, finding if ours else "missing here")
+        return count
+
+    async def recovered(self) -> AsyncGenerator[tuple[ContainerRecord, VersionEntry]]:
+        """Yield the writes that were set aside, each with the bucket that has it now."""
+        for container in await self._recovered_buckets():
+            async for entry in local_versions(self._store, container):
+                yield container, entry
+
+    async def _recovered_buckets(self) -> list[ContainerRecord]:
+        return [
+            container
+            for subject, _ in await collections(Exports(self.site, ()))
+            if subject.container
+            and (container := await self._store.container(*subject[:2]))
+            and RECOVERED in container.values
+        ]
+
+    def _primary(self, record: SiteRecord) -> PrimaryClient:
+        require_role(record, (Role.STANDBY,))
+        secret = self.site.unseal(record.secret)
+        return PrimaryClient(self._store.world, record.url, record.ca_pem, secret)
+
+    async def _change(self, roles: Sequence[Role], **fields: Any) -> None:
+        def change(record: SiteRecord) -> SiteRecord:
+            require_role(record, roles)
+            return record._replace(**fields)
+
+        await update_site(self._store, change)
+
+
+def require_role(record: SiteRecord, roles: Sequence[Role]) -> None:
+    """Refuse a command that does not apply to the site's role."""
+    if record.role not in roles:
+        needed = " or ".join(f"'{role}'" for role in roles)
+        raise OperatorError(f"this site has the role '{record.role}'; the command needs {needed}")
+
+
+async def _listed(reader: SiteReader) -> AsyncGenerator[_Listed]:
+    async with aclosing(walk(reader, ScanPosition())) as pages:
+        async for page in pages:
+            for subject, summary in page:
+                yield _Listed("\0".join(subject[:3]), subject, summary)

@@ -1,0 +1,74 @@
+"""What the code for standbys needs of its own cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from contextlib import AbstractContextManager, nullcontext
+from dataclasses import dataclass, replace
+from functools import cached_property, partial
+from typing import cast
+
+from atoll.cluster_secret import Secret
+from atoll.sealer import Sealer
+from atoll.world import wall_ms
+from storage.auth.users_file import User, read_users_file
+from storage.node.node import Node
+from storage.proxy.store import Store
+from storage.s3.encryption.keyring import Keyring
+
+
+@dataclass(frozen=True)
+class Site:
+    """This cluster, in one process.
+
+    Attributes:
+        users: returns those of users.toml.
+        rings: returns a text that changes with each step of a ring change, and never repeats.
+        request: registers work with the epoch of the rings.
+    """
+
+    store: Store
+    cluster_id: str
+    secret: Secret
+    users: Callable[[], Mapping[str, User]]
+    rings: Callable[[], str] = str
+    request: Callable[[], AbstractContextManager[None]] = nullcontext
+
+    @classmethod
+    def of(cls, node: Node) -> Site:
+        """Return the site of an open node."""
+
+        def rings() -> str:
+            current = node.follower.rings
+            both = (*sorted(current.by_name.items()), *sorted(current.target.items()))
+            return repr((current.file.stage.name, [(name, r.checksum) for name, r in both]))
+
+        users = partial(read_users_file, node.folder.users, node.store.world)
+        cluster_id = node.cluster.cluster_id
+        return cls(node.store, cluster_id, node.secret, users, rings, node.epochs.request)
+
+    def with_fixed_users(self) -> Site:
+        """Return the site with its present users, for a process that reads them at a reload."""
+        users = self.users()
+        return replace(self, users=lambda: users)
+
+    @property
+    def keyring(self) -> Keyring:
+        """The master keys; only workers and keepers have them."""
+        return cast(Keyring, self.store.keys)
+
+    def now_ms(self) -> int:
+        """Return the time."""
+        return wall_ms(self.store.world.clock)
+
+    def seal(self, data: bytes) -> str:
+        """Encrypt a secret for this site's documents."""
+        return self._sealer.seal(data, b"").hex()
+
+    def unseal(self, text: str) -> bytes:
+        """Reverse `seal`."""
+        return self._sealer.open(bytes.fromhex(text), b"")
+
+    @cached_property
+    def _sealer(self) -> Sealer:
+        return Sealer(self.secret, "atoll 2026 site documents", self.store.world.random)

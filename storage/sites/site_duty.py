@@ -1,0 +1,191 @@
+"""Carries out the site's role. One keeper does so at a time, under a lease in the site's record."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import aclosing, suppress
+from typing import Any, Final
+
+import trio
+
+from atoll.concurrency import gather
+from atoll.ticking import note_activity, rest
+from atoll.together import together
+from storage.duties.failures import WHOLE_DUTY, isolate
+from storage.model.container import READ_ONLY
+from storage.model.errors import ContainerMissingError, StoreError
+from storage.model.sites import Subject
+from storage.model.timestamp import milliseconds
+from storage.node.site_record import (
+    Checkpoint,
+    Role,
+    ScanPosition,
+    SiteRecord,
+    read_site,
+    update_site,
+)
+from storage.sites.change_feed import ChangeFeed
+from storage.sites.coverage import Coverage
+from storage.sites.exports import Exports
+from storage.sites.follower import Follower
+from storage.sites.lag import Lag
+from storage.sites.protocol import PrimaryClient
+from storage.sites.site import Site
+from storage.sites.walk import collections
+
+INTERVAL_S: Final = 1.0
+LEASE_S: Final = 15.0
+TAKEOVER_S: Final = 25.0
+"""Another keeper takes over when it has seen no renewal for this long."""
+
+
+class _SupersededError(Exception):
+    """The role has changed, or another keeper has the lease."""
+
+
+class SiteDuty:
+    """One keeper's part.
+
+    Args:
+        fence: returns when all requests that are running now have ended.
+    """
+
+    def __init__(self, site: Site, node_id: str, fence: Callable[[], Awaitable[None]]) -> None:
+        self._site = site
+        self._node_id = node_id
+        self._fence = fence
+        self._feed = ChangeFeed(site)
+        self._record = SiteRecord()
+        self._backlog = 0
+        self._follower: Follower | None = None
+
+    def lag(self) -> Lag | None:
+        """Return the standby's lag, as this site knows it."""
+        record = self._record
+        if not record.secret:
+            return None
+        lag_s = max(self._site.now_ms() - (record.complete_ms or record.since_ms), 0) / 1000
+        if not record.has_standby:
+            return Lag("standby", "this standby site", record.backlog, lag_s, record.problem)
+        problem = "" if record.is_writable else "this site was demoted, and is read-only"
+        return Lag("standby", "the standby site", self._backlog, lag_s, problem)
+
+    async def run(self) -> None:
+        """Work until cancelled."""
+        renewals, seen_s = -1, 0.0
+        while True:
+            with isolate(WHOLE_DUTY), suppress(_SupersededError):
+                self._record = record = (await read_site(self._site.store))[0]
+                if record.renewals != renewals:
+                    renewals, seen_s = record.renewals, trio.current_time()
+                await self._tend_logs()
+                is_free = record.holder in ("", self._node_id)
+                if _has_work(record) and (is_free or trio.current_time() > seen_s + TAKEOVER_S):
+                    await self._hold(record)
+                    continue
+            await rest(INTERVAL_S)
+
+    async def _tend_logs(self) -> None:
+        if self._record.has_standby:
+            self._backlog = await self._feed.local_backlog()
+        elif self._record.since_ms and self._record.role is not Role.JOINING:
+            await self._feed.close_local()
+
+    async def _hold(self, seen: SiteRecord) -> None:
+        """Take the lease, and work for as long as it is renewed and the role stays."""
+
+        async def update(change: Callable[[SiteRecord], SiteRecord]) -> None:
+            def checked(record: SiteRecord) -> SiteRecord:
+                is_ours = record.holder == self._node_id or record.renewals == seen.renewals
+                if not is_ours or (record.role, record.secret) != (seen.role, seen.secret):
+                    raise _SupersededError
+                return change(record._replace(holder=self._node_id, renewals=record.renewals + 1))
+
+            started_s = trio.current_time()
+            with self._site.request():
+                self._record = await update_site(self._site.store, checked)
+            lease.deadline = started_s + LEASE_S
+
+        async def renew() -> None:
+            while True:
+                note_activity()
+                await trio.sleep(INTERVAL_S / 2)
+                with suppress(StoreError):
+                    await update(self._follower.progress if self._follower else _unchanged)
+                    await self._tend_logs()
+
+        self._follower = None
+        with trio.move_on_after(LEASE_S) as lease:
+            await update(_unchanged)
+            async with together() as nursery:
+                nursery.start_soon(renew)
+                fields = await self._work(self._record)
+                nursery.cancel_scope.cancel()
+            await update(lambda record: record._replace(holder="", **fields))
+
+    async def _work(self, record: SiteRecord) -> dict[str, Any]:
+        """Do what a role requires; return the fields that say so."""
+        site = self._site
+        if record.role is Role.STANDBY:
+            secret = site.unseal(record.secret)
+            client = PrimaryClient(site.store.world, record.url, record.ca_pem, secret)
+            async with aclosing(client), together() as nursery:
+                self._follower = Follower(site, record, client)
+                nursery.start_soon(self._follower.run)
+        if record.role is Role.PROMOTING:
+            await self._mark(record, is_read_only=False)
+            return {"role": Role.PRIMARY if record.has_standby else Role.ALONE}
+        if record.is_writable:
+            await self._fence()
+        else:
+            await self._mark(record, is_read_only=True)
+            await self._fence()
+            while await self._mark(record, is_read_only=True):  # requests have created more
+                await self._fence()
+        if record.role is not Role.JOINING:
+            return {"settled": record.requested}
+        return {
+            "role": Role.STANDBY,
+            "keeps_from_ms": await self._first_uncopied_ms(record),
+            "since_ms": site.now_ms(),
+            "checkpoint": Checkpoint(),
+            "scan": ScanPosition(),
+        }
+
+    async def _mark(self, record: SiteRecord, *, is_read_only: bool) -> bool:
+        """Mark all followed containers; return whether any has changed."""
+        store, values = self._site.store, {READ_ONLY: "yes" if is_read_only else ""}
+
+        async def mark(subject: Subject) -> bool:
+            with self._site.request(), suppress(ContainerMissingError):
+                container = await store.container(*subject[:2])
+                if container is not None and container.is_read_only != is_read_only:
+                    await store.containers.update(*subject[:2], values)
+                    return True
+            return False
+
+        listed = await collections(Exports(self._site, record.accounts))
+        return any(await gather(mark, [subject for subject, _ in listed if subject.container]))
+
+    async def _first_uncopied_ms(self, record: SiteRecord) -> int | None:
+        """Return the time of the oldest write that this site's former standby may lack."""
+        after = b""
+        while record.checkpoint.time_ms:
+            page = await self._feed.read(record.checkpoint, after, record.accounts)
+            if page.coverage is not Coverage.COMPLETE:
+                break
+            if not page.changes:
+                return None
+            for after, subject, _ in page.changes:
+                if subject.name:
+                    return milliseconds(after)
+        return record.keeps_from_ms
+
+
+def _has_work(record: SiteRecord) -> bool:
+    is_active = record.role in (Role.JOINING, Role.STANDBY, Role.PROMOTING)
+    return is_active or record.requested > record.settled
+
+
+def _unchanged(record: SiteRecord) -> SiteRecord:
+    return record

@@ -1,0 +1,130 @@
+"""A site is cut off, catches up and is destroyed; its standby takes over, and hands back."""
+
+import json
+import re
+import shutil
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from functools import partial
+from itertools import count
+
+import pytest
+
+from atoll.times import parse_time
+from storage.model.mutation import UpdateChangeLog
+from tests.model_checker import verification
+from tests.model_checker.client import Client, retry
+from tests.model_checker.cluster import Cluster
+from tests.model_checker.faults import kill_node, no_fault
+from tests.model_checker.model import Unavailable, Violation, expect
+from tests.model_checker.run import Run
+
+pytestmark = [pytest.mark.process, pytest.mark.long]
+
+QUEUE_S = 2
+SETTINGS = {
+    "storage.write_deadline_s": 30,
+    "storage.request_deadline_s": 3600,
+    "s3.notification_age_s_max": QUEUE_S,
+    "storage.reclaim_age_s": 60,
+}
+
+
+def atoll(cluster, *arguments):
+    done = cluster.running()[0].atoll(*arguments, patience_s=180)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+def follow(standby, primary):
+    node, token = primary.nodes[0], standby.site.folder.root / "token"
+    token.write_text(atoll(primary, "site", "token"))
+    atoll(standby, "site", "follow", f"http://{node.host}:{node.port}", "--token-file", str(token))
+
+
+def catch_up(standby):
+    def check(now_ms):
+        status = json.loads(atoll(standby, "site", "status", "--json"))
+        expect(f"the standby has caught up: {status}", status["complete_ms"] > now_ms, True)
+
+    retry(partial(check, 1000 * time.time() + 1000), Violation)
+
+
+def crash(cluster):
+    for node in cluster.running():
+        node.crash()
+
+
+async def lose_logs(store):
+    voters = store.records.context.voters
+    for number in voters.replicas:
+        assert (await voters.write({number: [UpdateChangeLog((), b"")]}, [number])).accepted_by()
+
+
+def write_until_failure(client):
+    acknowledged_s = {}
+    for number in count():
+        try:
+            client.s3("PUT", f"last/{number}", body=b"data")
+        except Unavailable:
+            break
+        acknowledged_s[number] = time.time()
+        time.sleep(0.05)
+    return acknowledged_s
+
+
+@pytest.mark.parametrize(("seed", "loses_logs"), [(1, True), (2, False)])
+def test_only_writes_after_the_stated_time_are_lost(tmp_path, seed, loses_logs):
+    for name in "a", "b", "rebuilt":
+        (tmp_path / name).mkdir()
+    with Cluster(tmp_path / "a") as a, Cluster(tmp_path / "b") as b:
+        a.start(3, SETTINGS)
+        b.start(3, SETTINGS)
+        run, keys = Run(a, seed, batch=14), a.site.credentials()
+
+        def client(nodes):
+            return a.enter_context(closing(Client(lambda: nodes, keys)))
+
+        def continue_at(cluster):
+            for bucket in run.buckets:
+                bucket.client = client(cluster.nodes)
+                verification.check_contents(bucket)
+            run.work_during(no_fault)
+
+        run.work_during(no_fault)
+        follow(b, a)
+        run.work_during(partial(kill_node, 1))
+        catch_up(b)
+        crash(b)
+        run.work_during(Cluster.start_nodes)
+        run.work_during(lambda _: time.sleep(2 * QUEUE_S))
+        if loses_logs:
+            a.with_store(lose_logs)
+        b.start_nodes()
+        client(a.nodes).s3("PUT", "last")
+        with ThreadPoolExecutor(1) as pool:
+            writer = pool.submit(write_until_failure, client(a.nodes[-1:]))
+            try:
+                catch_up(b)
+            finally:
+                crash(a)
+        verification.check_logs(a)
+        shutil.rmtree(a.site.folder.root)
+        stated = re.search(r"complete up to (\S+)\.", atoll(b, "site", "promote", "--force"))
+        due = [number for number, at_s in writer.result().items() if at_s < parse_time(stated[1])]
+        assert due
+        continue_at(b)
+        with Cluster(tmp_path / "rebuilt") as rebuilt:
+            rebuilt.start(3, SETTINGS)
+            follow(rebuilt, b)
+            catch_up(rebuilt)
+            run.work_during(no_fault)
+            atoll(rebuilt, "site", "promote")
+            client(b.nodes).s3("PUT", "last/refused", statuses=[403])
+            crash(b)
+            continue_at(rebuilt)
+            for number in due:
+                assert run.buckets[0].client.s3("GET", f"last/{number}").body == b"data"
+            for cluster in b, rebuilt:
+                verification.check_logs(cluster)
