@@ -61,6 +61,10 @@ class ServiceClient:
             self._until_s = now_s + TOKEN_LIFE_S
         return self._token
 
+    def forget_token(self) -> None:
+        """Prepare one retry after a 401: the token may have been revoked, or its key replaced."""
+        self._until_s = 0.0
+
     async def key(self) -> AccessKey:
         """Return the access key for signing S3 and IAM requests; it is created on first use."""
         async with self._key_lock:
@@ -121,7 +125,7 @@ class ServiceClient:
             except ServiceError as error:
                 if error.status != 401:
                     raise
-            self._until_s = 0.0  # the token may have been revoked, so retry once with a new one
+            self.forget_token()
             return (await send()).json
         except ServiceError as error:
             message = (

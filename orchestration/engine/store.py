@@ -43,8 +43,15 @@ class StoreClient:
     ) -> StoreAnswer:
         """Send a Swift request with a token."""
         target = f"{self.url.removeprefix(self._origin)}/{path}"
-        with_token = {"x-auth-token": self._client.token(), **(headers or {})}
-        return _checked(await self._send(method, target, _as_utf8(with_token)))
+
+        async def send() -> HttpAnswer:
+            with_token = {"x-auth-token": self._client.token(), **(headers or {})}
+            return await self._send(method, target, _as_utf8(with_token))
+
+        if (answer := await send()).status == 401:
+            self._client.forget_token()
+            answer = await send()
+        return _checked(answer)
 
     async def s3(
         self,

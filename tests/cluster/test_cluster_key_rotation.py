@@ -141,13 +141,15 @@ def test_the_page(tmp_path):
         assert shells["one"].run(f"(. $ATOLL_DATA/credentials.env; {disable})") == (0, "")
         one.atoll("launch", "tiny", "web", "--size", "nano")
         boot = ("ssh", "web", "cat", "/proc/sys/kernel/random/boot_id")
-        boot_id, pids = one.atoll(*boot), sorted(member.role_pids())
+        boot_id, pids = one.atoll(*boot).split()[0], sorted(member.role_pids())
+        one.atoll("control", "move", "three")  # the worst case: it has to lose the services too
+        active_of(machines)
         with serving_clients(member), ending_credentials(member):
             reader.follow("Replace the keys")
-        assert one.atoll(*boot) == boot_id
+        assert one.atoll(*boot).split()[0] == boot_id
         assert sorted(member.role_pids()) == pids
 
-        assert one.view()["standbys"] == ["two"]
+        active_of([one, two])
         assert secrets(one).token_secret not in secrets(three).all_secrets
         with pytest.raises(ClientError, match=r"ServiceUnavailable|SlowDown"):
             aws(stolen, "s3").put_object(Bucket="load", Key="stolen")
