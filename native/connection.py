@@ -126,6 +126,10 @@ class NativeStream:
             await self._socket.wait_for_bytes(max(1, len(buffer) - 2 * RECORD_BYTES_MAX))
         return max(0, count)
 
+    def shut_down(self) -> None:
+        """See `atoll.world.real_network.SocketStream.shut_down`."""
+        self._socket.shut_down()
+
     def stop_batching(self) -> None:
         """Let a waiting `receive_into` return as soon as there are any bytes."""
         self._socket.stop_batching()

@@ -127,6 +127,10 @@ class SocketStream:
         await self.readable()
         return self._sock.recv(1, socket.MSG_PEEK)
 
+    def shut_down(self) -> None:
+        """Break the connection, but leave the descriptor to its owner; raises OSError."""
+        self._sock.shutdown(socket.SHUT_RDWR)
+
     def peer_uid(self) -> int | None:
         """Return the user id at the other end; None if it may be another machine."""
         if self._sock.family != socket.AF_UNIX:

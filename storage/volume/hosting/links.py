@@ -6,8 +6,6 @@ who asks, and that wakes a process that had no volumes so far.
 
 from __future__ import annotations
 
-import os
-import socket
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from functools import partial
@@ -113,8 +111,8 @@ class Links:
         """End what a retired key may have opened. Members open new channels when they need them."""
         channels.revoke_tickets()
         for stream in list(self._streams):
-            with suppress(OSError), socket.socket(fileno=os.dup(stream.descriptor())) as copy:
-                copy.shutdown(socket.SHUT_RDWR)  # only its owner may close it
+            with suppress(OSError):
+                stream.shut_down()
 
     async def run(
         self, listener: Listener, methods: Mapping[str, Method], channels: Channels
