@@ -77,8 +77,8 @@ def start_cluster(shells):
     eventually(first, "atoll health")
 
 
-def attach(shell, *flags):
-    return json.loads(must(shell, f"atoll volume attach disk --json {' '.join(flags)}"))["uri"]
+def attach(shell, *flags, name="disk"):
+    return json.loads(must(shell, f"atoll volume attach {name} --json {' '.join(flags)}"))["uri"]
 
 
 def fill(shell, has_servers):
@@ -113,9 +113,11 @@ def test_a_plain_cloud_grows(machines, origin):
         must(one, "atoll ssh web 'cp /proc/sys/kernel/random/boot_id /root'")
     else:
         one.prologue.pop()
-    assert "run: atoll down" in one.run("atoll cluster init")[1]
+    assert "run: atoll down" in one.run("atoll cluster init --address 198.18.0.1")[1]
     page.follow("Convert the first machine")
     qemu_io(uri, "read -P 7 0 1M")
+    if origin is not True:
+        eventually(one, "atoll upgrade finish")
     page.follow("Join the others")
     if origin is True:
         must(one, "atoll ssh web 'grep -f /root/boot_id /proc/sys/kernel/random/boot_id'")
@@ -137,9 +139,13 @@ def test_two_of_three_machines_are_lost(machines, has_servers):
     fill(one, has_servers)
     if has_servers:
         must(one, f"{service} --enable)")
+    must(three, "atoll volume create own --size 16M")
+    qemu_io(own := attach(three, name="own"), "write -P 9 0 1M")
     for machine in machines[:2]:
         machine.power_off()
-    page.follow("See what survives", "Recover")
+    report = page.follow("See what survives", "Recover")[-1]
+    assert "/disk: its last writes may be missing" in report
+    qemu_io(own, "read -P 9 0 1M", "write 1M 4k")  # a surviving writer keeps its attachment
     check(three, has_servers)
 
     if not has_servers:

@@ -31,6 +31,7 @@ async def adopt_address(world: World, node: Node, catalog: Catalog) -> None:
     marker = node.folder.standalone_volumes
     if not node.identity.address or marker.name not in world.disk.entries(marker.parent):
         return
+    await node.peers.meet_all()  # the process may have slept until long after others joined
     rename = partial(with_node_renamed, former=ALONE, node=node.identity.address)
     for key in await catalog.registers.names():
         with suppress(DamagedError):  # it must not keep the other volumes from being served

@@ -1,7 +1,14 @@
 """Registers follow a node that gets an address, and forget nodes that are lost."""
 
 import pytest
+import trio
 
+from atoll.world.simulated import simulated_world
+from storage.model.reserved import VOLUMES
+from storage.simulation.cluster import Cluster, Shape
+from storage.simulation.faults import DATA, FaultInjector
+from storage.simulation.seeded import run_seeded
+from storage.volume.catalog.catalog import Catalog
 from storage.volume.catalog.membership import (
     may_lack_flushes,
     with_node_renamed,
@@ -9,6 +16,8 @@ from storage.volume.catalog.membership import (
 )
 from storage.volume.catalog.register import Attachment, Copy, Listing, Register
 from storage.volume.cluster import LOST_NODE, Site
+from storage.volume.hosting.membership import adopt_address
+from storage.volume.hosting.objects import StoreObjects
 
 
 def written_on(*nodes):
@@ -35,3 +44,28 @@ def test_only_a_surviving_writer_keeps_its_attachment(survivor, holder):
     assert may_lack_flushes(old, is_lost) == (survivor != "a")
     assert new.generation > old.generation
     assert without_lost_nodes(new, is_lost) is new
+
+
+@pytest.mark.slow
+def test_a_grown_node_first_serves_volumes_when_it_needs_its_peers():
+    random = simulated_world(1).random
+    cluster = Cluster(Shape(3, 1, 3, 1), random, FaultInjector(random, 3, lambda *_: None))
+    machine, worker = cluster.machines[0], cluster.workers[0]
+    machine.disk.replace(DATA.standalone_volumes, b"")
+
+    async def start(_store):
+        registers = Catalog(StoreObjects(worker.node, VOLUMES), random).registers
+        await registers.change("pool/disk", lambda _: written_on("local"))
+        async with machine.open_node(worker.process, 9) as node:
+            catalog = Catalog(StoreObjects(node, VOLUMES), random)
+            await adopt_address(worker.process.world, node, catalog)
+        return await registers.get("pool/disk")
+
+    async def main():
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(cluster.run)
+            await trio.sleep(3)
+            assert (await worker.call(start)).owner == machine.host.address
+            nursery.cancel_scope.cancel()
+
+    run_seeded(1, main)
