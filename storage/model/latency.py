@@ -65,9 +65,10 @@ class Meter:
         if began_s >= self._struck_s:
             self._struck_s = now_s
             self._strikes = strikes = min(strikes + 1, STRIKES_MAX)
-            self._penalty_s = (now_s - began_s) * (1 + strikes)
-            duration_s = max(PENALTY_S_MIN, 10 * (now_s - began_s)) * math.pow(4, strikes - 1)
-            self._penalty_ends_s = now_s + min(duration_s, FRESH_S)
+        duration_s = max(PENALTY_S_MIN, 10 * (now_s - began_s)) * math.pow(4, strikes - 1)
+        ends_s = now_s + min(duration_s, FRESH_S)
+        if ends_s > self._penalty_ends_s:
+            self._penalty_s, self._penalty_ends_s = (now_s - began_s) * (1 + strikes), ends_s
 
     @property
     def is_suspect(self) -> bool:

@@ -126,7 +126,7 @@ class DeviceLatencies:
             hedges: how often the caller has hedged this read; each time multiplies the delay.
         """
         now_s, meter = trio.current_time(), self.meter(number)
-        self.count_requests(1)
+        self.count_requests(1.0)
         if spare is None:
             return TimedRequest(self, meter, now_s, math.inf, math.inf)
         delay_s = self.delay_s(number, spare, now_s) * math.pow(BACKOFF, min(hedges, 16))
@@ -141,7 +141,7 @@ class DeviceLatencies:
             return delay_s
         return max(BACKOFF * delay_s, UNMEASURED_DELAY_S)
 
-    def count_requests(self, count: int) -> None:
+    def count_requests(self, count: float) -> None:
         """Add the share of some requests to the budget for hedges."""
         self._budget = min(self._budget + count * HEDGE_RATIO, HEDGES_MAX)
 

@@ -135,11 +135,9 @@ class Devices:
         if site not in self._devices:
             self._devices[site] = _Device(BlockChannel(self.client))
         device = self._devices[site]
-        if self.is_avoided(site):
-            return False
         if device.channel.is_connected:
             self.latency.update(site.device, device.channel, 0)
-            return True
+            return not self.is_avoided(site)
         async with device.connecting:
             if not device.channel.is_connected and not self.is_avoided(site):
                 start_s = trio.current_time()

@@ -6,13 +6,14 @@ those times to the meters, and tells native code how long to wait and which devi
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable
 from typing import Final
 
 import trio
 
 from native.blocks import BlockChannel
-from storage.replica.latencies import DeviceLatencies
+from storage.replica.latencies import BACKOFF, DeviceLatencies
 from storage.volume.cluster import Site
 
 PATIENCE_S_MIN: Final = 0.025
@@ -41,16 +42,18 @@ class BlockLatency:
     def update(self, number: int, channel: BlockChannel, responses: int) -> None:
         """Record the latest so many responses of a channel, and set its limits."""
         latencies, now_s = self._latencies, trio.current_time()
-        meter = latencies.meter(number)
-        latencies.count_requests(responses)
+        meter, spare, delay_s = latencies.meter(number), self._spare(number), math.inf
+        if spare is not None:
+            delay_s = max(latencies.delay_s(number, spare, now_s), PATIENCE_S_MIN)
+        latencies.count_requests(responses / HEDGE_COST)
         for wait_s in channel.waits_s(responses):
-            meter.record(now_s - wait_s, now_s)
+            record = meter.record_late if wait_s > BACKOFF * delay_s else meter.record
+            record(now_s - wait_s, now_s)
         hedges, stall_s = channel.take_hedges()
         if hedges:
-            latencies.count_hedges(HEDGE_COST * hedges)
+            latencies.count_hedges(hedges)
             meter.record_late(now_s - stall_s, now_s)
-        if (spare := self._spare(number)) is not None:
-            delay_s = max(latencies.delay_s(number, spare, now_s), PATIENCE_S_MIN)
+        if spare is not None:
             patience_s = latencies.patience_s(number, spare, delay_s)
             channel.set_limits(patience_s, is_avoided=latencies.is_slower(number, spare))
 

@@ -248,7 +248,8 @@ class Reader:
         numbers = {one >> SEGMENT_SHIFT for one in places if one}
         await gather(self._source, [one for one in numbers if one not in self._sources])
         missing = await self._read_native(words, data)
-        if self._devices.is_native and any(await gather(self.relocate, missing)):
+        moved = [number for number in missing if not self._is_returning(number)]
+        if self._devices.is_native and any(await gather(self.relocate, moved)):
             missing = await self._read_native(words, data)
         lost = await gather(partial(self._search, places, data), missing.items())
         return data, sorted(index for some in lost for index in some)
@@ -272,6 +273,11 @@ class Reader:
             if location:
                 self.files.set(number, location)
         return location is not None
+
+    def _is_returning(self, number: int) -> bool:
+        """Tell whether `Readers` is about to try a bypassed device; no read waits for that."""
+        site = self._readers.detours.get((self, number))
+        return site is not None and not self._devices.is_avoided(site)
 
     def _note_detour(self, number: int, source: Source) -> None:
         self._readers.detours.pop((self, number), None)

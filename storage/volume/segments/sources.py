@@ -52,8 +52,8 @@ class Source:
     ) -> Location | None:
         piece_bytes, holders = found.stripes()
         devices.latency.add_holders(site for one in holders for site in one.sites)
-        self.bypassed = next(filter(None, (devices.bypassed(one.sites) for one in holders)), None)
         files = await gather(devices.find_payload, holders)
+        self.bypassed = next(filter(None, (devices.bypassed(one.sites) for one in holders)), None)
         if not any(files):
             return None
         return Location(files, found.size_bytes, piece_bytes, offset, bitmap)
@@ -77,8 +77,8 @@ class OpenSource(Source):
         """Return the nearest copy."""
         sites = [copy.site for copy in self._listed]
         devices.latency.add_holders(sites)
-        self.bypassed = devices.bypassed(sites)
         file, layout = await devices.find_copy(self._listed), self._copies.layout
+        self.bypassed = devices.bypassed(sites)
         if file is None:
             return None
         return Location([file], layout.size_bytes, layout.size_bytes, layout.data_offset, None)
