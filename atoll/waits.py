@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from contextvars import ContextVar
-from time import monotonic
 from typing import Final
+
+from trio import current_time
 
 WAIT_S_MIN: Final = 0.001
 PLACES_MAX: Final = 64
@@ -41,10 +42,10 @@ class Waiting:
 
     def __init__(self, place: str) -> None:
         self.place = place
-        self._start_s = monotonic()  # only the log depends on it, so it is not simulated
+        self._start_s = current_time()
 
     def __enter__(self) -> Waiting:
         return self
 
     def __exit__(self, kind: object, error: object, traceback: object) -> None:
-        record_wait(self.place, self._start_s, monotonic())
+        record_wait(self.place, self._start_s, current_time())

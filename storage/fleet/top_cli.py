@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import json
-import shutil
+import os
 import sys
-import time
 from pathlib import Path
 
 import click
@@ -45,7 +44,7 @@ def top(data: Path, by: str | None, count: int | None, as_json: bool) -> None:
     keep_quiet(world)
     config, is_live = read_config(root), count is None and not as_json and sys.stdout.isatty()
     for index in range(sys.maxsize if is_live else count or 1):
-        time.sleep(REFRESH_S if index else 0)
+        trio.run(trio.sleep, REFRESH_S if index else 0)
         reports = trio.run(read_reports, world, root, config).reports
         tables = {name: summarize(reports, name) for name in ([by] if by else GROUPINGS)}
         missing, rows_max = unreported_nodes(reports), None
@@ -54,7 +53,7 @@ def top(data: Path, by: str | None, count: int | None, as_json: bool) -> None:
             continue
         if is_live:
             click.clear()
-            rows_max = max(1, (shutil.get_terminal_size().lines - 2) // len(tables) - 2)
+            rows_max = max(1, ((os.get_terminal_size().lines or 24) - 2) // len(tables) - 2)
         for name, views in tables.items():
             click.echo("\n".join(table(name, views[:rows_max])) + "\n")
         if missing:

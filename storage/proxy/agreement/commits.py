@@ -10,6 +10,7 @@ from typing import Final
 import trio
 
 from atoll.branch import Branch
+from atoll.waits import Waiting
 from storage.model.mutation import Mutation, Outcome, Status
 from storage.model.stragglers import Stragglers
 from storage.proxy.agreement.backlog import Backlog
@@ -184,11 +185,15 @@ class Commits:
 
     async def write(self, groups: Mapping[int, Sequence[Mutation]], tallies: list[Tally]) -> Votes:
         """Send each device its group."""
-        if len(groups) > 1 or (groups and together(tallies) is not Verdict.WAIT):
-            return await self._collect(groups, _Collector(tallies, groups, self._stragglers))
-        votes = Votes(together(tallies))
-        for number, group in groups.items():  # a single group needs no timer
-            _count(votes, tallies, number, await self._commit(number, group))
+        with Waiting("commits") as wait:
+            if len(groups) > 1 or (groups and together(tallies) is not Verdict.WAIT):
+                votes = await self._collect(groups, _Collector(tallies, groups, self._stragglers))
+            else:
+                votes = Votes(together(tallies))
+                for number, group in groups.items():  # a single group needs no timer
+                    _count(votes, tallies, number, await self._commit(number, group))
+            if votes.verdict is Verdict.ENOUGH and votes.answers:
+                wait.place = f"device {list(votes.answers)[-1]} commits"  # the last to answer
         return votes
 
     async def write_more(
@@ -199,7 +204,8 @@ class Commits:
         collector = _Collector([Tally(numbers, needed)], numbers, self._stragglers)
         earlier.on_late = collector.add
         try:
-            return await self._collect(groups, collector)
+            with Waiting("commits"):
+                return await self._collect(groups, collector)
         finally:
             earlier.on_late = None
 
