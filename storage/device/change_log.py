@@ -24,6 +24,7 @@ from storage.model.mutation import (
     PutContainer,
     PutObject,
 )
+from storage.model.object import FORWARDED
 from storage.model.seal import DamagedError, is_sealed, pack, unpack, unpack_body
 from storage.model.sites import Subject, is_followed
 
@@ -72,7 +73,7 @@ class ChangeLog:
             self._append(Subject(mutation.record.name), mutation.record.latest)
 
     def _append(self, subject: Subject, timestamp: bytes) -> None:
-        if not is_followed(self._accounts, subject):
+        if subject.version == FORWARDED or not is_followed(self._accounts, subject):
             return
         if self._length >= ENTRIES_MAX:
             self.token = self.token[:SELECTION_BYTES] + xxhash.xxh3_64_digest(self.token)

@@ -74,7 +74,8 @@ class Mirror:
         self._busy.update(free)
         try:
             versions = [s for s in free if s.name and s.account != SYSTEM_ACCOUNT]
-            stored = dict(zip(versions, await gather(self._stored, versions), strict=True))
+            with self._site.request():
+                stored = dict(zip(versions, await gather(self._stored, versions), strict=True))
             wanted = [(s, r.created if r and r.is_visible else b"") for s, r in stored.items()]
             fetched = await self._primary.states(wanted) if wanted else []
             states = dict(zip(versions, fetched, strict=True))

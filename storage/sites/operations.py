@@ -123,13 +123,15 @@ class Operations:
     async def follow(self, offer: Offer) -> None:
         """Become the standby of an examined primary; return when this site is read-only."""
         site, world = self.site, self._store.world
+        examined_ms = site.now_ms() - DRIFT_MS_MAX
         secret = world.random.randbytes(SECRET_BYTES)
         await self._store.features.activate(SITES)
         async with aclosing(PrimaryClient(world, offer.url, offer.ca_pem, offer.token)) as client:
             await client.call("pair", site.cluster_id, secret)
 
         def change(old: SiteRecord) -> SiteRecord:
-            keeps_from_ms: int | None = 0
+            # A site that was not paired with this one was empty a moment ago.
+            keeps_from_ms: int | None = 0 if offer.cluster_id == old.peer else examined_ms
             checkpoint = Checkpoint()
             if offer.accounts == old.accounts and offer.cluster_id == old.peer:
                 if old.has_standby and offer.peer == site.cluster_id:

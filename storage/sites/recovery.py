@@ -12,8 +12,7 @@ from storage.importer.source import SourceChangedError
 from storage.model.container import READ_ONLY, VERSIONING, ContainerRecord
 from storage.model.imports import SOURCE_VERSION
 from storage.model.lock import HOLD, MODE, UNTIL
-from storage.model.object import ObjectRecord, State
-from storage.model.row import STORAGE_CLASS
+from storage.model.object import TIER, ObjectRecord, State
 from storage.model.timestamp import ZERO, milliseconds
 from storage.node.site_record import SiteRecord
 from storage.proxy.system_containers import ensure_container
@@ -45,13 +44,8 @@ class Recovery:
 
     async def keep(self, container: ContainerRecord, record: ObjectRecord) -> None:
         """Set a record aside that is about to be undone, if a client here may have written it."""
-        changed_ms, store = milliseconds(record.changed), self._site.store
-        if self.from_ms is None or changed_ms < self.from_ms:
-            return
-        # Later records are the primary's, unless a transition or a new master key renewed them.
-        if changed_ms > self._until_ms and not (
-            record.is_data and (STORAGE_CLASS in record.system or record.is_sealed)
-        ):
+        store = self._site.store
+        if not self._may_be_own(record):
             return
         bucket = await self._bucket(container)
         if await store.object(bucket, record.name, record.write_id) is not None:
@@ -67,6 +61,15 @@ class Recovery:
         if state.value is None:
             raise SourceChangedError("it was deleted meanwhile")
         await Versions(self._site).copy(self._local, state, local, ZERO)
+
+    def _may_be_own(self, record: ObjectRecord) -> bool:
+        if self.from_ms is None:
+            return False
+        window = range(self.from_ms, self._until_ms + 1)
+        # A transition or a new master key may have renewed it since. A copy has a new payload.
+        has_old_payload = TIER in record.system or milliseconds(record.payload_id) < window.stop
+        is_renewed = record.is_data and has_old_payload and milliseconds(record.modified) in window
+        return is_renewed or milliseconds(record.changed) in window
 
     async def _bucket(self, original: ContainerRecord) -> ContainerRecord:
         time = "".join(filter(str.isdigit, format_time_ms(self._until_ms)))

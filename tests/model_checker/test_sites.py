@@ -89,6 +89,7 @@ def test_only_writes_after_the_stated_time_are_lost(tmp_path, seed, loses_logs):
         def continue_at(cluster):
             for bucket in run.buckets:
                 bucket.client = client(cluster.nodes)
+                bucket.uploads.clear()  # unfinished uploads are not copied
                 verification.check_contents(bucket)
             run.work_during(no_fault)
 

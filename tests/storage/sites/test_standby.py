@@ -175,6 +175,19 @@ async def test_failing_back_keeps_what_only_the_old_site_has(sites, autojump_clo
         assert stored["Body"].read().endswith(end)
 
 
+async def test_the_first_copy_sets_nothing_of_the_primary_aside(sites, autojump_clock):
+    a, b = sites
+    b.store.keys = Keyring([b"b" * 32])
+    await a.put("blocking", ServerSideEncryption="aws:kms", SSEKMSKeyId="testkey-1")
+    await a.put("deleted", ServerSideEncryption="AES256")
+    await b.operations.follow(await b.examine(a, await a.operations.invite(())))
+    assert not await b.is_complete(5)
+    for key in await b.keys() + ["blocking"]:
+        await a.call("DeleteObject", key)
+    await b.catch_up()
+    assert await b.keys() == [entry async for entry in b.operations.recovered()] == []
+
+
 async def test_locks_follow_and_are_never_broken(sites, autojump_clock):
     a, b = sites
     await a.call("DeleteBucket")
