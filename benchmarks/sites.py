@@ -34,7 +34,7 @@ from storage.node.site_record import read_site
 
 BUCKET, ARN = "data", "arn:aws:s3:::data"
 SIZE_BYTES, CONNECTIONS, PEAK_S = 4 * KIB, 32, 3
-CATCH_UP_S_MAX = 200
+LOAD_S, CATCH_UP_S_MAX = 20, 200
 
 
 def run(quick: bool) -> list[Row]:
@@ -58,17 +58,20 @@ def run(quick: bool) -> list[Row]:
         _lags_s(standby, 0)
         peak = primary.worker.many("PUT", f"{path}p", CONNECTIONS, PEAK_S, size_bytes=SIZE_BYTES)
         _lags_s(standby, 0)
-        span_s = max(objects / peak.requests_per_s - PEAK_S, PEAK_S) * 2
+        span_s = min(LOAD_S, objects / peak.requests_per_s)
         loop = OpenLoop([primary.port], head, os.urandom(SIZE_BYTES), 8 * CONNECTIONS)
         load = pool.submit(loop.run, peak.requests_per_s / 2, 0, span_s)
         lag_s = statistics.quantiles(_lags_s(standby, span_s), n=100, method="inclusive")[-1]
         load.result()
-        _lags_s(standby, 0)
         written = next(numbers)
         subject = f"{written / span_s:,.0f} of at most {peak.requests_per_s:,.0f} PUT/s"
+        written += peak.requests
+        while written < objects:
+            prefix = f"{path}{written}-"
+            written += primary.worker.many("PUT", prefix, CONNECTIONS, 1, size_bytes=1).requests
         return [
             value_row(f"standby's lag at {subject}, 99th percentile, s", lag_s, at_most=5),
-            *_verifications(primary, standby, written + peak.requests_per_s * PEAK_S),
+            *_verifications(primary, standby, written),
         ]
 
 
