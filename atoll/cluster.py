@@ -15,6 +15,7 @@ FORMAT_VERSION = 1
 FILE_NAME = "cluster.json"
 FILE_SIZE_BYTES_MAX = 1024 * 1024
 SECRET_SIZE_BYTES = 32
+WRAPPED = "vault:"
 _EXCLUSIVE = "2 ("
 _FIELDS = ("cluster_id", "hash_salt", "token_secret")
 
@@ -28,13 +29,14 @@ class Cluster:
         hash_salt: 32 bytes in hex; part of the hash that decides where each name is stored, so it
             can never change.
         token_secret: 32 bytes in hex; the cluster's secret. Use it through `atoll.cluster_secret`.
-        encryption_secrets: 32 bytes in hex each; the last one encrypts new data, and all of them
-            decrypt. To rotate, append a new one. A secret must stay as long as data is encrypted
-            with it.
+        encryption_secrets: the versions of `atoll.master_secrets`. Each is 32 bytes in hex,
+            wrapped by `atoll.transit`, or empty if it is retired.
         uses_tls: whether nodes speak TLS to each other, unless their settings say otherwise.
         former_secrets: the predecessors of `token_secret`, oldest first; they open stored data.
         staged_secret: its successor, which is accepted already, early in a rotation.
         accepts_former: whether its predecessor is still accepted, late in a rotation.
+        pending_secrets: how many of the last `encryption_secrets` do not encrypt yet.
+        settings: this node's copy of `atoll.config.cluster_settings`, as JSON.
     """
 
     cluster_id: str
@@ -45,6 +47,8 @@ class Cluster:
     former_secrets: tuple[str, ...] = ()
     staged_secret: str = ""
     accepts_former: bool = False
+    pending_secrets: int = 0
+    settings: str = ""
 
     @property
     def is_rotating(self) -> bool:
@@ -135,8 +139,12 @@ def parse_cluster(fields: Mapping[str, Any]) -> Cluster:
     cluster_id, hash_salt, token_secret = (str(fields[name]) for name in _FIELDS)
     # Clusters created before this field existed encrypted with the token secret.
     secrets = tuple(map(str, fields.get("encryption_secrets", [token_secret])))
-    if not secrets or any(len(bytes.fromhex(secret)) != SECRET_SIZE_BYTES for secret in secrets):
+    plain = [secret for secret in secrets if secret and not secret.startswith(WRAPPED)]
+    if not any(secrets) or any(len(bytes.fromhex(one)) != SECRET_SIZE_BYTES for one in plain):
         raise ValueError("encryption_secrets must be of 32 bytes each")
+    pending, settings = int(fields.get("pending_secrets", 0)), str(fields.get("settings", ""))
+    if not 0 <= pending < len(secrets) or not secrets[-1 - pending]:
+        raise ValueError("pending_secrets must leave a secret that encrypts")
     if not isinstance(uses_tls := fields.get("uses_tls", False), bool):
         raise TypeError("uses_tls must be true or false")
     former = tuple(map(str, fields.get("former_secrets", ())))
@@ -146,7 +154,9 @@ def parse_cluster(fields: Mapping[str, Any]) -> Cluster:
     if accepts_former and (staged or not former):
         raise ValueError("accepts_former needs former_secrets, and no staged_secret")
     rotation = former, staged, bool(accepts_former)
-    return Cluster(cluster_id, hash_salt, token_secret, secrets, uses_tls, *rotation)
+    return Cluster(
+        cluster_id, hash_salt, token_secret, secrets, uses_tls, *rotation, pending, settings
+    )
 
 
 def require_cluster(disk: Disk, data: Path) -> Cluster:

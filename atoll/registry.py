@@ -72,6 +72,9 @@ LAYOUT_CONFLICTS = "storage.processes.planning:layout_conflicts"
 NODE_DEFAULTS = "storage.placement.node_file:default_settings"
 """Returns the settings that a cluster's node has unless they are set: ``def f(disk, data)``."""
 
+MASTER_KEYS = "storage.s3.encryption.node_keys:install_node_keys"
+"""Gives each engine of a node the cluster's master key: ``def install(store, data)``."""
+
 BEFORE_DOWN: Sequence[str] = ("compute.teardown:shut_down_first",)
 """Context managers, given ``data`` and ``world``, within which `atoll down` stops the cloud."""
 
@@ -185,6 +188,7 @@ CONFIG_SECTIONS: Mapping[str, str] = MappingProxyType(
         "storage": "storage.settings:StorageSettings",
         "cache": "storage.proxy.settings:CacheSettings",
         "nodes": "atoll.node_tls:NodesSettings",
+        "transit": "atoll.transit:TransitSettings",
         "http": "atoll.http.limits:Limits",
         "swift": "storage.swift.settings:SwiftSettings",
         "ratelimit": "storage.ratelimit.settings:RateLimitSettings",
@@ -247,8 +251,16 @@ COMMANDS: Mapping[str, tuple[str, str]] = MappingProxyType(
             "Show rates, errors and latency by operation, bucket, node and device.",
         ),
         "cluster": (
-            "storage.recovery_cli:cluster_group",
+            "storage.administration.cluster_cli:cluster_group",
             "Create a cluster of several machines, and back up its keys.",
+        ),
+        "config": (
+            "storage.administration.config_cli:config_group",
+            "Show and change the settings of all nodes.",
+        ),
+        "encryption": (
+            "storage.administration.encryption_cli:encryption_group",
+            "Rotate the master keys, and count what each one wraps.",
         ),
         "node": (
             "storage.fleet.node_cli:node_group",
@@ -331,7 +343,7 @@ TASKS: Mapping[str, Sequence[str]] = MappingProxyType(
         "Store data": ("key", "import", "replication", "volume", "csi", "container", "policy"),
         "See what happens": ("status", "health", "top", "logs", "durability", "fsck", "meter"),
         "Operate a cluster": (
-            *("cluster", "node", "device", "keeper", "upgrade", "site"),
+            *("cluster", "config", "encryption", "node", "device", "keeper", "upgrade", "site"),
             *("compute", "net", "identity", "control"),
         ),
     }

@@ -149,6 +149,7 @@ def _run(data: Path, function: Callable[..., Any], *args: object, changes: bool 
 
     from atoll.cluster_secret import ClusterSecret
     from atoll.config import load_config
+    from atoll.config.cluster_settings import inherit
     from atoll.control.backups.write_through import WriteThrough
     from atoll.control.cli import run_on_site
     from atoll.data_folder import DataFolder
@@ -167,6 +168,7 @@ def _run(data: Path, function: Callable[..., Any], *args: object, changes: bool 
     path = folder.config_file if folder.config_file.exists() else None
     config = load_config(path, sections=load_registry().CONFIG_SECTIONS)
     world = real_world()
+    config = inherit(config, world.disk, folder.root).config
     secret = ClusterSecret(folder.root, world)
 
     def run(tx: Transaction) -> Any:

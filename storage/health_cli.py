@@ -37,7 +37,7 @@ def health(data: Path, as_json: bool) -> None:
 
     world = real_world()
     keep_quiet(world)
-    reasons = sorted(trio.run(_examine, world, data.absolute()), key=lambda one: -one.severity)
+    reasons = sorted(trio.run(examine, world, data.absolute()), key=lambda one: -one.severity)
     worst = verdict(reasons)
     if as_json:
         listed = [{**one._asdict(), "severity": one.severity.name.lower()} for one in reasons]
@@ -49,7 +49,7 @@ def health(data: Path, as_json: bool) -> None:
     sys.exit(worst.value)
 
 
-async def _examine(world: World, data: Path) -> list[Reason]:
+async def examine(world: World, data: Path) -> list[Reason]:
     """Return all findings. A cluster that cannot be examined is a finding too."""
     import trio
 

@@ -123,6 +123,11 @@ class StorageSettings:
     distant_zones: tuple[int, ...] = setting(
         (), "Zones that are far from the others, so that health expects slower links to them."
     )
+    object_encryption: bool = setting(
+        False,
+        "Whether all new objects are encrypted, with SSE-S3 unless a request or bucket selects "
+        "another kind: those of S3, Swift, imports and the services.",
+    )
     volume_encryption: bool = setting(
         False,
         "Whether new volumes are encrypted by default: those of `atoll volume`, Cinder and EC2, "

@@ -9,7 +9,7 @@ import math
 import os
 import types
 import typing
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any, NamedTuple, TypeVar, cast
@@ -133,6 +133,20 @@ class Config:
         changed._changed_by = self._changed_by | {name.partition(".")[0]: where for name in values}
         return changed
 
+    def without(self, names: Collection[str]) -> Config:
+        """Return these settings with some back at their defaults."""
+        kept = {name: value for name, value in self.explicit().items() if name not in names}
+        return Config(sections=self._sections).replace(self._where, kept)
+
+    def expand(self, name: str) -> list[str]:
+        """Return a "section.setting" itself, or all of a section; raises ConfigError if unknown."""
+        section, dot, key = name.partition(".")
+        _refuse_unknown(self._where, section, self._sections, "section")
+        keys = settings_of(load(self._sections[section]))
+        if dot:
+            _refuse_unknown(self._where, name, keys, "setting", key)
+        return [f"{section}.{one}" for one in ([key] if dot else keys)]
+
     def value(self, dotted: str) -> Any:
         """Return the value of "section.setting"; raises ConfigError if it cannot be used."""
         section, _, name = dotted.partition(".")
@@ -199,11 +213,11 @@ def load_config(
     return config
 
 
-def _refuse_unknown(where: str, name: str, known: Iterable[str], kind: str) -> None:
-    names = list(known)
-    if name.rpartition(".")[2] in names:
+def _refuse_unknown(where: str, name: str, known: Iterable[str], kind: str, key: str = "") -> None:
+    names, key = list(known), key or name
+    if key in names:
         return
-    near = difflib.get_close_matches(name.rpartition(".")[2], names, n=1, cutoff=0.5)
+    near = difflib.get_close_matches(key, names, n=1, cutoff=0.5)
     hint = f"did you mean {near[0]!r}?" if near else f"there are {', '.join(names)}"
     raise ConfigError(where, name, f"unknown {kind}; {hint}")
 
@@ -216,7 +230,7 @@ def _read_values(
     values = {}
     for key, value in table.items():
         dotted = f"{name}.{key}"
-        _refuse_unknown(where, dotted, settings, "setting")
+        _refuse_unknown(where, dotted, settings, "setting", key)
         values[key] = _read_value(settings[key].kind, value, dotted, where)
         violation = settings[key].bounds.violation(values[key])
         if violation:

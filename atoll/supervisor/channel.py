@@ -17,10 +17,14 @@ import array
 import json
 import socket
 from collections.abc import Mapping, Sequence
+from pathlib import Path
 from typing import Any
 
 import trio
 
+from atoll.world.unix_address import unix_address
+
+BLOCKING_S_MAX = 2.0
 MESSAGE_SIZE_BYTES_MAX = 64 * 1024
 DESCRIPTORS = "descriptors"
 """The key under which a received message lists the descriptors that came with it."""
@@ -82,6 +86,17 @@ class Channel:
     def close(self) -> None:
         """Close this end."""
         self._sock.close()
+
+
+def ask_blocking(path: Path, question: str) -> Message:
+    """Ask a supervisor's public socket from synchronous code; raises OSError or ValueError."""
+    with socket.socket(socket.AF_UNIX) as sock, unix_address(path) as address:
+        sock.settimeout(BLOCKING_S_MAX)
+        sock.connect(address)
+        sock.sendall(question.encode() + b"\n")
+        with sock.makefile("rb") as stream:
+            answer: Message = json.loads(stream.readline(MESSAGE_SIZE_BYTES_MAX))
+    return answer
 
 
 def pair() -> tuple[socket.socket, socket.socket]:

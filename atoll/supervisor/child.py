@@ -65,6 +65,7 @@ class Child:
         status: what its process last reported.
         reason: why it refused to serve, or why it was last killed.
         is_retired: whether it must not run any more, though the cloud does.
+        is_restarting: whether a new child takes its place once it is retired.
     """
 
     def __init__(
@@ -90,7 +91,7 @@ class Child:
         self.life = InstanceState.begin(clock.monotonic_s())
         self.status: dict[str, object] = {}
         self.reason = ""
-        self.is_retired = False
+        self.is_retired = self.is_restarting = False
         self._addresses = addresses
         self._settings = settings
         self._clock = clock

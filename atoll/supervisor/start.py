@@ -26,7 +26,7 @@ from atoll.roles import Bootstrap, Prepare, ReadAgain
 from atoll.supervisor.forks import forking
 from atoll.supervisor.lock import HeldError, Lock, clear_leftovers
 from atoll.supervisor.sockets import ListeningAddress
-from atoll.supervisor.supervise import Supervisor
+from atoll.supervisor.supervise import Launcher, Supervisor
 from atoll.ticking import share_ticks
 from atoll.world import World
 from atoll.world.cgroups import default_workers
@@ -61,13 +61,12 @@ async def supervise(
     stopping: trio.Event | None = None,
     reloads: list[ReadAgain] | None = None,
     forks: Path | None = None,
+    launcher: Launcher | None = None,
 ) -> None:
     """Start a cloud and return when it has stopped.
 
     Args:
-        config: the settings, checked.
         folder: the data folder, absolute; created if it is missing.
-        world: the real one.
         registry: the module that names roles and bootstraps.
         announce: called when the cloud serves.
         stopping: if given, setting it stops the cloud; otherwise signals do.
@@ -128,6 +127,7 @@ async def supervise(
                 announce=announce,
                 forks=where,
                 handover=handover,
+                launcher=launcher,
             )
             if reloads is not None:
                 reloads.append(partial(_reload, supervisor))

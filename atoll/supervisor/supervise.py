@@ -20,7 +20,7 @@ from atoll.metrics.table import ROLE_DEATHS, ROLE_RUNNING
 from atoll.privileges.handover import Handover
 from atoll.roles import Bootstrap, RoleInstance
 from atoll.supervisor import order
-from atoll.supervisor.answer import Answerer
+from atoll.supervisor.answer import Answer, Answerer
 from atoll.supervisor.child import WATCH_INTERVAL_S, Child, ChildContext
 from atoll.supervisor.log_file import limit_log_file, log_files, open_again
 from atoll.supervisor.policy import OVER, InstanceState, Phase
@@ -28,12 +28,18 @@ from atoll.supervisor.sockets import ListeningAddress
 from atoll.supervisor.starvation import Starvation
 from atoll.supervisor.terminal import Terminal
 from atoll.ticking import IDLE_TICK_S, activity_count, note_activity, rest, set_idle
+from atoll.transit import Transit, TransitSettings
 from atoll.version import full_version
-from atoll.world import World
+from atoll.world import DiskError, World
 
 NAME = "supervisor"
 TEND_INTERVAL_S = 1.0
 IDLE_AFTER_S = 15.0
+RESTART_DELAY_S = 0.5
+"""Lets the answer to a request for a restart reach the other node."""
+
+Launcher = Callable[["Supervisor", str, str], Awaitable[Answer]]
+"""Answers the questions "settings" and "restart"; see `atoll.up.restart`."""
 
 log = get_logger()
 
@@ -58,6 +64,7 @@ class Supervisor:
         announce: Callable[[], None],
         forks: Path | None = None,
         handover: Handover | None = None,
+        launcher: Launcher | None = None,
     ) -> None:
         """Plan the instances; nothing is started yet.
 
@@ -72,6 +79,7 @@ class Supervisor:
             announce: called once, when the cloud is up.
             forks: socket of the process that forks roles, if there is one.
             handover: keeps files usable for roles that drop privileges.
+            launcher: None if this supervisor is itself a process of another one.
 
         Raises:
             InvariantError: the bootstrap is inconsistent.
@@ -84,9 +92,10 @@ class Supervisor:
         self._folder = folder
         self._world = world
         self._handover = handover or Handover(config, folder)
-        config_fd = linux.memfd_create("atoll-config")
-        with os.fdopen(config_fd, "wb", closefd=False) as file:
-            file.write(self._handover.config.dump())
+        self._launcher = launcher
+        self._transit = Transit(config[TransitSettings], world, folder.root)
+        self.is_restarting = False
+        config_fd = _memory_file(self._handover.config)
         self._surroundings = ChildContext(folder.root, registry, config_fd, forks)
         self._bootstrap = bootstrap
         self._announce = announce
@@ -101,6 +110,11 @@ class Supervisor:
         self._started_s = world.clock.monotonic_s()
         self._version = full_version()  # now, because an upgrade replaces the files
         self._children = {one.name: self._child(one) for one in bootstrap.instances}
+
+    @property
+    def config(self) -> Config:
+        """The settings, with the values that only this machine could determine."""
+        return self._config
 
     def _child(self, one: RoleInstance) -> Child:
         return Child(
@@ -130,6 +144,7 @@ class Supervisor:
                 await nursery.start(self._obey_signals, nursery)
             else:
                 nursery.start_soon(self._obey, stopping)
+            await nursery.start(self._transit.run)
             answerer = Answerer(self._world.network, self._folder.socket)
             await nursery.start(answerer.run, self._answer)
             nursery.start_soon(self._come_up)
@@ -146,11 +161,49 @@ class Supervisor:
 
     def stop(self) -> None:
         """Begin to stop. A second call kills all processes."""
-        if self._stopping:
+        was_restarting, self.is_restarting = self.is_restarting, False  # a stop cancels a restart
+        if self._stopping and not was_restarting:
             for child in self._children.values():
                 child.kill("told to stop twice")
         self._stopping = True
         self._changed()
+
+    def stop_for_restart(self) -> None:
+        """Begin to stop, and set `is_restarting`; raises OperatorError."""
+
+        def begin() -> None:
+            self.stop()
+            self.is_restarting = True
+
+        self._restart_soon(begin)
+
+    def restart_node(self, name: str, edit: Callable[[Config], Config]) -> None:
+        """Restart one of several nodes with other settings; the services restart with the first."""
+        if name not in self._children:
+            raise OperatorError(f"there is no {name} in {self._folder.root}")
+
+        def begin() -> None:
+            config_fd = self._surroundings.config_fd
+            fresh = _memory_file(edit(self._handover.config))
+            os.dup2(fresh, config_fd, inheritable=False)
+            os.close(fresh)
+            for key, child in self._children.items():
+                if key == name or (name == "node-1" and child.instance.role != "node"):
+                    child.is_retired = child.is_restarting = True
+            self._changed()
+
+        self._restart_soon(begin)
+
+    def _restart_soon(self, begin: Callable[[], None]) -> None:
+        async def delay() -> None:
+            await trio.sleep(RESTART_DELAY_S)
+            if not self._stopping:
+                log.info("restarting")
+                begin()
+
+        if self._stopping or not self._is_up or self._lives_nursery is None:
+            raise OperatorError("it is starting or stopping")
+        self._lives_nursery.start_soon(delay)
 
     async def reload(self) -> list[str]:
         """Have all processes log to the current log files, and read files again that people edit.
@@ -227,7 +280,10 @@ class Supervisor:
             if child.life.phase is not Phase.WAITING:
                 break
         child.end()
-        if child.is_retired and self._children.get(child.instance.name) is child:
+        if child.is_restarting and not self._stopping and self._lives_nursery:
+            successor = self._children[child.instance.name] = self._child(child.instance)
+            self._lives_nursery.start_soon(self._live, successor)
+        elif child.is_retired and self._children.get(child.instance.name) is child:
             del self._children[child.instance.name]
 
     async def _guide(self, child: Child) -> None:
@@ -343,8 +399,14 @@ class Supervisor:
             except OperatorError as error:
                 log.error("cannot update the set of processes", reason=str(error))
                 return {"refused": str(error)}
+        try:
+            if (answer := await self._answer_administrator(question)) is not None:
+                return answer
+        except (OperatorError, DiskError, OSError) as error:
+            return {"refused": str(error)}
         now_s = self._world.clock.monotonic_s()
         return {
+            **({"key_problem": self._transit.problem} if self._transit.problem else {}),
             "is_up": self._is_up,
             "is_stopping": self._stopping,
             "uptime_s": round(now_s - self._started_s, 3),
@@ -353,6 +415,24 @@ class Supervisor:
             "data": str(self._folder.root),
             "roles": [child.report() for child in self._children.values()],
         }
+
+    async def _answer_administrator(self, question: str) -> Answer | None:
+        """Answer a question about settings or secrets; return None for any other."""
+        verb, _, argument = question.partition(" ")
+        match verb:
+            case "settings" | "restart":
+                launcher = self._launcher
+                return await launcher(self, verb, argument) if launcher else {"is_nested": True}
+            case "config":
+                return {"settings": json.loads(self._config.dump())}
+            case "new-secret":
+                return {"secret": await self._transit.generate()}
+            case "unwrap":
+                await self._transit.unwrap(argument)
+                return {}
+            case "secret":
+                return {"secret": self._transit.cached(argument)}
+        return None
 
     async def _tend(self) -> None:
         """Publish the supervisor's own metrics and keep the log file within its limit."""
@@ -397,3 +477,10 @@ class Supervisor:
                 "cannot allocate the metrics file; the supervisor publishes no metrics", error
             )
             return None
+
+
+def _memory_file(config: Config) -> int:
+    descriptor = linux.memfd_create("atoll-config")
+    with os.fdopen(descriptor, "wb", closefd=False) as file:
+        file.write(config.dump())
+    return descriptor

@@ -4,13 +4,19 @@ from __future__ import annotations
 
 import os
 import sys
+from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
 from atoll.commands import data_option
 from atoll.errors import OperatorError
+
+if TYPE_CHECKING:  # imported when the command runs, so that `atoll --help` is fast
+    from atoll.data_folder import DataFolder
+    from atoll.up.flags import Settings
+    from atoll.up.request import StartRequest
 
 
 @click.command()
@@ -80,42 +86,68 @@ def up(
     ATOLL_ACCESS_KEY and ATOLL_SECRET_KEY set the first user's key, and ATOLL_BUCKETS names buckets
     to create. With the suffix _FILE, each names a file that holds the value.
     """
-    from atoll.config import load_config
+    from functools import partial
+
     from atoll.data_folder import DataFolder, refuse_minio_data
-    from atoll.registry import NODE_DEFAULTS, load, load_registry
-    from atoll.supervisor.nodes import resolve_nodes
     from atoll.up.environment import settings_in
-    from atoll.up.flags import parse_assignment, with_absolute_paths
-    from atoll.up.request import StartRequest, default_name
+    from atoll.up.flags import parse_assignment
+    from atoll.up.restart import VARIABLE, Restart
     from atoll.up.start import start
     from atoll.world import real_world
 
-    folder = DataFolder(data.absolute())
+    folder, world, environment = DataFolder(data.absolute()), real_world(), dict(os.environ)
     refuse_minio_data(folder.root)
     variables = settings_in(os.environ)
-    os.environ.pop("ATOLL_SECRET_KEY", None)  # QEMU and other programs would inherit it
+    for name in ("ATOLL_SECRET_KEY", VARIABLE):  # QEMU and other programs would inherit them
+        os.environ.pop(name, None)
     by_flag = {"--set": dict(map(parse_assignment, assignments)), **_settings_by_flag(options)}
-    config = load_config(
+    saves = save and VARIABLE not in environment
+    read = partial(_read_request, folder, config_file, variables, by_flag, registry, saves=saves)
+    request = read()
+    restart = Restart(request, read, environment, world)
+    sys.exit(start(request, world, detached=detached, restart=restart))
+
+
+def _read_request(
+    folder: DataFolder,
+    config_file: Path | None,
+    variables: Settings,
+    by_flag: Mapping[str, Settings],
+    registry: str,
+    *,
+    saves: bool,
+) -> StartRequest:
+    """Combine the settings of the cluster, the file, the environment and the flags."""
+    from atoll.config import load_config
+    from atoll.config.cluster_settings import inherit
+    from atoll.registry import NODE_DEFAULTS, load, load_registry
+    from atoll.supervisor.nodes import resolve_nodes
+    from atoll.up.flags import with_absolute_paths
+    from atoll.up.request import StartRequest, default_name
+    from atoll.world import real_world
+
+    own = load_config(
         config_file or (folder.config_file if folder.config_file.exists() else None),
         sections=load_registry(registry).CONFIG_SECTIONS,
         flags={"the environment": variables, **by_flag},
     )
     flags = {name: value for settings in by_flag.values() for name, value in settings.items()}
-    world, explicit = real_world(), config.explicit()
-    stored = load(NODE_DEFAULTS)(world.disk, folder.root)
+    disk, explicit = real_world().disk, own.explicit()
+    config, inherited, problems = inherit(own, disk, folder.root)
+    stored = load(NODE_DEFAULTS)(disk, folder.root)
     defaults = {name: value for name, value in stored.items() if name not in explicit}
     defaults |= default_name(config.replace("the node", defaults))
-    request = StartRequest(
+    return StartRequest(
         folder=folder,
         config=resolve_nodes(config.replace("the node", defaults), folder),
-        defaults=frozenset(defaults),
+        defaults=inherited.union(defaults),
+        problems=problems,
         flags=with_absolute_paths(flags, config),
         variables=tuple(variables),
         config_file=config_file,
-        saves=save,
+        saves=saves,
         registry=registry,
     )
-    sys.exit(start(request, world, detached=detached))
 
 
 def _settings_by_flag(options: dict[str, Any]) -> dict[str, dict[str, object]]:

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import shlex
 import tomllib
 from collections.abc import Iterable, Mapping
+from dataclasses import asdict
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any, Final, TypeAlias
@@ -46,10 +48,10 @@ LAYOUT: Final = frozenset(
 )
 """The settings that shape a new data folder. A restart does not change them."""
 
-_URL_PASSWORD: Final = re.compile(r"(://[^/:@]*:)[^/]*@")
+_URL_PASSWORD: Final = re.compile(r"(://[^/:@]*:)[^\"]*@")
 
 
-def parse_assignment(assignment: str) -> tuple[str, object]:
+def parse_assignment(assignment: str, where: str = "--set") -> tuple[str, object]:
     """Return the setting and value of "section.setting=value"; the value is TOML or a bare word.
 
     Raises:
@@ -57,7 +59,7 @@ def parse_assignment(assignment: str) -> tuple[str, object]:
     """
     setting, equals, text = assignment.partition("=")
     if not equals or "." not in setting:
-        raise ConfigError("--set", assignment, "must be SECTION.SETTING=VALUE")
+        raise ConfigError(where, assignment, "must be SECTION.SETTING=VALUE")
     try:
         return setting, tomllib.loads(f"value = {text}")["value"]
     except tomllib.TOMLDecodeError:
@@ -87,6 +89,16 @@ def as_flags(settings: Settings) -> str:
             for one in value if isinstance(value, list) else [value]:
                 words += [flag, f"{one:g}" if isinstance(one, float) else str(one)]
     return shlex.join(words)
+
+
+def display_value(config: Config, name: str) -> str:
+    """Return a setting's value in TOML, with secrets hidden."""
+    value = config.explicit().get(name, config.value(name))
+    plain = json.loads(
+        json.dumps(value, default=lambda one: str(one) if isinstance(one, Path) else asdict(one)),
+        object_hook=lambda table: {key: one for key, one in table.items() if one is not None},
+    )
+    return "unset" if plain is None else _as_text(name, plain)
 
 
 def _as_text(name: str, value: object) -> str:

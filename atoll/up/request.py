@@ -28,7 +28,9 @@ class StartRequest:
     Attributes:
         config: the file's settings, changed by the flags.
         flags: the settings that flags gave.
-        defaults: the names of the settings in `config` that are only the node's defaults.
+        defaults: the names of the settings in `config` that are only the node's defaults, or
+            that come from the cluster.
+        problems: why settings of the cluster are ignored.
         variables: the names of those that environment variables gave. They are never saved.
         config_file: the value of `--config`, if it was given.
         saves: whether the flags are to be written into the configuration file.
@@ -39,6 +41,7 @@ class StartRequest:
     config: Config
     flags: Settings
     defaults: frozenset[str] = frozenset()
+    problems: tuple[str, ...] = ()
     variables: tuple[str, ...] = ()
     config_file: Path | None = None
     saves: bool = False
@@ -56,7 +59,7 @@ def check_start(request: StartRequest, world: World) -> list[str]:
     Raises:
         OperatorError: it cannot be carried out.
     """
-    config, notes = request.config, []
+    config, notes = request.config, [*request.problems]
     _check_file_owner(config)
     if "server.name" in request.flags:  # not for the file: an outage of DNS must not stop a boot
         _check_name(config[ServerSettings])

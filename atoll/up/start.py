@@ -29,6 +29,7 @@ from atoll.up import screen as screens
 from atoll.up.flags import as_flags, save, with_absolute_paths
 from atoll.up.last_start import LastStart, access_settings, read_last_start, write_last_start
 from atoll.up.request import StartRequest, check_running, check_start
+from atoll.up.restart import Restart
 from atoll.up.shell import Shell
 from atoll.world import DiskError, World
 
@@ -40,7 +41,9 @@ _FAILURES: Final = (OperatorError, StartError, DiskError, OSError)
 log = logging.get_logger()
 
 
-def start(request: StartRequest, world: World, *, detached: bool) -> int:
+def start(
+    request: StartRequest, world: World, *, detached: bool, restart: Restart | None = None
+) -> int:
     """Bring the cloud up and print its screen; return the exit status.
 
     Raises:
@@ -50,11 +53,13 @@ def start(request: StartRequest, world: World, *, detached: bool) -> int:
     if (pid := holder(request.folder.lock)) is not None:
         return _confirm(request, world, pid, detached=detached)
     notes = check_start(request, world)
+    if restart and restart.has_happened:  # nobody waits for it, or reads its screen
+        return _run(request, world, notes, Parent(-1), restart)
     if not detached:
-        return _run(request, world, notes, None)
+        return _run(request, world, notes, None, restart)
     other = detach(request.folder.log)
     if isinstance(other, Parent):
-        return _run(request, world, notes, other)
+        return _run(request, world, notes, other, restart)
     with progress("Preparing the data folder") as bar:
         trio.run(_follow, request, world, bar, other.wait)
     if other.exit_code:
@@ -85,15 +90,23 @@ def _present_detached(request: StartRequest, world: World, notes: Sequence[str])
     return EXIT_NOT_UP
 
 
-def _run(request: StartRequest, world: World, notes: Sequence[str], parent: Parent | None) -> int:
+def _run(
+    request: StartRequest,
+    world: World,
+    notes: Sequence[str],
+    parent: Parent | None,
+    restart: Restart | None,
+) -> int:
     """Run the cloud in this process until it stops."""
     try:
         logging.configure(request.config[LogSettings], NAME, world.clock)
         prepare_process(world)
-        failure = trio.run(_serve, request, world, notes, parent)
+        failure = trio.run(_serve, request, world, notes, parent, restart)
     except _FAILURES as error:
         failure = error
     if failure is None:
+        if restart and restart.is_due:
+            restart.execute()
         return 0
     line = explain(failure) or str(failure)
     exit_code = EXIT_NOT_UP if isinstance(failure, StartError) else EXIT_REFUSED
@@ -106,7 +119,11 @@ def _run(request: StartRequest, world: World, notes: Sequence[str], parent: Pare
 
 
 async def _serve(
-    request: StartRequest, world: World, notes: Sequence[str], parent: Parent | None
+    request: StartRequest,
+    world: World,
+    notes: Sequence[str],
+    parent: Parent | None,
+    restart: Restart | None,
 ) -> Exception | None:
     """Supervise the cloud; return the error that kept it from starting, if any."""
     is_up, failure = trio.Event(), None
@@ -122,7 +139,12 @@ async def _serve(
             await nursery.start(_present_foreground, request, world, notes, is_up)
         try:
             await supervise(
-                request.config, request.folder, world, registry=request.registry, announce=announce
+                restart.with_kept_ports(request.config) if restart else request.config,
+                request.folder,
+                world,
+                registry=request.registry,
+                announce=announce,
+                launcher=restart.answer if restart else None,
             )
         except _FAILURES as error:
             failure = error

@@ -12,6 +12,7 @@ from sqlalchemy import Connection
 
 from atoll.cluster import secret_of
 from atoll.config import Config, load_config
+from atoll.config.cluster_settings import inherit
 from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError
 from atoll.registry import SERVICES
@@ -128,6 +129,7 @@ async def open_tables(data: Path) -> AsyncIterator[Tables]:
     """
     world, folder = real_world(), DataFolder(data)
     config = load_config(folder.config_file if folder.config_file.exists() else None)
+    config = inherit(config, world.disk, data).config
     settings = config[DatabaseSettings]
     secret = secret_of(data, world)
     if not settings.url and not (data / FOLDER / f"{SCHEMA.name}.sqlite").exists():

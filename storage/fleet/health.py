@@ -83,10 +83,14 @@ def check_fleet(fleet: Mapping[str, Any], clock_drift_s_max: float) -> Iterator[
             yield _warning("replication_lag", lag_text(lag))
     for check, sentence in (*repair_findings(fleet), *upgrade_findings(fleet.get("upgrade", {}))):
         yield _warning(check, sentence)
+    for sentence in fleet.get("disagreements", ()):
+        yield _warning("settings_differ", sentence)
     for node in fleet["nodes"]:
         name = f"node {node['name']}" if len(fleet["nodes"]) > 1 else "this node"
         if node["state"] != UP:
             yield _warning("node_down", f"{name} is {node['state']}")
+        if problem := node.get("key_problem"):
+            yield critical("master_key", f"{name} cannot unwrap a master key: {problem}")
         if node["is_in_maintenance"]:
             yield _warning("maintenance", f"{name} is in maintenance: automatic repair is off")
         for trouble in node.get("troubles", ()):

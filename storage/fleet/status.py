@@ -7,7 +7,8 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from atoll.releases import recognize
-from atoll.status import progress_text
+from atoll.status import MEASURES, progress_text
+from storage.fleet.agreement import disagreements
 from storage.fleet.repair_status import repair_findings, repair_status
 from storage.fleet.slow_parts import slow_findings
 from storage.fleet.upgrade_status import upgrade_status, waiting_lines
@@ -41,6 +42,10 @@ def fleet_status(
         | {"node_name": roster.name(rpc_address(device)), "is_out": number in rings.out}
         for number, device in sorted(rings.devices.items())
     ]
+    measures = {
+        roster.name(at): keeper_status(one).get(MEASURES, {}) for at, one in reports.items()
+    }
+    prints = {name: one["settings"] for name, one in measures.items() if "settings" in one}
     told = [one for one in map(_durability, reports.values()) if one]
     worst: Mapping[str, Any] = max(told, key=lambda one: int(one["short"]), default={})
     return {
@@ -53,6 +58,7 @@ def fleet_status(
         ],
         "repair": repair_status(rings, keepers),
         "upgrade": upgrade_status(reports),
+        "disagreements": list(disagreements(prints)),
         "devices": devices,
         "slow": slow_findings(rings, reports),
         "weights_obstacle": max(
@@ -118,6 +124,7 @@ def _node(address: str, report: Report | None, clock_ahead_s: float | None) -> d
         "state": UP if report["is_up"] and not report["is_stopping"] else "starting or stopping",
         "version": recognize(report.get("version", "")),
         "listen": report["listen"],
+        "key_problem": report.get("key_problem", ""),
         "uptime_s": report["uptime_s"],
         "clock_ahead_s": None if clock_ahead_s is None else round(clock_ahead_s, 3),
         "epoch": min((one["status"].get("rings", 0) for one in _living(report)), default=0),

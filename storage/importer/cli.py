@@ -327,16 +327,11 @@ def _on_cloud(data: Path, perform: Callable[[Operations, Running], Awaitable[T]]
     from storage.importer.fall_through import FallThrough
     from storage.importer.operations import Operations
     from storage.node.running import run_on_cloud
-    from storage.s3.encryption.keyring import open_keyring
-    from storage.s3.settings import S3Settings
+    from storage.s3.encryption.node_keys import node_keyring
 
     async def on_node(running: Running) -> T:
-        store, cluster, world = running.node.store, running.node.cluster, running.world
-        secret, key_file = (
-            running.node.secret,
-            running.config[S3Settings].kms_key_file,
-        )
-        store.keys = keyring = open_keyring(cluster.encryption_secrets, key_file, world)
+        store, secret, world = running.node.store, running.node.secret, running.world
+        store.keys = keyring = node_keyring(world, running.data, running.config)
         store.imports = FallThrough(store, keyring, secret)
         users = read_users_file(StorageFolder(running.data).users, world)
         audit = open_command_audit(running, "atoll import")

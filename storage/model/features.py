@@ -73,6 +73,9 @@ VOLUME_ENCRYPTION = ReleaseFeature("volume-encryption", "0.4.0", Scope.CLUSTER, 
 KEY_ROTATION = ReleaseFeature(
     "key-rotation", "0.4.0", Scope.CLUSTER, "key rotations and expiring join tokens"
 )
+ADMINISTRATION = ReleaseFeature(
+    "administration", "0.4.0", Scope.CLUSTER, "cluster settings and online master keys"
+)
 
 FEATURES = declared_in(globals())  # declare features above this line
 CLUSTER_FEATURES = tuple(one for one in FEATURES if one.scope is Scope.CLUSTER)

@@ -70,6 +70,15 @@ def is_reserved(name: str) -> bool:
     return name.startswith(RESERVED_PREFIX)
 
 
+def holds_user_data(account: str, container: str) -> bool:
+    """Return whether objects come from clients or services, and not from the store itself.
+
+    Tier objects do not count, because they are the stored form of another object.
+    """
+    is_hidden = is_reserved(container) and not bucket_of_parts(container)
+    return not is_hidden and account not in (SYSTEM_ACCOUNT, CONTROL_ACCOUNT)
+
+
 def uploads_of(container: str) -> str:
     """Return the container of a bucket's open multipart uploads."""
     return f"\0uploads\0{container}"

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import json
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, cast
 
 from atoll.errors import RefusedError
 from storage.model.errors import ObjectMissingError, PreconditionFailedError, UnavailableError
 from storage.model.reserved import RINGS, SYSTEM_ACCOUNT
 from storage.node.decisions import read_payload
 from storage.proxy.engine import Attributes, BytesBody, Engine, if_unchanged
+from storage.proxy.payloads.encryption import Upload
+from storage.proxy.store import Store
 from storage.proxy.system_containers import ensure_container
 
 ATTEMPTS_MAX = 16
@@ -22,6 +24,7 @@ class ClusterDocument:
 
     name: str
     content_type: str
+    is_encrypted: bool = False
 
     async def read(self, engine: Engine) -> tuple[Any, bytes]:
         """Return the content and its write id; None and an empty id if it was never written.
@@ -55,14 +58,17 @@ class ClusterDocument:
         """Store new content if the document still has this write id; return whether it had."""
         container = await ensure_container(engine, SYSTEM_ACCOUNT, RINGS)
         data = json.dumps(content).encode()
-        attributes, body = Attributes(self.content_type, {}, {}), BytesBody(data)
+        upload: Upload = Attributes(self.content_type, {}, {}), BytesBody(data), len(data), None
+        if self.is_encrypted:
+            upload = cast(Store, engine).encryption.encrypt(container, self.name, *upload)
+        attributes, body, size_bytes, _ = upload
         try:
             await engine.put_object(
                 container,
                 self.name,
                 attributes,
                 body,
-                size_bytes=len(data),
+                size_bytes=size_bytes,
                 condition=if_unchanged(write_id),
             )
         except PreconditionFailedError:

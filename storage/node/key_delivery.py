@@ -19,6 +19,7 @@ from atoll.data_folder import DataFolder
 from atoll.envelope import Recipient, seal_for
 from atoll.errors import OperatorError
 from atoll.log import get_logger
+from atoll.master_secrets import activate_secret, add_secret, retire_secrets
 from atoll.node_tls import renew_certificate
 from atoll.sealer import UnsealError
 from atoll.supervisor.answer import ask
@@ -40,6 +41,9 @@ DEADLINE_S = 60.0
 ROTATION = "rotation"
 EDITS: Mapping[str, Callable[[Cluster, Any], Cluster]] = {
     ROTATION: take_step,
+    "add-master-secret": add_secret,
+    "activate-master-secret": activate_secret,
+    "retire-master-secrets": retire_secrets,
 }
 """By kind. Each is idempotent, and raises OperatorError to refuse."""
 

@@ -23,6 +23,7 @@ from atoll.errors import OperatorError, RefusedError
 from atoll.feature_record import LocalRecord
 from atoll.log import get_logger
 from atoll.node_tls import NodesSettings, with_node_certificate
+from atoll.registry import MASTER_KEYS, load
 from atoll.supervisor import answer
 from atoll.ticking import rest
 from atoll.world import World, read_file
@@ -242,6 +243,8 @@ async def open_node(
         voters = Voters(replicas, settings.write_deadline_s, peers.links)
         hasher = PathHasher(bytes.fromhex(cluster.hash_salt))
         store = Store(world, clock, hasher, placement, voters, _engine_settings(config))
+        load(MASTER_KEYS)(store, data)
+        store.encryption.is_default = settings.object_encryption
         ask = ask_supervisor(world, DataFolder(data))
         store.features = features = ClusterFeatures(record, store, identity, follower, peers, ask)
         node = Node(

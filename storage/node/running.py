@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeVar
@@ -12,6 +13,7 @@ import trio
 
 from atoll import log
 from atoll.config import Config, LogSettings, load_config
+from atoll.config.cluster_settings import inherit
 from atoll.data_folder import DataFolder
 from atoll.errors import NotRunningError, OperatorError
 from atoll.registry import load_registry
@@ -48,10 +50,11 @@ class Running:
 
 
 def read_config(data: Path) -> Config:
-    """Return the configuration in a node's folder, or in the folder above it."""
+    """Return the configuration in a node's folder, or in the one above, with the cluster's."""
     paths = [folder / DataFolder(data).config_file.name for folder in (data, data.parent)]
     path = next((one for one in paths if one.exists()), None)
-    return load_config(path, sections=load_registry().CONFIG_SECTIONS)
+    own = load_config(path, sections=load_registry().CONFIG_SECTIONS)
+    return inherit(own, real_world().disk, data).config
 
 
 def keep_quiet(world: World) -> None:
@@ -71,6 +74,13 @@ def find_node(data: Path) -> DataFolder:
         if holder(one.lock) is not None:
             return one
     raise NotRunningError(folder.root)
+
+
+async def _follow_encryption(node: Node) -> None:
+    """Encrypt what a command writes if the running node does, which may be due to a flag."""
+    with suppress(ConnectionError, trio.TooSlowError, KeyError):
+        settings = (await node.features.ask("config"))["settings"]
+        node.store.encryption.is_default |= settings["storage"]["object_encryption"]
 
 
 def run_on_cloud(
@@ -96,6 +106,7 @@ def run_on_cloud(
         async with open_node(world, folder.root, config, COMMAND_SLOT) as node:
             node.store.guard = SiteGuard(node.store).check
             await node.peers.meet_all()
+            await _follow_encryption(node)
             try:
                 with trio.move_on_after(timeout_s):
                     return [await work(Running(world, folder.root, config, node))], None

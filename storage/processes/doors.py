@@ -57,7 +57,7 @@ from storage.s3.access.veto import Veto
 from storage.s3.app import S3App
 from storage.s3.configuration import Configurations
 from storage.s3.encryption.by_default import EncryptionByDefault
-from storage.s3.encryption.keyring import open_keyring
+from storage.s3.encryption.node_keys import node_keyring
 from storage.s3.iam.app import IamApp
 from storage.s3.iam.principals import Principals
 from storage.s3.iam.store import DirectoryStore
@@ -171,7 +171,7 @@ def _open(
     users, others = inherited.users, [inherited, *sources] if from_other_sites else sources
     suspended = Suspensions(others, users.values())
     inherited.issuer = fixed = StaticUsers(users, secret, world.clock, suspended=suspended)
-    keyring = open_keyring(node.cluster.encryption_secrets, s3_settings.kms_key_file, world)
+    keyring = node_keyring(world, context.data, config)
     realms = Realms.load(swift_settings.sync_realms_file, swift_settings.sync_cluster)
     node.store.keys = keyring
     node.store.imports = FallThrough(node.store, keyring, secret)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import nullcontext
 from functools import partial
 
@@ -15,6 +15,7 @@ from atoll.node_tls import keep_renewed
 from atoll.roles import RoleContext
 from atoll.status import MEASURES
 from atoll.ticking import rest
+from storage.administration.settings import follow_settings
 from storage.auditor.dates import AuditAges
 from storage.auditor.duty import AuditDuty
 from storage.data_folder import StorageFolder
@@ -23,6 +24,7 @@ from storage.duties.budget import Budget
 from storage.duties.duty import Duties
 from storage.duties.failures import WHOLE_DUTY, isolate, set_round_interval
 from storage.duties.leader import is_leader
+from storage.fleet.agreement import Fingerprints
 from storage.fleet.container_mover import ContainerMover
 from storage.fleet.fence import Fence
 from storage.fleet.healer import Healer
@@ -56,7 +58,7 @@ from storage.reaper.parts import PartSweeper
 from storage.reaper.reaper import reap
 from storage.reconstructor.duty import ReconstructionDuty
 from storage.replicator.duty import ReplicationDuty
-from storage.s3.encryption.keyring import Keyring, open_keyring
+from storage.s3.encryption.node_keys import node_keyring
 from storage.s3.events.delivery import Delivery
 from storage.s3.events.feed import Feed
 from storage.s3.events.notifier import Notifier
@@ -105,7 +107,7 @@ async def main(context: RoleContext) -> None:
     changed = trio.Event()
 
     async def read_again() -> None:
-        _read_keys(context, ())
+        node_keyring(context.world, context.data, context.config)
         Realms.load(context.config[SwiftSettings].sync_realms_file)
         changed.set()
         await trio.lowlevel.checkpoint()
@@ -116,15 +118,11 @@ async def main(context: RoleContext) -> None:
         await _work(context, changed)
 
 
-def _read_keys(context: RoleContext, secrets: Sequence[str]) -> Keyring:
-    return open_keyring(secrets, context.config[S3Settings].kms_key_file, context.world)
-
-
 async def _work(context: RoleContext, changed: trio.Event) -> None:
     """Work until the set of devices changes, files are to be read again, or the role stops."""
     await fail_deadly(context)
     async with open_node(context.world, context.data, context.config, KEEPER_SLOT) as node:
-        node.store.keys = keyring = _read_keys(context, node.cluster.encryption_secrets)
+        node.store.keys = keyring = node_keyring(context.world, context.data, context.config)
         secret = node.secret
         node.store.imports = FallThrough(node.store, keyring, secret)
         keeper = Keeper(context, node)
@@ -142,6 +140,7 @@ async def _work(context: RoleContext, changed: trio.Event) -> None:
             "backup": keeper.offsite.run,
             "commit-counts": keeper.remember,
             "roster": keeper.registrar.run,
+            "settings": partial(follow_settings, node),
             "features": partial(follow_record, node),
         }
         async with trio.open_nursery() as nursery:
@@ -170,6 +169,8 @@ class Keeper:
             probe: see `storage.device.probe`; in all real clusters it runs in a process of its own.
         """
         self._probe = probe
+        self._config = context.config
+        self._fingerprints = Fingerprints(node, context.config)
         self._world = context.world
         self._settings = context.config[StorageSettings]
         self._s3_settings = context.config[S3Settings]
@@ -250,6 +251,7 @@ class Keeper:
             MEASURES: {
                 "verified_s": list(self.audit_ages.verified_s.items()),
                 "distant_zones": self._settings.distant_zones,
+                "settings": self._fingerprints.read(),
             },
             "has_shards": self._node.local.has_shards(),
             "durability": self._durability,
@@ -478,8 +480,7 @@ class Keeper:
             self._count("imported_bytes", size_bytes)
             await duty.spend(size_bytes, operations)
 
-        key_file = self._s3_settings.kms_key_file
-        keyring = open_keyring(node.cluster.encryption_secrets, key_file, self._world)
+        keyring = node_keyring(self._world, node.folder.root, self._config)
         importer = runner.Importer(
             Copier(node.store, keyring, spend, node.epochs.request),
             Sources(node.store, node.secret),

@@ -21,6 +21,7 @@ from atoll.errors import RefusedError
 from atoll.feature_record import activate_all, extend_record, read_record, refuse_newer_record
 from atoll.log import get_logger
 from atoll.roles import Bootstrap, RoleContext, ScreenLine
+from atoll.supervisor.lock import holder
 from atoll.supervisor.nodes import (
     NodeAddresses,
     assign,
@@ -74,7 +75,9 @@ def prepare(config: Config, data: Path, world: World) -> Bootstrap:
         world.disk.make_folder(path)
     if not known and is_complete(world.disk, folder.rings):
         raise RefusedError(f"{data}: it is the folder of a single node")
-    nodes = assign(config, known)
+    # The supervisor plans again after a change of keys. Running nodes keep their ports and files.
+    is_running = any(holder(of_all.node(index).lock) for index in range(len(known)))
+    nodes = known if is_running else assign(config, known)
     write_nodes(world.disk, of_all.nodes, nodes)
     cluster = read_cluster(world.disk, data)
     if cluster is None:
@@ -87,7 +90,7 @@ def prepare(config: Config, data: Path, world: World) -> Bootstrap:
     check_request(config, data, rings, nodes=len(nodes))
     check_policies(config, data, rings.policies)
     screen = start_screen(config, folder, world, listen=nodes[0].listen)
-    for index in range(len(nodes)):
+    for index in () if is_running else range(len(nodes)):
         _prepare_node(config, data, world, index)
     others = [
         ScreenLine(f"Node {number}", url, probe=f"{url}/healthcheck")

@@ -33,6 +33,7 @@ from atoll.status import MEASURES
 from atoll.world import Listener, wall_s
 from atoll.world.direct import DirectDisk
 from atoll.world.real import SocketListener
+from storage.administration.calls import administration_handlers
 from storage.auth.audit import TRAIL, AuditTrail
 from storage.auth.key_usage import SERVICE as KEY_USAGE
 from storage.auth.key_usage import KeyUsage
@@ -202,6 +203,7 @@ async def _serve_nodes(context: RoleContext, node: Node, listener: Listener) -> 
     handlers |= delivery_handlers(context.world, context.data)
     running = Running(context.world, context.data, context.config, node)
     handlers |= replacement_handlers(running) | recovery_handlers(running)
+    handlers |= administration_handlers(running)
     tls = native_tls(context.config[NodesSettings], context.world.clock)
     enroll = partial(serve_enrollment, context.world, context.data)
     server = RpcServer(context.world, node.peers.identity, handlers, RpcSettings(), tls, enroll)

@@ -47,7 +47,7 @@ from storage.proxy.imports import Imports
 from storage.proxy.listings.accounts import Accounts
 from storage.proxy.listings.containers import Containers
 from storage.proxy.manifest import Manifest
-from storage.proxy.objects.amendments import Amendments
+from storage.proxy.objects.amendments import Amendments, Reseal
 from storage.proxy.objects.deletions import Deletions
 from storage.proxy.objects.grafts import Grafts
 from storage.proxy.objects.mass_deletion import MassDeletion
@@ -58,6 +58,7 @@ from storage.proxy.objects.stored import StoredPayloads
 from storage.proxy.objects.tier_objects import TierObjects
 from storage.proxy.objects.tier_reading import TierReader
 from storage.proxy.objects.transitions import Transitions
+from storage.proxy.payloads.encryption import StoreEncryption
 from storage.proxy.payloads.sealed import NoKeys, OpenSealed, SealKeys
 from storage.proxy.policy_moves import OpenEither, change_at_home
 from storage.proxy.quotas.ledger import Ledgers
@@ -78,7 +79,7 @@ class Store:
 
     Attributes:
         features: decides which formats may be written. The node sets it.
-        keys: for sealed objects. Roles that read those set them, also at each reload.
+        keys: for sealed objects. The node sets them; roles add the key file's at each reload.
         imports: serves the containers that are being imported. Roles that use those set it.
         guard: implements `check_writable`, in the processes that act for clients.
     """
@@ -113,7 +114,10 @@ class Store:
         self.migration = NameMigration(records, self.payloads)
         self.deletions = Deletions(records)
         self.tiers = TierObjects(records, self.containers, self.deletions)
-        self.puts = Puts(records, self.payloads, self.quotas, self.migration, self.tiers)
+        self.encryption = StoreEncryption(lambda: self.features)
+        self.puts = Puts(
+            records, self.payloads, self.quotas, self.migration, self.tiers, self.encryption
+        )
         self.grafts = Grafts(records)
         self._amendments = Amendments(records)
         self.transitions = Transitions(
@@ -404,6 +408,14 @@ class Store:
             bypass_governance=bypass_governance,
             prepared=prepared,
         )
+
+    async def reseal(
+        self, container: ContainerRecord, name: str, version: bytes, seal_for: Reseal
+    ) -> None:
+        """Replace a version's seal, if it exists and needs that; see `Amendments.reseal`."""
+        record = await self.objects.trace(container, name, version)
+        if record is not None and record.is_data and seal_for(record) is not None:
+            await change_at_home(self._amendments.reseal, container, name, version, seal_for)
 
     async def delete_object(
         self,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import AsyncIterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
@@ -74,13 +75,13 @@ class ChunkBody:
 
     def __init__(self, chunks: AsyncIterable[bytes], *, with_sha256: bool = False) -> None:
         self._chunks = aiter(chunks)
-        self._with_sha256 = with_sha256
-        self._sha256: Result | None = None
+        self._own_sha256 = hashlib.sha256() if with_sha256 else None
+        self._sha256: Result | None = self._own_sha256
 
     def hand_over(self, hashes: Hashes) -> None:
-        """Have the engine hash; see `Hashes.take_over`."""
-        if self._with_sha256:
-            self._sha256 = hashes.add_sha256()
+        """Have the engine hash, unless it sees only ciphertext; see `Hashes.take_over`."""
+        if self._own_sha256:
+            self._own_sha256, self._sha256 = None, hashes.add_sha256()
 
     def describe(self, record: ObjectRecord) -> StoredObject:
         """Return the attributes of the object that this has become."""
@@ -91,6 +92,8 @@ class ChunkBody:
         with trio.move_on_after(ANSWER_DEADLINE_S):
             async for chunk in self._chunks:
                 if chunk:
+                    if self._own_sha256:
+                        self._own_sha256.update(chunk)
                     return chunk
             return b""
         raise BodyIncompleteError(f"no bytes came within {ANSWER_DEADLINE_S:g} s")

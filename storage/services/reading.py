@@ -3,24 +3,24 @@
 from __future__ import annotations
 
 from atoll.log import get_logger
+from atoll.master_secrets import MasterSecrets
 from atoll.world import DiskError
 from storage.importer.fall_through import FallThrough
 from storage.node.running import Running
-from storage.s3.encryption.keyring import KeyFileError, open_keyring
-from storage.s3.settings import S3Settings
+from storage.s3.encryption.keyring import KeyFileError, Keyring
+from storage.s3.encryption.node_keys import node_keyring
 
 log = get_logger()
 
 
 def prepare_reads(running: Running) -> None:
     """Load the master keys anew, because a reload that disables one does not reach this process."""
-    store, cluster, world = running.node.store, running.node.cluster, running.world
-    key_file = running.config[S3Settings].kms_key_file
+    store, world = running.node.store, running.world
     try:
-        keyring = open_keyring(cluster.encryption_secrets, key_file, world)
+        keyring = node_keyring(world, running.data, running.config)
     except (KeyFileError, DiskError) as error:  # only the objects under its keys are refused
         log.warning("cannot read the KMS keys", reason=str(error))
-        keyring = open_keyring(cluster.encryption_secrets, None, world)
+        keyring = Keyring(MasterSecrets(world, running.data))
     store.keys = keyring
     if isinstance(store.imports, FallThrough):
         store.imports.set_keyring(keyring)

@@ -2,6 +2,7 @@
 
 A transition must be invisible, so it is not reported to the checker: the histories, listings and
 counters must be what they would be without it. At the end, no tier object may be left over.
+Some objects also get a new seal, as when a master key rotates; that must be invisible too.
 """
 
 from __future__ import annotations
@@ -16,11 +17,13 @@ from storage.device.transaction import PARTS_GRACE_S
 from storage.model.container import ContainerRecord
 from storage.model.errors import StoreError
 from storage.model.listing import Query
+from storage.model.object import SEAL, ObjectRecord
 from storage.model.tiers import tier_object_of, tiers_of
 from storage.model.timestamp import ClockDriftError
 from storage.model.version_rows import VersionQuery
 from storage.proxy.store import Store
 from storage.reaper.parts import PartSweeper
+from storage.s3.encryption.seal import Mode, Seal
 from storage.simulation.checker import VERSIONED, ViolationError
 from storage.simulation.cluster import COLD_CLASS, HOUR_S, Cluster
 from storage.simulation.doors.exchange import ACCOUNT
@@ -75,6 +78,8 @@ class Transitions:
             if record is not None and record.is_data:
                 policy = self._random.randrange(len(store.policies.all))
                 await store.transitions.move(container, record, COLD_CLASS, policy)
+                if not policy:
+                    await store.reseal(container, record.name, record.version_id, _next_seal)
                 return "done"
         return "missing"
 
@@ -109,6 +114,11 @@ class Transitions:
         for name in self._containers:
             difference |= await _used(store, name) ^ await _stored(store, name)
         return difference
+
+
+def _next_seal(record: ObjectRecord) -> str:
+    """Return a seal without a key, so that plain objects take the path of a rewrap."""
+    return Seal(Mode.CLUSTER, record.changed).to_system()[SEAL]
 
 
 async def _container(store: Store, name: str) -> ContainerRecord:

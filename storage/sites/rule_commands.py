@@ -26,7 +26,7 @@ from storage.node.running import Running
 from storage.proxy.engine import Engine
 from storage.s3.configuration import Configurations
 from storage.s3.configured_buckets import configured_buckets
-from storage.s3.encryption.keyring import open_keyring
+from storage.s3.encryption.node_keys import node_keyring
 from storage.s3.errors import S3Error
 from storage.s3.events.task import ErrandBlockedError, ErrandFailedError
 from storage.s3.replication.configuration import REPLICATION, Rule, parse_replication
@@ -75,7 +75,7 @@ async def open_check(running: Running, direction: str, *, is_plan: bool) -> Chec
     """Prepare a run of `verify` or `resync`."""
     node, urls = running.node, await all_targets(running)
     settings = with_fields(running.config[S3Settings], replication_targets=urls)
-    keyring = open_keyring(node.cluster.encryption_secrets, settings.kms_key_file, running.world)
+    keyring = node_keyring(running.world, running.data, running.config)
     node.store.keys = keyring
     replicator = Replicator(running.world, node.store, settings, lambda *_: None)
     copier = Copier(node.store, keyring, None, node.epochs.request)

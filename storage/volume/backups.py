@@ -287,7 +287,7 @@ class Backups:
         made_s = int(wall_s(self._world.clock))
         version = ENCRYPTED_VERSION if key else INDEX_VERSION if self._uses_patches else VERSION
         content = _digests(index, size_bytes) if version == VERSION else index.encode()
-        fields = version, size_bytes, made_s, content, *([key.wrapped] if key else [])
+        fields = version, size_bytes, made_s, content, *([key.rewrapped()] if key else [])
         await self._put(_LISTS + name, msgpack.packb(fields))
         try:
             await renew()
@@ -465,6 +465,25 @@ class Backups:
             if isinstance(error.__cause__, PayloadLostError):
                 raise DamagedError(f"the object {name} has no undamaged copy") from error
             raise
+
+
+def is_list(container: str, name: str) -> bool:
+    """Return whether an object has the name of a backup's list."""
+    return container == CONTAINER and name.startswith(_LISTS)
+
+
+def key_in_list(data: bytes) -> str:
+    """Return the wrapped key in a list; empty if this is not the list of an encrypted backup."""
+    with suppress(ValueError, TypeError):
+        match msgpack.unpackb(data):
+            case [version, _, _, _, str(wrapped)] if version == ENCRYPTED_VERSION:
+                return wrapped
+    return ""
+
+
+def list_with_key(data: bytes, wrapped: str) -> bytes:
+    """Return an encrypted backup's list with another wrapped key."""
+    return bytes(msgpack.packb((*msgpack.unpackb(data)[:-1], wrapped)))
 
 
 def _digests(index: BackupIndex, size_bytes: int) -> list[bytes]:

@@ -12,11 +12,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from atoll.cluster import read_cluster
-from atoll.errors import RefusedError
-from atoll.world import DiskError, Random, World
+from atoll.master_secrets import MasterSecrets
+from atoll.world import Random, World
 from native.volume_cipher import KEY_BYTES, VolumeCipher
-from storage.model.errors import PayloadLostError
+from storage.model.errors import PayloadLostError, UnavailableError
 from storage.model.object import SEAL
 from storage.s3.encryption.keyring import Keyring
 from storage.s3.encryption.seal import Mode, Place, Seal, seal_of
@@ -37,7 +36,9 @@ class DataKeys:
         is_default: whether new volumes are encrypted unless their request says otherwise.
     """
 
-    def __init__(self, random: Random, secrets: Callable[[], Sequence[bytes]] = tuple) -> None:
+    def __init__(
+        self, random: Random, secrets: Callable[[], Sequence[bytes] | MasterSecrets] = tuple
+    ) -> None:
         self.is_default = False
         self._random = random
         self._secrets = secrets
@@ -45,35 +46,36 @@ class DataKeys:
     @classmethod
     def of_node(cls, world: World, data: Path) -> DataKeys:
         """Return the keys of the node with a data folder."""
-
-        def secrets() -> list[bytes]:
-            try:
-                cluster = read_cluster(world.disk, data)
-            except (RefusedError, DiskError, OSError) as error:
-                raise MissingKeyError(f"the master key cannot be read: {error}") from error
-            return list(map(bytes.fromhex, cluster.encryption_secrets if cluster else ()))
-
-        return cls(world.random, secrets)
+        secrets = MasterSecrets(world, data, reread_s=0)
+        return cls(world.random, lambda: secrets)
 
     def wrap(self, key: bytes, purpose: str) -> str:
         """Return a key, encrypted with the newest master key and bound to its purpose."""
-        if not (secrets := self._secrets()):
-            raise MissingKeyError(f"there is no master key; {_REMEDY}")
-        keyring = Keyring(secrets)
-        version = keyring.newest_version(Mode.CLUSTER, "")
-        seal = Seal(Mode.CLUSTER, self._random.randbytes(16), key_version=version)
-        return seal.wrap(keyring.master(seal), Place("", "", purpose), key).to_system()[SEAL]
+        seal, place = Seal(Mode.CLUSTER, self._random.randbytes(16)), Place("", "", purpose)
+        try:
+            return Keyring(self._secrets()).wrap(seal, place, key).to_system()[SEAL]
+        except S3Error as error:
+            raise MissingKeyError(f"there is no master key; {_REMEDY}") from error
+        except UnavailableError as error:
+            raise MissingKeyError(str(error)) from error
+
+    def is_own(self, wrapped: str, purpose: str) -> bool:
+        """Return whether one of the cluster's present keys opens a wrapped key."""
+        try:
+            return bool(self.unwrap(wrapped, purpose, ""))
+        except (DamagedError, MissingKeyError) as error:
+            if isinstance(error.__cause__, UnavailableError):
+                raise
+            return False
 
     def unwrap(self, wrapped: str, purpose: str, subject: str) -> bytes:
         """Return a key; raises DamagedError if it is malformed. Errors name the subject."""
-        try:
-            seal = seal_of({SEAL: wrapped})
-        except (PayloadLostError, ValueError, KeyError, TypeError):
-            seal = None
-        if seal is None or seal.mode is not Mode.CLUSTER:
+        if (seal := _parse(wrapped)) is None:
             raise DamagedError(f"the key of {subject} has an unknown format")
         try:
             return seal.unwrap(Keyring(self._secrets()).master(seal), Place("", "", purpose))
+        except UnavailableError as error:
+            raise MissingKeyError(f"{subject} is encrypted, and {error}") from error
         except (S3Error, PayloadLostError) as error:
             state = "is missing" if isinstance(error, S3Error) else "has changed"
             raise MissingKeyError(
@@ -99,3 +101,17 @@ class DataKeys:
             return None
         key = self.unwrap(encryption.wrapped_key, encryption.purpose, register.name)
         return VolumeCipher(key, encryption.first_segment)
+
+
+def version_of(wrapped: str) -> int:
+    """Return the version of the master key that wraps a key; 0 if it is malformed."""
+    seal = _parse(wrapped)
+    return seal.key_version or 1 if seal else 0
+
+
+def _parse(wrapped: str) -> Seal | None:
+    try:
+        seal = seal_of({SEAL: wrapped})
+    except (PayloadLostError, ValueError, KeyError, TypeError, RecursionError):
+        return None
+    return seal if seal and seal.mode is Mode.CLUSTER and type(seal.key_version) is int else None

@@ -48,6 +48,13 @@ def change_rings(index: int, arguments: tuple[str, ...], cluster: Cluster) -> No
     retry(start)  # the command refuses if a policy move has just issued new rings
 
 
+def rotate_master_key(cluster: Cluster) -> None:
+    """Rewrap everything and erase the old key, so that a missed object becomes unreadable."""
+    for step in ("rotate", "retire"):
+        done = cluster.running()[0].atoll("encryption", step, patience_s=DEADLINE_S)
+        assert done.returncode == 0, done.stdout + done.stderr
+
+
 def no_fault(_cluster: Cluster) -> None:
     """Let the clients work."""
 

@@ -7,7 +7,7 @@ from functools import partial
 import pytest
 
 from tests.model_checker.cluster import Cluster
-from tests.model_checker.faults import kill_node, no_fault, schedule
+from tests.model_checker.faults import kill_node, no_fault, rotate_master_key, schedule
 from tests.model_checker.model import Violation
 from tests.model_checker.run import Run
 
@@ -40,6 +40,15 @@ def test_long_run(tmp_path, seed):
         cluster.start(4)
         run = Run(cluster, seed, batch=12, is_long=True)
         run.check(schedule(random.Random(seed), nodes=4, moves=1, kills=2))
+
+
+@pytest.mark.long
+def test_default_encryption_and_key_rotation(tmp_path):
+    with Cluster(tmp_path) as cluster:
+        cluster.start(3, {"storage.object_encryption": True})
+        outage = [partial(kill_node, 1), no_fault, Cluster.start_nodes]
+        faults = [no_fault, rotate_master_key, *outage, rotate_master_key]
+        Run(cluster, FIRST_SEED, batch=12).check(faults)
 
 
 @pytest.mark.long

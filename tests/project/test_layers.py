@@ -70,6 +70,7 @@ ROOMS = {
         "status_cli",
         "salvage_cli",
         "recovery_cli",
+        "administration",
         "preflight",
         "processes",
         "simulation",

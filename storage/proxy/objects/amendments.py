@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 
 from atoll.invariant import invariant
 from storage.model.container import ContainerRecord
@@ -16,6 +17,7 @@ from storage.model.object import (
     LINEAGE,
     NULL_VERSION,
     OF_PAYLOAD,
+    SEAL,
     ObjectRecord,
     dated,
 )
@@ -32,6 +34,8 @@ from storage.proxy.registers.writes import Target
 
 Rewrite = Callable[[ObjectRecord, Timestamp], ObjectRecord]
 """Returns the next state of a record, given the timestamp of the change."""
+Reseal = Callable[[ObjectRecord], str | None]
+"""Returns another seal for the same stored payload, or None to keep the record's."""
 
 
 class Amendments:
@@ -92,6 +96,23 @@ class Amendments:
         authority = Authority.BYPASS if bypass_governance else Authority.CLIENT
         return await self.rewrite(container, name, rewrite, version, authority, prepared)
 
+    async def reseal(
+        self, container: ContainerRecord, name: str, version: bytes, seal_for: Reseal
+    ) -> None:
+        """Replace a version's seal, and nothing that clients see.
+
+        It is a compare-and-swap on the latest record, so it never undoes a concurrent write.
+        """
+
+        def rewrite(record: ObjectRecord, timestamp: Timestamp) -> ObjectRecord:
+            if (seal := seal_for(record)) is None:
+                raise ObjectMissingError(name)
+            resealed = record._replace(changed=timestamp, system={**record.system, SEAL: seal})
+            return dated(resealed, record.written, record.modified)
+
+        with suppress(ObjectMissingError):
+            await self.rewrite(container, name, rewrite, version, includes_expired=True)
+
     async def rewrite(
         self,
         container: ContainerRecord,
@@ -100,8 +121,13 @@ class Amendments:
         version: bytes | None,
         authority: Authority = Authority.CLIENT,
         prepared: PreparedAmendment | None = None,
+        *,
+        includes_expired: bool = False,
     ) -> ObjectRecord:
         """Replace the record of a version. `change` is called again if another change came first.
+
+        Args:
+            includes_expired: also find a version that is past its expiry, but still stored.
 
         Raises:
             ObjectMissingError: there is no such version.
@@ -115,7 +141,9 @@ class Amendments:
                 try:
                     if prepared is None:
                         ballot = await attempts.ballot()
-                        held, is_current = await self._find_to_amend(target, version, ballot)
+                        held, is_current = await self._find_to_amend(
+                            target, version, ballot, includes_expired
+                        )
                     else:
                         ballot = Ballot(prepared.ballot, prepared.voters)
                         held, is_current, prepared = prepared.record, True, None
@@ -160,7 +188,11 @@ class Amendments:
         return record
 
     async def _find_to_amend(
-        self, target: Target, version: bytes | None, ballot: Ballot | None
+        self,
+        target: Target,
+        version: bytes | None,
+        ballot: Ballot | None,
+        includes_expired: bool = False,
     ) -> tuple[ObjectRecord, bool]:
         """Return a version, and whether it is the current one.
 
@@ -176,6 +208,8 @@ class Amendments:
                 other = await self._registers.version(target.name, version)
         is_current = version is None or (current is not None and current.version_id == version)
         held = current if is_current else other
+        if includes_expired and held and held.is_data and held.container_id == target.container.id:
+            return held, is_current
         if held is None or not self._recorder.lives(held, target.container):
             missing = ObjectMissingError if version is None else VersionMissingError
             raise missing(target.object_name)

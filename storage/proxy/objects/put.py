@@ -39,6 +39,7 @@ from storage.proxy.objects.policy_migration import NameMigration
 from storage.proxy.objects.stored import StoredPayloads
 from storage.proxy.objects.tier_objects import TierObjects
 from storage.proxy.payloads.copies import Spread
+from storage.proxy.payloads.encryption import StoreEncryption
 from storage.proxy.payloads.upload import Intake
 from storage.proxy.quotas.quotas import Charge, Quotas
 from storage.proxy.registers.recorder import Judge
@@ -78,7 +79,9 @@ class Puts:
         quotas: Quotas,
         migration: NameMigration,
         tiers: TierObjects,
+        encryption: StoreEncryption,
     ) -> None:
+        self._encryption = encryption
         self._placement = records.context.placement
         self._tiers = tiers
         self._clock = records.context.clock
@@ -97,6 +100,8 @@ class Puts:
         Args:
             is_transition: whether its bytes only move within their bucket; see `Quotas.charge`.
         """
+        if self._encryption.is_default and new.composite is None and new.size_bytes != 0:
+            new = await self._encrypted(new)
         # Connect: find the devices, and refuse what must fail before the client sends its body.
         container = await self._home(new) if new.container.is_moving else new.container
         target = self._writes.target(container, new.name)
@@ -137,6 +142,14 @@ class Puts:
                 )
             finally:
                 files.abandon()
+
+    async def _encrypted(self, new: NewObject) -> NewObject:
+        if not await self._encryption.is_needed(new.container, new.attributes):
+            return new
+        attributes, body, size_bytes, etag = self._encryption.encrypt(
+            new.container, new.name, new.attributes, new.body, new.size_bytes, new.etag
+        )
+        return new._replace(attributes=attributes, body=body, size_bytes=size_bytes, etag=etag)
 
     async def _put_in_tier(
         self,

@@ -6,9 +6,10 @@ from atoll.world import World
 from storage.model.container import ContainerRecord
 from storage.model.errors import SealedError
 from storage.s3.configuration import Configurations, pointer_of
+from storage.s3.encryption.asked import Asked
 from storage.s3.encryption.default import KIND, default_encryption
 from storage.s3.encryption.keyring import Keyring
-from storage.s3.encryption.seal import Place
+from storage.s3.encryption.seal import Mode, Place
 from storage.s3.encryption.sealing import PLAIN, Plain, Sealing
 from storage.s3.errors import S3Error
 
@@ -33,13 +34,14 @@ class EncryptionByDefault:
         Raises:
             SealedError: the bucket's key does not exist, or is disabled.
         """
-        if not pointer_of(bucket, KIND):
-            return PLAIN
-        default = await default_encryption(self._configurations, bucket)
-        if default is None or default.asked is None:
+        asked = Asked(Mode.CLUSTER) if self._keyring.encrypts_all else None
+        if pointer_of(bucket, KIND):
+            default = await default_encryption(self._configurations, bucket)
+            asked = default.asked if default and default.asked else asked
+        if asked is None:
             return PLAIN
         place = Place(bucket.account, bucket.name, name)
         try:
-            return Sealing(default.asked, place, self._keyring, self._world, shows_md5=True)
+            return Sealing(asked, place, self._keyring, self._world, shows_md5=True)
         except S3Error as error:
             raise SealedError(f"{bucket.name}: its master key cannot be used") from error

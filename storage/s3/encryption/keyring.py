@@ -25,17 +25,19 @@ from typing import Any, NamedTuple
 from blake3 import blake3
 
 from atoll.errors import OperatorError
+from atoll.master_secrets import MasterSecrets
 from atoll.text_files import parse_toml
 from atoll.world import FileTooLargeError, World, read_file
-from storage.model.errors import SealedError
-from storage.model.object import ObjectRecord
+from storage.model.errors import SealedError, UnavailableError
+from storage.model.object import SEAL, ObjectRecord
 from storage.proxy.engine import Payload
 from storage.s3.encryption.payload import DecryptedPayload
-from storage.s3.encryption.seal import Mode, Seal, place_of, seal_of
+from storage.s3.encryption.seal import Mode, Place, Seal, place_of, seal_of
 from storage.s3.encryption.segments import KEY_SIZE_BYTES, SegmentCipher
 from storage.s3.errors import S3Error
 
 DEFAULT_KMS_KEY = "aws/s3"
+CLUSTER_KEY = "(cluster)"
 KEY_FILE_SIZE_BYTES_MAX = 16 * 2**20
 _FIRST_VERSION = 1
 """The first version of the cluster's key.
@@ -69,19 +71,35 @@ class MasterKey(NamedTuple):
         return f"<master key, versions {sorted(self.versions)}>"
 
 
+class _FixedSecrets(NamedTuple):
+    secrets: Sequence[bytes]
+
+    def current(self) -> int:
+        return len(self.secrets)
+
+    def get(self, version: int) -> bytes:
+        return self.secrets[version - 1] if 0 < version <= len(self.secrets) else b""
+
+
 class Keyring:
     """The master keys of the cluster.
 
     Args:
-        secrets: the cluster's secrets, in the order in which they were added.
+        secrets: a node's secrets, or fixed ones in the order in which they were added.
         kms: id → key, from the key file.
+        encrypts_all: whether new objects are encrypted although nobody requests it.
     """
 
     def __init__(
-        self, secrets: Sequence[bytes], kms: Mapping[str, MasterKey] | None = None
+        self,
+        secrets: Sequence[bytes] | MasterSecrets,
+        kms: Mapping[str, MasterKey] | None = None,
+        *,
+        encrypts_all: bool = False,
     ) -> None:
-        self._cluster = _derive(secrets, _CLUSTER_CONTEXT)
-        self._kms = {DEFAULT_KMS_KEY: _derive(secrets, _DEFAULT_CONTEXT), **(kms or {})}
+        self._secrets = secrets if isinstance(secrets, MasterSecrets) else _FixedSecrets(secrets)
+        self._kms = kms or {}
+        self.encrypts_all = encrypts_all
 
     def newest_version(self, mode: Mode, kms_key: str) -> int:
         """Return the version of a key that encrypts new data; 0 for a customer's key.
@@ -91,7 +109,12 @@ class Keyring:
         """
         if mode is Mode.CUSTOMER:
             return 0
-        return max((self._cluster if mode is Mode.CLUSTER else self._find(kms_key)).versions)
+        if not self._is_derived(mode, kms_key):
+            return max(self._find(kms_key).versions)
+        try:
+            return self._secrets.current()
+        except OperatorError as error:
+            raise _unavailable(error) from error
 
     def master(self, seal: Seal) -> bytes:
         """Return the master key with which an object's data key is encrypted.
@@ -99,14 +122,71 @@ class Keyring:
         Raises:
             S3Error: KMS.NotFoundException or KMS.DisabledException.
             SealedError: only the customer has the key.
+            UnavailableError: OpenBao or Vault has not unwrapped it.
         """
         if seal.mode is Mode.CUSTOMER:
             raise SealedError("the object is encrypted with a key of the customer's")
-        key = self._cluster if seal.mode is Mode.CLUSTER else self._find(seal.kms_key)
-        found = key.versions.get(seal.key_version or _FIRST_VERSION)
-        if found is None:
+        version = seal.key_version or _FIRST_VERSION
+        if not self._is_derived(seal.mode, seal.kms_key):
+            key = self._find(seal.kms_key).versions.get(version)
+        else:
+            context = _CLUSTER_CONTEXT if seal.mode is Mode.CLUSTER else _DEFAULT_CONTEXT
+            try:
+                secret = self._secrets.get(version)
+            except OperatorError as error:
+                raise _unavailable(error) from error
+            key = secret and blake3(secret, derive_key_context=context).digest()
+        if not key:
             raise S3Error("KMS.NotFoundException")
-        return found
+        return key
+
+    def check(self, seal: Seal) -> None:
+        """Raise as `master` if an object's key cannot be used.
+
+        The version in a multipart object's seal wraps nothing, and may have been retired.
+        """
+        self.master(seal if seal.wrapped_key else self._renewed(seal))
+
+    def wrap(self, seal: Seal, place: Place, data_key: bytes) -> Seal:
+        """Return a seal with a data key under the newest version; raises as `master`."""
+        seal = self._renewed(seal)
+        return seal.wrap(self.master(seal), place, data_key)
+
+    def rewrap(self, record: ObjectRecord) -> str | None:
+        """Return an object's seal under the newest version, or None if it needs no other.
+
+        Raises:
+            SealedError: a version is missing, or the key is disabled.
+            PayloadLostError: the data key cannot be decrypted.
+        """
+        seal = seal_of(record.system)
+        if seal is None or seal.mode is Mode.CUSTOMER or not seal.wrapped_key:
+            return None
+        try:
+            if (seal.key_version or _FIRST_VERSION) >= self._renewed(seal).key_version:
+                return None
+            place = place_of(record)
+            return self.wrap(seal, place, seal.unwrap(self.master(seal), place)).to_system()[SEAL]
+        except S3Error as error:
+            raise SealedError(f"the key {self.name_of(seal)} is missing or disabled") from error
+
+    def name_of(self, seal: Seal) -> str:
+        """Return the id of a seal's key in the key file, or `CLUSTER_KEY`."""
+        return CLUSTER_KEY if self._is_derived(seal.mode, seal.kms_key) else bare_id(seal.kms_key)
+
+    def newest_of(self, name: str) -> int:
+        """Return the newest version for a result of `name_of`, even if disabled; 0 if unknown."""
+        if name == CLUSTER_KEY:
+            return self.newest_version(Mode.CLUSTER, "")
+        return max(self._kms[name].versions) if name in self._kms else 0
+
+    def _renewed(self, seal: Seal) -> Seal:
+        return seal._replace(key_version=self.newest_version(seal.mode, seal.kms_key))
+
+    def _is_derived(self, mode: Mode, kms_key: str) -> bool:
+        return mode is Mode.CLUSTER or (
+            bare_id(kms_key) == DEFAULT_KMS_KEY and DEFAULT_KMS_KEY not in self._kms
+        )
 
     def unseal(self, record: ObjectRecord) -> Callable[[Payload], Payload]:
         """Return the function that decrypts an object; see `storage.proxy.engine.Unseal`.
@@ -149,26 +229,8 @@ def bare_id(kms_key: str) -> str:
     return name.removeprefix("key/").removeprefix("alias/")
 
 
-def _derive(secrets: Sequence[bytes], context: str) -> MasterKey:
-    """Return the master key that is derived from the cluster's secrets, one version from each."""
-    made = (blake3(secret, derive_key_context=context).digest() for secret in secrets)
-    return MasterKey(dict(enumerate(made, _FIRST_VERSION)))
-
-
-def open_keyring(secrets: Sequence[str], path: Path | None, world: World) -> Keyring:
-    """Return the master keys of the cluster.
-
-    Args:
-        secrets: the cluster's secrets, in hex; see `atoll.cluster`.
-        path: the path of the key file, if there is one.
-        world: provides the disk.
-
-    Raises:
-        KeyFileError: the file cannot be used.
-        DiskError: it cannot be read.
-    """
-    kms = None if path is None else read_key_file(path, world)
-    return Keyring([bytes.fromhex(secret) for secret in secrets], kms)
+def _unavailable(error: OperatorError) -> UnavailableError:
+    return UnavailableError(f"the master key is unavailable: {error}")
 
 
 def read_key_file(path: Path, world: World) -> dict[str, MasterKey]:

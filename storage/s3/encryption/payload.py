@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import AsyncGenerator, AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping
 from contextlib import aclosing
 from typing import cast
 
@@ -43,6 +43,7 @@ class EncryptedBody:
         threads: run the encryption of large pieces.
         etag: the expected MD5 of the unencrypted bytes, in hexadecimal, or None.
         shows_md5: whether the object's ETag is the MD5 of the unencrypted bytes.
+        final_seal: returns further system metadata at the end.
     """
 
     def __init__(
@@ -53,7 +54,9 @@ class EncryptedBody:
         etag: str | None,
         *,
         shows_md5: bool,
+        final_seal: Callable[[], Mapping[str, str]] = dict,
     ) -> None:
+        self._final_seal = final_seal
         self._body = body
         self._cipher = cipher
         self._threads = threads
@@ -95,7 +98,7 @@ class EncryptedBody:
         Raises:
             EtagMismatchError: the MD5 differs from the announced one.
         """
-        system = trailer_of(self._body).system
+        system = {**trailer_of(self._body).system, **self._final_seal()}
         etag = "" if self._md5 is None else self._md5.hexdigest()
         if self._etag is not None and etag != self._etag:
             raise EtagMismatchError(etag, self._etag)

@@ -165,10 +165,14 @@ def seal_of(system: Mapping[str, str]) -> Seal | None:
 
 def place_of(record: ObjectRecord) -> Place:
     """Return the place that an object's encrypted data key is bound to."""
-    if is_reserved(record.container):
-        bucket = record.container.removeprefix(parts_of(""))
-        return Place(record.account, bucket, upload_of(record.name)[0])
-    return Place(record.account, record.container, record.name)
+    return place_in(record.account, record.container, record.name)
+
+
+def place_in(account: str, container: str, name: str) -> Place:
+    """Return the place of an object or part with this stored name."""
+    if is_reserved(container):
+        return Place(account, container.removeprefix(parts_of("")), upload_of(name)[0])
+    return Place(account, container, name)
 
 
 def _derive(key: bytes, purpose: bytes, object_id: bytes) -> bytes:

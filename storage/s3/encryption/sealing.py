@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 from typing import NamedTuple
 
 from atoll.world import World
@@ -110,20 +111,28 @@ class Sealing:
             size_bytes: announced length of the body, if any.
             etag: MD5 in hexadecimal that the body must have, if announced.
         """
-        customer = self._customer
-        master = self._keyring.master(self._seal) if customer is None else customer.secret
         data_key = self._world.random.randbytes(KEY_SIZE_BYTES)
-        seal = self._seal.wrap(master, self._place, data_key)
+        if self._customer is None:
+            seal = self._keyring.wrap(self._seal, self._place, data_key)
+        else:
+            seal = self._seal.wrap(self._customer.secret, self._place, data_key)
         encrypted = EncryptedBody(
             body,
             SegmentCipher(data_key, seal.object_id),
             self._world.threads,
             etag,
             shows_md5=self._shows_md5,
+            final_seal=partial(self._final_seal, seal, data_key),
         )
         size_bytes = None if size_bytes is None else stored_size(size_bytes)
         sealed = attributes._replace(system={**attributes.system, **seal.to_system()})
         return Upload(sealed, encrypted, size_bytes, None)
+
+    def _final_seal(self, seal: Seal, data_key: bytes) -> Mapping[str, str]:
+        """Return a new seal if the master key was rotated during the upload."""
+        if self._keyring.newest_version(seal.mode, seal.kms_key) == seal.key_version:
+            return {}
+        return self._keyring.wrap(seal, self._place, data_key).to_system()
 
     def for_parts(self) -> Mapping[str, str]:
         """Return the system metadata that describes the encryption of an upload's parts."""

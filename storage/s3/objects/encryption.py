@@ -70,9 +70,9 @@ class Encryption:
                     asked = default.asked
                 elif asked.customer is not None and default.blocks_customer_keys:
                     raise S3Error("AccessDenied")
-        if asked is None:
+        if asked is None and not self._keyring.encrypts_all:
             return PLAIN
-        return self._sealing(request, asked)
+        return self._sealing(request, asked or Asked(Mode.CLUSTER))
 
     def of_part(self, request: Request, upload: Mapping[str, str]) -> Plain | Sealing:
         """Return the encryption of a part: that of its upload.
@@ -166,7 +166,7 @@ class Encryption:
                 raise S3Error("InvalidRequest", _NOT_APPLICABLE)
             if seal is not None:
                 authorize_decryption(self._services, request, record)
-                self._keyring.master(seal)  # raises now if the key cannot be used
+                self._keyring.check(seal)
             return None
         if customer is None:
             raise S3Error("InvalidRequest", _NEEDS_KEY)

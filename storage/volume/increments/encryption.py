@@ -35,12 +35,22 @@ class BackupKey:
         """Return a new backup's key: its parent's or a new one, under the newest master key."""
         secret = parent.unwrap() if parent else random.randbytes(32)
         try:
-            return cls(keys.wrap(secret, PURPOSE), backup, keys, random)
+            key = cls(keys.wrap(secret, PURPOSE), backup, keys, random)
         except MissingKeyError as error:
             raise OperatorError(str(error)) from error
+        key._secret = secret
+        return key
+
+    def rewrapped(self) -> str:
+        """Return the key under the newest master key, which may change during a backup."""
+        return self.following(self, self._backup, self._keys, self._random).wrapped
 
     def unwrap(self) -> bytes:
         """Return the secret."""
+        return self._secret
+
+    @cached_property
+    def _secret(self) -> bytes:
         try:
             return self._keys.unwrap(self.wrapped, PURPOSE, f"the backup {self._backup!r}")
         except (MissingKeyError, DamagedError) as error:

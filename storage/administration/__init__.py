@@ -1,0 +1,1 @@
+"""Commands that act on all nodes: settings, rolling restarts, and master keys."""
