@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable
-from typing import Final, TypeVar
+from collections.abc import Callable
 
 import trio
 
-from storage.volume.errors import ERRORS
+from atoll.concurrency import AT_ONCE, gather
 
-AT_ONCE: Final = 16
-A = TypeVar("A")
-T = TypeVar("T")
+__all__ = ["AT_ONCE", "Signal", "acquire", "gather"]
 
 
 class Signal:
@@ -37,27 +34,3 @@ async def acquire(lock: trio.Lock | trio.Semaphore) -> None:
         lock.acquire_nowait()
     except trio.WouldBlock:
         await lock.acquire()
-
-
-async def gather(work: Callable[[A], Awaitable[T]], items: Iterable[A]) -> list[T]:
-    """Do something for all items, some at once. The first error ends it, and is raised as it is."""
-    waiting = list(enumerate(items))[::-1]
-    if len(waiting) <= 1:
-        return [await work(item) for _, item in waiting]
-    results: dict[int, T] = {}
-    errors: list[Exception] = []
-
-    async def take_turns() -> None:
-        while waiting and not errors:
-            number, item = waiting.pop()
-            try:
-                results[number] = await work(item)
-            except ERRORS as error:
-                errors.append(error)
-
-    async with trio.open_nursery() as nursery:
-        for _ in range(min(AT_ONCE, len(waiting))):
-            nursery.start_soon(take_turns)
-    if errors:
-        raise errors[0]
-    return [results[number] for number in range(len(results))]
