@@ -12,6 +12,8 @@ from typing import Final
 RATE_SHARE_MIN: Final = 0.6
 """The part of the peak rate that must remain."""
 STEP: Final = 1.3
+FIRST_STEP: Final = 16
+"""The search starts low, because trials with many slots are slow and noisy."""
 TRIAL_S_MIN: Final = 0.25
 TRIAL_SLOTS_MIN: Final = 32
 """A trial lasts until this many slots were released, or its rate would be mostly noise."""
@@ -52,8 +54,11 @@ class Window:
         self._rates = [*self._rates, rate][-PEAK_TRIALS:]
         if len(self._rates) < PEAK_TRIALS:
             return
+        is_first = not self._peak
         self._peak = max(self._peak, sum(self._rates) / PEAK_TRIALS)
-        if rate >= RATE_SHARE_MIN * self._peak:
+        if is_first:
+            self._size = max(self._slots / FIRST_STEP, 1.0)
+        elif rate >= RATE_SHARE_MIN * self._peak:
             self._size = max(self._size / STEP, 1.0)
         else:
             self._size = min(self._size * STEP, self._slots)
