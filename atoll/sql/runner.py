@@ -9,14 +9,11 @@ from typing import Concatenate, Final, Generic, Literal, ParamSpec, TypeVar
 import trio
 from sqlalchemy import Connection
 
-from atoll.fairness.limiter import FairLimiter, keeping_turn
 from atoll.sql.database import Database
 from atoll.sql.transaction import SYSTEM, Caller, Transaction
 
 POLL_S: Final = 1.0
 """How often `until` polls, because another control process's commits do not wake it."""
-POLLS_AT_ONCE: Final = 2
-"""One commit may wake hundreds of waiters, whose threads would leave others little of the GIL."""
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -29,7 +26,6 @@ class TransactionRunner(ABC, Generic[TransactionT]):
     def __init__(self, database: Database) -> None:
         self.database = database
         self._waiters: dict[trio.Event, str] = {}
-        self._polls = FairLimiter(POLLS_AT_ONCE)
 
     @abstractmethod
     def new_transaction(self, connection: Connection, caller: Caller) -> TransactionT:
@@ -98,13 +94,12 @@ class TransactionRunner(ABC, Generic[TransactionT]):
         """
         while True:
             commit = trio.Event()
+            self._waiters[commit] = about  # before the read, so that no commit is missed
             try:
-                with keeping_turn(), await self._polls.acquire():
-                    self._waiters[commit] = about  # before the read, so that no commit is missed
-                    result = await self.read(SYSTEM, function)
+                result = await self.read(SYSTEM, function)
                 if result is not None and result is not False:
                     return result
                 with trio.move_on_after(poll_s):
                     await commit.wait()
             finally:
-                self._waiters.pop(commit, None)
+                del self._waiters[commit]
