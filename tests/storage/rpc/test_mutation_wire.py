@@ -104,6 +104,9 @@ MUTATIONS: dict[type, st.SearchStrategy[Any]] = {
     mutation.PackFragment: st.builds(
         mutation.PackFragment, FRAGMENTS, BYTES, st.booleans(), st.booleans()
     ),
+    mutation.UpdateChangeLog: st.builds(
+        mutation.UpdateChangeLog, st.tuples(BYTES), st.none() | BYTES, st.just(("AUTH_a",))
+    ),
 }
 
 
@@ -195,6 +198,7 @@ def samples() -> dict[str, Any]:
         ),
         "PurgeRows": mutation.PurgeRows(CONTAINER_HASH),
         "SumSubranges": mutation.SumSubranges(1),
+        "UpdateChangeLog": mutation.UpdateChangeLog((b"k",), b"t", ("a",)),
         "PutRows": mutation.PutRows(
             ACCOUNT_HASH, CONTAINER_HASH, CONTAINER_ID, bytes(16), b"entries"
         ),

@@ -205,6 +205,8 @@ async def test_every_read_is_the_same_from_another_node(kind: str, tmp_path: Pat
             "collections": (Collections.CONTAINERS, ALL_RANGES, b""),
             "owed": (b"", 10),
             "events": (0, 10),
+            "changes": (b"", 10),
+            "account_names": (),
             "fragments": (prefix, at(1)),
             "fragment_page": (0, b"", b"", 10),
             "coded_page": (0, b"", 10),
