@@ -172,6 +172,7 @@ BANS = (
             "atoll/world/write_steps.py",  # locks between the threads that write
             "net/agent/netns.py",
             "net/agent/tuntap.py",  # a lock between the threads that open taps
+            "storage/device/mounts.py",  # bootstraps are synchronous, and a disk may hang
             "storage/device/index_environment.py",  # locks between readers, writer and compaction
             "storage/device/lmdb_index.py",
         ),

@@ -54,9 +54,10 @@ class LogSalvage:
         last = max(sequences, default=0)
         head = await self._newest_entry(sequences)
         mark = read_mark(self._world.disk, self._local)
-        own = mark.position if mark else None
-        if mark and await self._world.threads.run(find_incomplete_file, self._local, mark):
-            own = None
+        own = None
+        if mark is not None:
+            incomplete = await self._world.threads.run(find_incomplete_file, self._local, mark)
+            own = None if incomplete else mark.position
         if start := await self._start(head, own):
             end = await self._replay(start)
             if head and head.sequence > end:
