@@ -27,7 +27,7 @@ from storage.model.timestamp import ZERO
 from storage.model.versions import decode_entry
 from storage.object.effects import keep_payload, take_in
 
-STRETCH_SIZE_BYTES = 512 * 1024
+STRETCH_SIZE_BYTES = 256 * 1024
 NAME_SIZE_BYTES_MAX = 256 * 1024
 NAME_ENTRIES_MAX = 256
 ENTRIES_MAX = 1024

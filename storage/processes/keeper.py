@@ -5,16 +5,19 @@ from __future__ import annotations
 import os
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import nullcontext
+from dataclasses import replace
 from functools import partial
 
 import trio
 
+from atoll.config import DeviceSettings
 from atoll.data_folder import DataFolder
 from atoll.log import get_logger
 from atoll.node_tls import keep_renewed
 from atoll.roles import RoleContext
 from atoll.status import MEASURES
 from atoll.ticking import rest
+from atoll.world.direct import DirectDisk
 from storage.administration.settings import follow_settings
 from storage.auditor.dates import AuditAges
 from storage.auditor.duty import AuditDuty
@@ -121,7 +124,10 @@ async def main(context: RoleContext) -> None:
 async def _work(context: RoleContext, changed: trio.Event) -> None:
     """Work until the set of devices changes, files are to be read again, or the role stops."""
     await fail_deadly(context)
-    async with open_node(context.world, context.data, context.config, KEEPER_SLOT) as node:
+    world = context.world
+    if context.config[DeviceSettings].direct_writes:  # the kernel's write-back is not niced
+        world = replace(world, disk=DirectDisk())
+    async with open_node(world, context.data, context.config, KEEPER_SLOT) as node:
         node.store.keys = keyring = node_keyring(context.world, context.data, context.config)
         secret = node.secret
         node.store.imports = FallThrough(node.store, keyring, secret)

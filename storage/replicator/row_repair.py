@@ -36,7 +36,7 @@ from storage.replicator.filling import Filling
 from storage.writer.client import COMMIT_DEADLINE_S, CommitUnknownError, DeviceUnavailableError
 
 GROUP_ROWS_MAX = 256
-RANGES_AT_ONCE = 12
+RANGES_AT_ONCE = 4
 ROW_SIZE_BYTES = 256  # an estimate
 SPLIT_GRACE_MS = 3_600_000
 """How long a first split postpones repairs; it may be paused, or wait for a full device."""
