@@ -77,7 +77,7 @@ class Primary:
             sealed, expires_ms, _ = record.invitation or ("", 0, ())
             sealed, refusal = sealed if site.now_ms() < expires_ms else "", _BAD_TOKEN
         try:
-            cipher = Cipher(site.store.world, site.unseal(sealed))
+            cipher = Cipher(site.store.world, site.unseal_credential(sealed))
             sent_ms, arguments = cipher.open(request, operation.encode())
         except UnsealError:
             raise _ForbiddenError(refusal) from None

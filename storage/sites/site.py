@@ -69,6 +69,10 @@ class Site:
         """Reverse `seal`."""
         return self._sealer.open(bytes.fromhex(text), b"")
 
+    def unseal_credential(self, text: str) -> bytes:
+        """Like `unseal`, for a secret that admits a caller: a rotation of the keys revokes it."""
+        return self._sealer.open_credential(bytes.fromhex(text), b"")
+
     @cached_property
     def _sealer(self) -> Sealer:
         return Sealer(self.secret, "atoll 2026 site documents", self.store.world.random)
