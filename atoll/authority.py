@@ -28,9 +28,15 @@ class Authority:
     key: ec.EllipticCurvePrivateKey
 
     @classmethod
-    def create(cls, name: str, key: ec.EllipticCurvePrivateKey, validity: Validity) -> Self:
-        """Return an authority that signs with this key."""
-        builder = _builder(name, key, validity, is_authority=True)
+    def create(
+        cls,
+        name: str,
+        key: ec.EllipticCurvePrivateKey,
+        validity: Validity,
+        path_length: int | None = 0,
+    ) -> Self:
+        """Return an authority that signs with this key. `endorse` needs a longer path."""
+        builder = _builder(name, key, validity, is_authority=True, path_length=path_length)
         return cls(builder.issuer_name(_name(name)).sign(key, hashes.SHA256()), key)
 
     @property
@@ -42,6 +48,22 @@ class Authority:
     def private_pem(self) -> bytes:
         """The certificate and its key."""
         return _bundle(self.certificate, self.key)
+
+    def endorse(self, other: Authority) -> bytes:
+        """Return a cross-certificate, with which those who trust this authority trust another."""
+        theirs = other.certificate
+        issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(self.key.public_key())
+        builder = x509.CertificateBuilder(extensions=list(theirs.extensions))
+        builder = (
+            builder.subject_name(theirs.subject)
+            .issuer_name(self.certificate.subject)
+            .public_key(other.key.public_key())
+            .serial_number(x509.random_serial_number())
+            .not_valid_before(theirs.not_valid_before_utc)
+            .not_valid_after(theirs.not_valid_after_utc)
+            .add_extension(issuer, critical=False)
+        )
+        return builder.sign(self.key, hashes.SHA256()).public_bytes(_PEM)
 
     def issue(
         self,
@@ -71,7 +93,12 @@ class Authority:
 
 
 def _builder(
-    name: str, key: ec.EllipticCurvePrivateKey, validity: Validity, *, is_authority: bool
+    name: str,
+    key: ec.EllipticCurvePrivateKey,
+    validity: Validity,
+    *,
+    is_authority: bool,
+    path_length: int | None = None,
 ) -> x509.CertificateBuilder:
     usage = x509.KeyUsage(
         digital_signature=not is_authority,
@@ -84,7 +111,7 @@ def _builder(
         encipher_only=False,
         decipher_only=False,
     )
-    constraints = x509.BasicConstraints(is_authority, 0 if is_authority else None)
+    constraints = x509.BasicConstraints(is_authority, path_length)
     return (
         x509.CertificateBuilder()
         .subject_name(_name(name))

@@ -31,7 +31,7 @@ RENEW_BEFORE: Final = timedelta(days=30)
 CLOCK_SKEW: Final = timedelta(days=30)
 """A node whose clock is wrong must still connect, so that `atoll status` can report that."""
 FILE_SIZE_BYTES_MAX: Final = 64 * 1024
-_ALWAYS: Final = (datetime(2000, 1, 1, tzinfo=UTC), datetime(9999, 12, 31, tzinfo=UTC))
+ALWAYS: Final = (datetime(2000, 1, 1, tzinfo=UTC), datetime(9999, 12, 31, tzinfo=UTC))
 _CONTEXT: Final = "atoll 2026 authority of nodes"
 _USAGES: Final = (ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH)
 _DAMAGE: Final = (
@@ -45,25 +45,23 @@ _DAMAGE: Final = (
 log = get_logger()
 
 
-def authority_of(cluster: Cluster) -> Authority:
-    """Return a cluster's first authority, for clients that cannot follow a rotation.
+def derive_key(version: bytes, context: str) -> ec.EllipticCurvePrivateKey:
+    """Return an authority's key for a version of the cluster's secret."""
+    secret = blake3(version, derive_key_context=context)
+    scalar = 1 + int.from_bytes(secret.digest(31))  # 31 bytes stay below the order of the curve
+    return ec.derive_private_key(scalar, CURVE)
 
-    Its name and key must be the same in every release.
-    """
-    return _authority(cluster, Versions.of(cluster).known[0])
+
+def authority_of(cluster: Cluster, version: bytes = b"") -> Authority:
+    """Return the authority of a secret, by default the current one. No release may change it."""
+    key = derive_key(version or Versions.of(cluster).current, _CONTEXT)
+    return Authority.create(f"Atoll cluster {cluster.cluster_id}", key, ALWAYS)
 
 
 def _trusted(cluster: Cluster) -> list[Authority]:
     """Return the authorities of all accepted secrets, the current one first."""
     current, accepted, _ = Versions.of(cluster)
-    return [_authority(cluster, version) for version in dict.fromkeys((current, *accepted))]
-
-
-def _authority(cluster: Cluster, version: bytes) -> Authority:
-    secret = blake3(version, derive_key_context=_CONTEXT)
-    scalar = 1 + int.from_bytes(secret.digest(31))  # 31 bytes stay below the order of the curve
-    key = ec.derive_private_key(scalar, CURVE)
-    return Authority.create(f"Atoll cluster {cluster.cluster_id}", key, _ALWAYS)
+    return [authority_of(cluster, version) for version in dict.fromkeys((current, *accepted))]
 
 
 def issue(cluster: Cluster, world: World) -> bytes:

@@ -49,6 +49,10 @@ class NativeTls:
         self.pointer = ffi.gc(context, lib.tls_context_free)
         self.verifies = authority is not None
 
+    def replace(self, other: NativeTls) -> None:
+        """Use another context for new connections. Open ones hold a reference to theirs."""
+        self.pointer, self.verifies = other.pointer, other.verifies
+
 
 def plain_connection(descriptor: int) -> Any:
     """Return a `struct connection *` for a socket, which the caller keeps open."""

@@ -7,7 +7,6 @@ until it is configured, or the cluster has had its first failover attachment.
 from __future__ import annotations
 
 from contextlib import suppress
-from datetime import UTC, datetime
 from typing import Final
 from urllib.parse import quote
 
@@ -15,8 +14,10 @@ import trio
 from typing_extensions import Buffer
 
 from atoll.certificates import memory_file
+from atoll.cluster_secret import REREAD_S, Versions, versions_of
+from atoll.log import get_logger
 from atoll.ticking import rest
-from atoll.world import DiskError, read_file, wall_s
+from atoll.world import DiskError
 from native.connection import NativeTls
 from storage.model.features import VOLUME_FAILOVER
 from storage.node.node import Node
@@ -24,7 +25,7 @@ from storage.rpc.connection import Reply
 from storage.settings import StorageSettings
 from storage.volume.errors import ERRORS, UnreachableError, VolumeError
 from storage.volume.failures import retried_later
-from storage.volume.hosting.tcp import AUTHORITY, VALIDITY, listen
+from storage.volume.hosting.tcp import AUTHORITY, listen
 from storage.volume.model import FAILOVER_TLS_NAME
 from storage.volume.nbd.exports import Exports
 from storage.volume.nbd.server import serve
@@ -35,6 +36,8 @@ MARKER: Final = "failover-v1"
 """An object beside the registers. It tells nodes that were down, or join later, to listen."""
 POLL_S: Final = 30.0
 RETRY_S: Final = 1.0
+
+log = get_logger()
 
 
 class FailoverPort:
@@ -116,8 +119,9 @@ class FailoverPort:
         async with self._lock:
             if self.address:
                 return Reply(self.address)
+            versions = versions_of(self._node.secret)
             try:
-                tls = await world.threads.run(self._issue)
+                tls = await world.threads.run(self._issue, versions)
                 memory = self._folder / "port"
                 listener, port = await listen(world, host, port, memory, may_move=False)
             except (OSError, DiskError, ValueError) as error:
@@ -126,23 +130,37 @@ class FailoverPort:
                     "see storage.volume_host and storage.volume_failover_port"
                 ) from error
             self._nursery.start_soon(serve, listener, self._exports, tls)
+            self._nursery.start_soon(self._follow_rotations, tls, versions)
             self._nursery.start_soon(self._exports.watch_failovers)
             self.address = f"{host}:{port}"
             return Reply(self.address)
 
-    def _issue(self) -> NativeTls:
+    async def _follow_rotations(self, tls: NativeTls, used: Versions) -> None:
+        while True:
+            await rest(REREAD_S)
+            if (versions := versions_of(self._node.secret)).retired != used.retired:
+                try:
+                    tls.replace(await self._world.threads.run(self._issue, versions))
+                    used = versions
+                except (OSError, DiskError) as error:
+                    log.error("the failover certificate cannot be renewed", reason=str(error))
+                    await rest(POLL_S)
+
+    def _issue(self, versions: Versions) -> NativeTls:
         """Return a new certificate, whose key stays in memory, and store the authority. Blocks."""
-        from cryptography.x509.oid import ExtendedKeyUsageOID
+        # cryptography is slow to import
+        from storage.volume.hosting.failover_certificate import (
+            authorities_of,
+            issue_chain,
+            store_authority,
+        )
 
-        from atoll.node_certificate import CLOCK_SKEW, authority_of
-
-        disk, authority = self._world.disk, authority_of(self._node.cluster)
-        if AUTHORITY not in disk.entries(self.trusted):
-            disk.make_folder(self._folder, [self.trusted.name])
-            disk.replace(self.trusted / AUTHORITY, authority.public_pem)
-        self.authority = read_file(disk, self.trusted / AUTHORITY, 2**16).decode()
-        now = datetime.fromtimestamp(wall_s(self._world.clock), UTC)
+        disk, authorities = (
+            self._world.disk,
+            authorities_of(self._node.cluster.cluster_id, versions),
+        )
+        disk.make_folder(self._folder, [self.trusted.name])
+        self.authority = store_authority(disk, self.trusted / AUTHORITY, authorities[0])
         names = FAILOVER_TLS_NAME, self._host.strip("[]"), *self._settings.volume_failover_names
-        validity, usages = (now - CLOCK_SKEW, now + VALIDITY), [ExtendedKeyUsageOID.SERVER_AUTH]
-        with memory_file(authority.issue("Atoll volumes", validity, usages, names)) as path:
+        with memory_file(issue_chain(self._world, authorities, names)) as path:
             return NativeTls(path, path)
