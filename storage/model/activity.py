@@ -25,7 +25,8 @@ DEVICE_RATES: Final = "device_rates"
 PERIOD_S: Final = 5.0
 NAMES_MAX: Final = 4096
 REPORTED_MAX: Final = 20
-NAME_LENGTH_MAX: Final = 128
+NAME_LENGTH_MAX: Final = 64
+"""Any client chooses names, and a character takes up to 12 bytes of a worker's limited status."""
 OTHERS: Final = "(others)"
 
 Rates = dict[str, list[tuple[int, float]]]

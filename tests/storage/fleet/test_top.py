@@ -35,7 +35,7 @@ def test_reports_are_bounded_and_forget_old_requests():
     worker = Traffic("a", 0)
     for number in [0, *range(NAMES_MAX + 3)]:
         worker.count(404, 0, 0, 0.001, "GetObject", f"{number}" + "😀" * 256)
-    assert len(json.dumps(report(worker))) < MESSAGE_SIZE_BYTES_MAX * 0.6
+    assert len(json.dumps(report(worker))) < MESSAGE_SIZE_BYTES_MAX * 0.3  # devices need the rest
     rows = summarize({"n": report(worker, now_s=5)}, "bucket")
     assert (rows[0]["name"], rows[1]["name"][:2]) == (OTHERS, "0😀")
     assert sum(row["requests_per_s"] for row in rows) == pytest.approx((NAMES_MAX + 4) / 5)
