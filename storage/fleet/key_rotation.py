@@ -16,6 +16,7 @@ from storage.model.features import KEY_ROTATION
 from storage.node.change import owners_of
 from storage.node.key_delivery import (
     ROTATION,
+    identify,
     install_here,
     other_members,
     primary_folder,
@@ -25,6 +26,7 @@ from storage.node.report import ask_nodes, ask_supervisor, roster_of
 from storage.node.roster import Roster
 from storage.node.rotation_steps import describe_step, next_step, take_step
 from storage.node.running import Running
+from storage.node.signing_key import SigningKey
 from storage.proxy.agreement.quorum import majority
 
 SETTLE_S = 4.0
@@ -42,6 +44,7 @@ class RotationPlan:
         others: those that do, besides this node.
         excluded: the members that do not.
         keeps_majorities: whether all data is available without these.
+        fingerprints: of the signing keys of this node and the others. No other key gets a secret.
     """
 
     roster: Roster
@@ -49,6 +52,7 @@ class RotationPlan:
     others: frozenset[str]
     excluded: frozenset[str]
     keeps_majorities: bool
+    fingerprints: Mapping[str, str]
 
     def names(self, addresses: Collection[str]) -> str:
         """Return some nodes in words."""
@@ -77,7 +81,14 @@ async def plan_rotation(running: Running, without: Collection[str]) -> RotationP
     kept = {number for number, address in owners_of(rings).items() if address not in excluded}
     groups = {numbers for voters in node.placement.voters_of_all() for numbers in voters}
     is_whole = all(len(kept.intersection(group)) >= majority(len(group)) for group in groups)
-    return RotationPlan(roster, own, others, excluded, is_whole)
+    key = await running.world.threads.run(SigningKey, running.world, running.data)
+    fingerprints = {own: key.fingerprint}
+    for address in others:
+        try:
+            _, fingerprints[address] = await identify(running, address)
+        except OperatorError as error:
+            raise OperatorError(f"{roster.name(address)}: {error}") from error
+    return RotationPlan(roster, own, others, excluded, is_whole, fingerprints)
 
 
 async def rotate(running: Running, plan: RotationPlan, tell: Tell, grace_s: float = 0) -> None:
@@ -114,7 +125,8 @@ async def _step(running: Running, plan: RotationPlan, before: Cluster, after: Cl
         return take_step(stored, describe_step(after))
 
     await install_here(running, advance)
-    if failures := await send_edit(running, ROTATION, describe_step(after), plan.others):
+    step = describe_step(after)
+    if failures := await send_edit(running, ROTATION, step, plan.others, plan.fingerprints):
         raise OperatorError(_explain(plan.roster, failures))
     await trio.sleep(SETTLE_S)
 

@@ -50,6 +50,7 @@ def remove(data: Path, name: str, preview: bool, timeout_s: float) -> None:
     """Remove the node with this NAME or address, even if it is dead; run it on any node.
 
     Its data is rebuilt on the other nodes. Unlike `leave`, this does not move servers.
+    Its keys stay valid until `atoll cluster rotate-keys`.
     """
     from storage.node.running import run_on_cloud
 

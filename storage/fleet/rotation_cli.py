@@ -16,13 +16,17 @@ if TYPE_CHECKING:  # imported when a command runs, so that `atoll --help` is fas
     from storage.node.running import Running
 
 _EFFECTS = """\
-replaces   the cluster's key, its authority for nodes, the agents' keys and the token keys
+replaces   the cluster's key, its authorities, the agents' keys and the token keys
            the passwords of admin and demo, unless you have changed them
 ends       join tokens, login tokens, dashboard and STS sessions, and console URLs
-keeps      access keys, other passwords, and the master keys of encrypted data"""
+           guests' instance profile sessions, which a program may cache for 2 hours; see --grace
+           the access of a standby site, until it follows again
+keeps      access keys, other passwords, master keys, the default SSH key, stacks' signal URLs,
+           and the URIs of attached volumes"""
 _NEXT = """\
 the keys are replaced; credentials.env and clouds.yaml are up to date
-next       after a theft: atoll encryption rotate, and replace access keys and passwords
+next       after a theft: atoll encryption rotate, and replace all else that was kept
+           with two sites: atoll site token at the primary, atoll site follow at the standby
            in any case: atoll cluster backup-keys FILE"""
 
 
@@ -70,7 +74,8 @@ def rotate_keys(data: Path, without: tuple[str, ...], grace: int, preview: bool,
 
 
 def _show(plan: RotationPlan) -> None:
-    click.echo(f"nodes      {plan.names({plan.own, *plan.others})}")
+    for address, fingerprint in sorted(plan.fingerprints.items()):
+        click.echo(f"node       {plan.names([address])}, fingerprint {fingerprint}")
     if plan.excluded:
         click.echo(f"locks out  {plan.names(plan.excluded)}")
     click.echo(_EFFECTS)

@@ -28,13 +28,15 @@ from atoll.ticking import note_activity
 from atoll.world import DiskError, World
 from storage.node.rotation_steps import take_step
 from storage.node.running import Running
+from storage.node.signing_key import SigningKey, signer_of
 from storage.rpc.connection import Reply
 from storage.rpc.errors import CallRefusedError, RpcError
+from storage.rpc.peer import Peer
 from storage.rpc.server import Handler
 from storage.rpc.session import Session
 
 RECIPIENT = "keys.recipient"
-"""The method that returns the public key of the process that answers."""
+"""The method that returns the public key of the process that answers, signed by its node."""
 DELIVER = "keys.deliver"
 """The method that applies an edit. Its data is an envelope with the JSON of kind and value."""
 DEADLINE_S = 60.0
@@ -77,25 +79,46 @@ async def install_here(running: Running, edit: Callable[[Cluster], Cluster]) -> 
 
 
 async def send_edit(
-    running: Running, kind: str, value: object, addresses: Collection[str] | None
+    running: Running,
+    kind: str,
+    value: object,
+    addresses: Collection[str] | None,
+    fingerprints: Mapping[str, str] | None = None,
 ) -> dict[str, str]:
-    """Do the second half of `deliver`."""
+    """Do the second half of `deliver`; with `fingerprints`, only to these signing keys."""
     message, failures = json.dumps([kind, value]).encode(), dict[str, str]()
 
     async def send(address: str) -> None:
         try:
-            peer = running.node.peers.known[address].peer
-            public_key = (await peer.call(RECIPIENT, (), DEADLINE_S)).value
+            public_key, fingerprint = await identify(running, address)
+            if fingerprints is not None and fingerprint != fingerprints[address]:
+                raise OperatorError(f"its fingerprint has changed to {fingerprint}")
+            peer = _peer(running, address)
             await peer.call(DELIVER, (), DEADLINE_S, seal_for(public_key, message))
-        except KeyError:
-            failures[address] = "it is not a member"
-        except RpcError as error:
+        except (OperatorError, RpcError) as error:
             failures[address] = str(error)
 
     async with trio.open_nursery() as nursery:
         for address in other_members(running) if addresses is None else addresses:
             nursery.start_soon(send, address)
     return failures
+
+
+async def identify(running: Running, address: str) -> tuple[bytes, str]:
+    """Return a node's public key for envelopes, and its fingerprint; raises OperatorError."""
+    try:
+        public_key, signature = (
+            await _peer(running, address).call(RECIPIENT, (), DEADLINE_S)
+        ).value
+        return public_key, signer_of(public_key, signature)
+    except (RpcError, ValueError, TypeError) as error:
+        raise OperatorError(str(error)) from error
+
+
+def _peer(running: Running, address: str) -> Peer:
+    if address not in running.node.peers.known:
+        raise OperatorError("it is not a member")
+    return running.node.peers.known[address].peer
 
 
 def primary_folder(data: Path) -> Path:
@@ -142,8 +165,12 @@ def delivery_handlers(world: World, data: Path) -> dict[str, Handler]:
     """Return the handlers with which a node receives edits."""
     recipient = cache(partial(Recipient, world.random))
 
-    async def identify(*_: object) -> Reply:
-        return Reply(recipient().public_key)
+    async def introduce(*_: object) -> Reply:
+        try:
+            key = await world.threads.run(SigningKey, world, data)
+        except OperatorError as error:
+            raise CallRefusedError(str(error)) from error
+        return Reply((recipient().public_key, key.sign(recipient().public_key)))
 
     async def receive(session: Session, _: tuple[Any, ...], envelope: bytes | memoryview) -> Reply:
         note_activity()
@@ -156,4 +183,4 @@ def delivery_handlers(world: World, data: Path) -> dict[str, Handler]:
             raise CallRefusedError("the edit of the keys is malformed or unknown") from error
         return Reply()
 
-    return {RECIPIENT: Handler(identify, is_at_once=True), DELIVER: Handler(receive)}
+    return {RECIPIENT: Handler(introduce), DELIVER: Handler(receive)}

@@ -19,7 +19,9 @@ from dataclasses import asdict, replace
 from typing import Any
 
 from atoll.cluster import Cluster, parse_cluster
+from atoll.config.cluster_settings import ClusterSettings, adopt_settings
 from atoll.errors import OperatorError
+from atoll.master_secrets import current_version
 
 _FIELDS = ("token_secret", "former_secrets", "staged_secret", "accepts_former")
 
@@ -73,10 +75,17 @@ def adopt(ours: Cluster, fetched: Cluster) -> Cluster:
     Raises:
         OperatorError: it would lose a secret.
     """
-    lacks_master_keys = len(fetched.encryption_secrets) < len(ours.encryption_secrets)
-    if not _starts_with(fetched, _used(ours)) or lacks_master_keys:
+    if not _starts_with(fetched, _used(ours)) or not _has_master_keys(fetched, ours):
         raise OperatorError("this node has keys that the token's node lacks; use another's token")
-    return fetched
+    return adopt_settings(fetched, ClusterSettings.of(ours))
+
+
+def _has_master_keys(fetched: Cluster, ours: Cluster) -> bool:
+    """A retired key is not needed, nor a pending one that the other node never got."""
+    used = ours.encryption_secrets[: current_version(ours)]
+    pairs = zip(used, fetched.encryption_secrets, strict=False)
+    agrees = all(own == other for own, other in pairs if own and other)
+    return agrees and len(fetched.encryption_secrets) >= len(used)
 
 
 def _used(cluster: Cluster) -> tuple[str, ...]:

@@ -3,6 +3,7 @@
 import json
 import random
 from contextlib import suppress
+from dataclasses import replace
 from itertools import pairwise, permutations
 from types import SimpleNamespace
 
@@ -22,12 +23,14 @@ from atoll.cluster import (
 )
 from atoll.cluster_secret import Derived, Versions
 from atoll.errors import OperatorError
-from atoll.node_certificate import authority_of
+from atoll.master_secrets import activate_secret, add_secret, retire_secrets
 from atoll.sealer import Sealer, UnsealError
 from atoll.world.simulated import simulated_world
 from storage.fleet import key_rotation
+from storage.node.key_delivery import ROTATION, delivery_handlers, send_edit
 from storage.node.roster import Roster
 from storage.node.rotation_steps import adopt, describe_step, take_step
+from storage.node.signing_key import SigningKey, signer_of
 from storage.rpc.hello import handshake_key
 from tests.atoll.test_node_certificate import reaches, start
 from tests.rotation import FIRST, RETIRED, STAGED, SWITCHED, WORLD, KeyFolder, advance
@@ -59,7 +62,7 @@ class Nodes:
         await trio.sleep(self.random.expovariate(0.5))
         self.write(running.data, edit(self.clusters[running.data]))
 
-    async def send_edit(self, _running, _kind, step, names):
+    async def send_edit(self, _running, _kind, step, names, _fingerprints):
         for name in self.random.sample(sorted(names), len(names)):
             await trio.sleep(self.random.expovariate(0.3))
             if self.random.random() < self.loss:
@@ -68,7 +71,7 @@ class Nodes:
         return {}
 
     async def rotate(self, name):
-        plan = key_rotation.RotationPlan(Roster(), name, {*"abc"} - {name}, (), True)
+        plan = key_rotation.RotationPlan(Roster(), name, {*"abc"} - {name}, (), True, {})
         await key_rotation.rotate(SimpleNamespace(world=WORLD, data=name), plan, str)
 
     async def try_to_rotate(self):
@@ -105,6 +108,36 @@ def test_a_node_never_gives_up_a_secret_that_it_has_used():
         take_step(SWITCHED, describe_step(advance(FIRST, 3)))
 
 
+def test_fetched_keys_replace_only_master_keys_that_never_encrypted():
+    mine, other = (2, "aa" * 32), (2, "bb" * 32)
+    newer = retire_secrets(activate_secret(RETIRED, other), 2)
+    for fetched in (RETIRED, newer):
+        assert adopt(add_secret(FIRST, mine), fetched) == fetched
+        with pytest.raises(OperatorError, match="lacks"):
+            adopt(activate_secret(FIRST, mine), fetched)
+    for ours, theirs in permutations(("[1, {}]", "[2, {}]")):
+        adopted = adopt(replace(FIRST, settings=ours), replace(RETIRED, settings=theirs))
+        assert adopted.settings == "[2, {}]"
+
+
+async def test_only_the_node_of_the_preview_gets_a_secret(tmp_path):
+    async def send(fingerprint):
+        peers = SimpleNamespace(known={"n": nodes})
+        running = SimpleNamespace(node=SimpleNamespace(peers=peers))
+        return await send_edit(running, ROTATION, describe_step(STAGED), ["n"], {"n": fingerprint})
+
+    data = KeyFolder(tmp_path / "node").data
+    own, other = SigningKey(WORLD, data), SigningKey(WORLD, tmp_path)
+    with pytest.raises(ValueError, match="wrong"):
+        signer_of(b"another key", own.sign(b"a key"))
+    async with pair(simulated_world(0), delivery_handlers(WORLD, data)) as nodes:
+        await nodes.peer.meet(60)
+        assert "fingerprint has changed" in (await send(other.fingerprint))["n"]
+        assert read_cluster(WORLD.disk, data) == FIRST
+        assert await send(own.fingerprint) == {}
+        assert read_cluster(WORLD.disk, data) == STAGED
+
+
 def test_what_must_last_survives(tmp_path):
     oldest = {name: getattr(FIRST, name) for name in ("cluster_id", "hash_salt", "token_secret")}
     (tmp_path / "cluster.json").write_text(json.dumps({"format_version": 1, **oldest}))
@@ -113,7 +146,6 @@ def test_what_must_last_survives(tmp_path):
     assert read_cluster(WORLD.disk, tmp_path).encryption_secrets == (FIRST.token_secret,)
     assert excludes_older_releases(WORLD.disk, tmp_path)
     assert secret_of(tmp_path, WORLD).hex() == FIRST.token_secret
-    assert authority_of(RETIRED).key.public_key() == authority_of(FIRST).key.public_key()
 
 
 def test_a_retired_secret_opens_only_old_stored_data(tmp_path):

@@ -8,6 +8,7 @@ import pytest
 import trio
 import trustme
 
+from atoll import cluster_secret
 from atoll.node_tls import NodesSettings
 from atoll.world import real_world
 from atoll.world.real import SocketStream
@@ -16,6 +17,7 @@ from storage.rpc.connection import Reply
 from storage.volume import channels
 from storage.volume.hosting.links import Links
 from tests.native.test_connection import native_tls
+from tests.rotation import RETIRED, KeyFolder
 
 WORLD = real_world()
 
@@ -83,3 +85,26 @@ async def test_an_older_node_gets_no_channel(tmp_path):
             assert await accepted.receive() == b"ATOLLCHN\x01\0\0\0"
         hello.features -= {VOLUME_CHANNELS.name}
         assert await links.connect("node") is None
+
+
+async def test_a_rotation_ends_an_open_channel(tmp_path, monkeypatch):
+    async def call(_, method, arguments):
+        return await cluster.methods[method](b"", *arguments)
+
+    async def connect(_):
+        return await channels.connect(WORLD.network, address, None)
+
+    monkeypatch.setattr(cluster_secret, "rest", lambda _: trio.sleep(0.01))
+    folder, address = KeyFolder(tmp_path), f"{tmp_path}/node"
+    peers = SimpleNamespace(identity=None, secret=folder.secret, known={})
+    links = Links(WORLD, SimpleNamespace(peers=peers), NodesSettings())
+    cluster = SimpleNamespace(methods={}, call=call, connect=connect)
+    both = channels.Channels(cluster, WORLD.random)
+    both.services["idle"] = lambda _: trio.sleep_forever()
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(links.run, await WORLD.network.listen(address), {}, both)
+        async with aclosing(await both.open("node", "idle")) as stream:
+            folder.enter(RETIRED)
+            with trio.fail_after(60):
+                assert await stream.receive() == b""
+        nursery.cancel_scope.cancel()
