@@ -34,7 +34,7 @@ def secrets_of(data: Path) -> set[str]:
     if cluster := read_cluster(real_world().disk, data):
         found |= {cluster.hash_salt, cluster.token_secret, *cluster.encryption_secrets}
         found |= set(first_passwords(bytes.fromhex(cluster.token_secret)))
-    return found
+    return found - {""}  # a retired master key
 
 
 def told_secrets(data: Path, text: str, more: Iterable[str] = ()) -> Iterator[str]:
