@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import Final
@@ -17,6 +18,7 @@ from atoll.world import wall_s
 from native.volume import BLOCK_BYTES
 from storage.volume.catalog.register import PASSING, Copy, Phase, Ref, Register
 from storage.volume.cluster import NO_DEVICE, Site
+from storage.volume.errors import DamagedError
 from storage.volume.failures import retried_later
 from storage.volume.front.volume import Volume
 from storage.volume.segments.audit import Audit
@@ -131,11 +133,7 @@ class Upkeep:
 
     async def _settle(self, register: Register) -> None:
         up, volumes = self._cluster.nodes(), self._volumes
-        holders = [copy.site for one in register.log for copy in one.copies]
-        # A node does not see the copy on its dead device, so it would never take its turn.
-        holders.sort(key=lambda one: one.device != NO_DEVICE and not self._cluster.is_sound(one))
-        steward = next((one.node for one in holders if one.node in up), None)
-        if steward != self._cluster.node or register.id in volumes.owner.open:
+        if register.id in volumes.owner.open or not await self._is_steward(register):
             return
         if register.owner not in up:
             await volumes.cleaner.close(register)
@@ -147,6 +145,22 @@ class Upkeep:
             await volumes.owner.seize(register.ref, register.owner, tokens)
         if register.phase == Phase.READY and (register.unsealed or register.owner):
             await volumes.route(register.ref).call("open")  # it is sealed when it stays idle
+
+    async def _is_steward(self, register: Register) -> bool:
+        """Return whether this node is the first that has a copy of a volume's log.
+
+        A node whose disk is dead or was replaced sees no copy, so it would never take its turn.
+        """
+        cluster = self._cluster
+        copies = [c for one in register.log for c in one.copies if c.site.node in cluster.nodes()]
+        copies.sort(key=lambda c: c.site.device != NO_DEVICE and not cluster.is_sound(c.site))
+        for copy in copies:
+            if copy.site.node == cluster.node:
+                return True
+            with suppress(DamagedError):
+                await self._volumes.copies.read(copy, 0, BLOCK_BYTES)
+                return False
+        return False
 
     async def clean(self) -> None:
         """Remove the volumes that were deleted through this node."""

@@ -160,6 +160,20 @@ async def test_the_segments_of_a_node_that_stays_away_become_objects(
         assert await other.read() == [1]
 
 
+@pytest.mark.slow
+async def test_the_segments_of_an_owner_that_returns_empty_become_objects(autojump_clock):
+    async with nodes(3) as (owner, other, _):
+        await owner.write(A, 0, 1)
+        await trio.sleep(1)
+        owner.machine.cut_power()
+        for file in owner.files():
+            owner.machine.disk.unlink(file)
+        await owner.machine.started()
+        await trio.sleep(90)
+        assert other.files() == []
+        assert await other.read(await other.attach(mode=Mode.TAKE_OVER)) == [1]
+
+
 async def test_a_quota_holds_against_all_nodes_at_once(autojump_clock: MockClock) -> None:
     async def grow(node: Node) -> None:
         with suppress(NoRoomError):
