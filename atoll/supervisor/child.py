@@ -314,7 +314,8 @@ class Child:
         """Sample only while a deadline is running out, so that a healthy process costs nothing."""
         pid, silence_s_max = self.pid, self._settings.silence_s_max
         if pid is not None and now_s - self._signs.heard_s >= silence_s_max / 3:
-            self._starvation = self._starvation or Starvation(lambda: [pid], silence_s_max)
+            if self._starvation is None:  # a starved guest does not explain its agent's silence
+                self._starvation = Starvation(lambda: [pid], silence_s_max, descendants=False)
             self._signs = replace(self._signs, starved_s=self._starvation.total_s(now_s))
         if not self._signs.ready and self._signs.let_in_s is not None:
             starved_s = self._cloud_starved_s(now_s) - self._starved_at_entry_s

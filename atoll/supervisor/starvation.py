@@ -27,8 +27,8 @@ Sample: TypeAlias = Mapping[int, Mapping[int, ThreadTimes]]
 """By process id and thread id."""
 
 
-def read_sample(pids: Iterable[int]) -> Sample:
-    """Return the times of some processes and of their descendants."""
+def read_sample(pids: Iterable[int], *, descendants: bool = True) -> Sample:
+    """Return the times of some processes, by default with their descendants."""
     sample: dict[int, dict[int, ThreadTimes]] = {}
     pending = list(pids)
     while pending:
@@ -41,7 +41,8 @@ def read_sample(pids: Iterable[int]) -> Sample:
                     running_ns, waiting_ns, _ = (folder / "schedstat").read_bytes().split()
                     times = ThreadTimes(int(running_ns) / 1e9, int(waiting_ns) / 1e9)
                     threads[int(folder.name)] = times
-                    pending += map(int, (folder / "children").read_bytes().split())
+                    if descendants:
+                        pending += map(int, (folder / "children").read_bytes().split())
     return sample
 
 
@@ -64,10 +65,13 @@ class Starvation:
     Args:
         pids: returns the group's current members.
         deadline_s: the deadline that the result extends, which sets the sampling interval.
+        descendants: whether the members' descendants count too.
     """
 
-    def __init__(self, pids: Callable[[], Iterable[int]], deadline_s: float) -> None:
-        self._pids = pids
+    def __init__(
+        self, pids: Callable[[], Iterable[int]], deadline_s: float, *, descendants: bool = True
+    ) -> None:
+        self._read = lambda: read_sample(pids(), descendants=descendants)
         self._interval_s = deadline_s / SAMPLES_PER_DEADLINE
         self._last: tuple[float, Sample] | None = None
         self._total_s = 0.0
@@ -75,10 +79,10 @@ class Starvation:
     def total_s(self, now_s: float) -> float:
         """Return the total between the first call and the latest sample."""
         if self._last is None:
-            self._last = now_s, read_sample(self._pids())
+            self._last = now_s, self._read()
         sampled_s, before = self._last
         if now_s - sampled_s >= self._interval_s:
-            after = read_sample(self._pids())
+            after = self._read()
             self._total_s += starved_s(before, after, now_s - sampled_s)
             self._last = now_s, after
         return self._total_s

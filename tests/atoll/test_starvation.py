@@ -28,9 +28,11 @@ class TrioClock:
 async def test_deadlines_leave_out_waits_for_a_cpu(
     autojump_clock, monkeypatch, tmp_path, running, waiting, factor, deadline
 ):
-    def sample(_pids):
+    def sample(_pids, *, descendants=True):
         now_s = trio.current_time()
-        return {1: {1: ThreadTimes(running * now_s, waiting * now_s)}}
+        own = {1: {1: ThreadTimes(running * now_s, waiting * now_s)}}
+        has_starved_guest = descendants and deadline == "silence_s_max"
+        return own | ({2: {2: ThreadTimes(0, now_s)}} if has_starved_guest else {})
 
     async def spawn(_context):
         await trio.sleep(100)  # the fork server is still loading
@@ -63,3 +65,5 @@ def test_threads_that_wait_while_their_process_runs_are_not_starved():
 def test_the_kernel_reports_the_times_of_descendants():
     pid = os.getpid()
     assert read_sample([os.getppid() or pid, 2**30])[pid][pid].running_s > 0
+    parent = os.getppid() or pid
+    assert list(read_sample([parent], descendants=False)) == [parent]
