@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Collection
 from typing import Final, Generic, TypeVar
 
 NO_TENANT: Final = ""
@@ -29,11 +30,18 @@ class Shares(Generic[T]):
         self.tenant_max = tenant_max or slots
         self.queues: dict[str, deque[T]] = {}
         self._held: dict[str, int] = {}
+        self._limits: dict[str, int] = {}
         self._urgent_in_row = 0
+
+    def restrict(self, tenants: Collection[str], slots: int) -> None:
+        """Limit only these tenants to some slots, or to as many as another tenant now holds."""
+        others = [held for tenant, held in self._held.items() if tenant not in tenants]
+        self._limits = dict.fromkeys(tenants, max([slots, *others]))
 
     def is_open_to(self, tenant: str) -> bool:
         """Return whether a tenant may take slots without waiting."""
-        return self.free > 0 and self._held.get(tenant, 0) < self.tenant_max
+        limit = self._limits.get(tenant, self.tenant_max)
+        return self.free > 0 and self._held.get(tenant, 0) < limit
 
     def take(self, tenant: str, slots: int = 1) -> None:
         """Record that a tenant holds more slots."""
@@ -83,6 +91,6 @@ class Shares(Generic[T]):
             held = self._held.get(tenant, 0)
             if not held:
                 return tenant  # so the search is bounded by the slots, not by the tenants
-            if held < fewest:
+            if held < fewest and self.is_open_to(tenant):
                 chosen, fewest = tenant, held
         return chosen

@@ -1,4 +1,4 @@
-"""Finds the fewest slots for each tenant at which an overloaded server keeps most of its rate.
+"""Finds the fewest slots for a flooding tenant at which the server keeps most of its rate.
 
 Going first in the queue is not enough for a quiet tenant: once admitted, its request waits behind
 all running ones, at the CPU and at the disks. How few may run depends on the hardware. Hard disks
@@ -40,7 +40,7 @@ class Window:
         self._trial_at = now_s
 
     def update(self, now_s: float, *, has_quiet_tenant: bool) -> int:
-        """Return how many slots one tenant may hold from now on."""
+        """Return how many slots a flooding tenant may hold from now on."""
         elapsed_s = now_s - self._trial_at
         if elapsed_s >= TRIAL_S_MIN and self.released >= TRIAL_SLOTS_MIN:
             self._end_trial(self.released / elapsed_s)

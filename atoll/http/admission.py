@@ -44,7 +44,7 @@ STALLS_MAX: Final = 3
 LEASE_TICKS: Final = 100
 LEASE_BYTES: Final = 4 * 1024 * 1024
 QUIET_S: Final = 5.0
-"""For how long after a request of a tenant without a queue the others are restricted."""
+"""For how long after a request of any other tenant those that are shed are restricted."""
 
 
 class Client(Protocol):
@@ -121,6 +121,7 @@ class Admission:
         self._has_queue = trio.Event()
         self._prompt_at = 0.0
         self._shedding_until = 0.0
+        self._flooding_until: dict[str, float] = {}
 
     def open(self, client: Client) -> Ticket:
         """Return the ticket for a connection; call this in the connection's task."""
@@ -153,8 +154,7 @@ class Admission:
             ticket.tenant = await self._identify(scope)
         shares, tenant = self._shares, ticket.tenant
         ticket.queued_at = trio.current_time()
-        is_quiet = tenant not in shares.queues and tenant not in self._refused.queues
-        if is_quiet and (shares.queues or self._refused.queues):
+        if self._flooding_until and tenant not in self._flooding_until:
             self._quiet_until = ticket.queued_at + QUIET_S
         if shares.is_open_to(tenant):
             self._grant(ticket)
@@ -202,14 +202,23 @@ class Admission:
             while self._shares.queues or self._refused.queues:
                 await trio.sleep(TICK_S)
                 now = trio.current_time()
-                is_shedding = now < self._shedding_until or bool(self._refused.queues)
-                has_quiet_tenant = is_shedding and now < self._quiet_until
-                self._shares.tenant_max = window.update(now, has_quiet_tenant=has_quiet_tenant)
-                self._admit_waiters()
+                self._restrict(window, now)
                 self._reclaim()
                 self._shed(now)
-            self._window, self._shares.tenant_max = None, self._slots
+            self._window, self._flooding_until = None, {}
+            self._shares.restrict((), self._slots)
             self._has_queue = trio.Event()
+
+    def _restrict(self, window: Window, now: float) -> None:
+        """Apply the window to the tenants whose requests are being shed."""
+        flooding = self._flooding_until = {
+            tenant: until
+            for tenant, until in self._flooding_until.items()
+            if now < until or tenant in self._refused.queues
+        }
+        has_quiet_tenant = bool(flooding) and now < self._quiet_until
+        self._shares.restrict(flooding, window.update(now, has_quiet_tenant=has_quiet_tenant))
+        self._admit_waiters()
 
     def _reclaim(self) -> None:
         """Take the slots of slow clients, long transfers and long operations, which go on without.
@@ -240,6 +249,7 @@ class Admission:
         elif now - self._prompt_at >= BURST_S_MAX or now < self._shedding_until:
             self._shedding_until = now + BURST_S_MAX
             for queue in late:
+                self._flooding_until[queue[0].tenant] = self._shedding_until
                 while queue and queue[0].queued_at <= overdue_at:
                     overdue = queue[0]
                     self._shares.discard(overdue.tenant, overdue)

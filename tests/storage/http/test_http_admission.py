@@ -31,8 +31,8 @@ async def tenant_of(scope):
 class Model:
     """A server that records when each request was served or shed."""
 
-    def __init__(self, nursery):
-        self.admission = Admission(is_monitoring, slots=4, identify=tenant_of)
+    def __init__(self, nursery, slots):
+        self.admission = Admission(is_monitoring, slots, identify=tenant_of)
         self.served, self.shed = [], []
         self._nursery = nursery
 
@@ -54,13 +54,13 @@ class Model:
 
 
 @asynccontextmanager
-async def model():
+async def model(slots=4):
     async with trio.open_nursery() as nursery:
-        server = Model(nursery)
+        server = Model(nursery, slots)
         nursery.start_soon(server.admission.run)
         yield server
         nursery.cancel_scope.cancel()
-    assert server.admission._shares.free == 4
+    assert server.admission._shares.free == slots
     assert not server.admission._shares.queues
 
 
@@ -100,6 +100,36 @@ async def test_a_quiet_tenant_does_not_queue_behind_a_flood(autojump_clock):
     assert server.shed
     assert len(waits_s) == 10
     assert max(waits_s) <= 0.2
+
+
+async def test_only_the_flooding_tenant_is_restricted(autojump_clock):
+    async def work():
+        async with disk:
+            await trio.sleep(0.02)
+
+    async def flood():
+        while True:
+            server.send(work)
+            await trio.sleep(0.005)
+
+    async def copy():
+        started.append(trio.current_time())
+        await trio.sleep(2)
+
+    disk, started = trio.Lock(), []
+    async with model(slots=32) as server, trio.open_nursery() as nursery:
+        nursery.start_soon(flood)
+        for _ in range(8):
+            await trio.sleep(1)
+            await server.request(work, FastClient(), "quiet")
+        assert disk.statistics().tasks_waiting < 3
+        sent_at = trio.current_time()
+        for _ in range(10):
+            nursery.start_soon(server.request, copy, FastClient(), "quiet")
+        await trio.sleep(1)
+        assert started == [sent_at] * 10
+        assert disk.statistics().tasks_waiting >= 8, "the flood keeps an equal share"
+        nursery.cancel_scope.cancel()
 
 
 async def test_a_burst_is_not_shed(autojump_clock):
