@@ -13,14 +13,14 @@ import trio
 from atoll.fairness.shares import NO_TENANT, URGENT, Shares
 
 _tenant: Final = ContextVar("tenant", default=NO_TENANT)
-_urgent_task_id: Final = ContextVar("urgent_task_id", default=0)
+_urgent_task: Final[ContextVar[object]] = ContextVar("urgent_task", default=None)
 """Not a boolean, which a saga would inherit from the report that starts it."""
 _leased: Final[ContextVar[Turn | None]] = ContextVar("leased_turn", default=None)
 
 
 def current_tenant() -> str:
     """Return whose share the current task uses."""
-    return URGENT if _urgent_task_id.get() == id(trio.lowlevel.current_task()) else _tenant.get()
+    return URGENT if _urgent_task.get() is trio.lowlevel.current_task() else _tenant.get()
 
 
 @contextmanager
@@ -36,11 +36,11 @@ def working_for(tenant: str) -> Iterator[None]:
 @contextmanager
 def urgently() -> Iterator[None]:
     """Let a block go before all tenants. The tasks that it starts do not."""
-    token = _urgent_task_id.set(id(trio.lowlevel.current_task()))
+    token = _urgent_task.set(trio.lowlevel.current_task())
     try:
         yield
     finally:
-        _urgent_task_id.reset(token)
+        _urgent_task.reset(token)
 
 
 def is_in_turn() -> bool:

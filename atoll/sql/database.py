@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
 from functools import partial
 from typing import TypeVar, TypeVarTuple, cast
@@ -10,7 +10,7 @@ from typing import TypeVar, TypeVarTuple, cast
 import trio
 from sqlalchemy import Connection, Engine
 
-from atoll.fairness.limiter import FairLimiter, keeping_turn
+from atoll.fairness.limiter import FairLimiter, keeping_turn, urgently
 from atoll.sql.engines import Engines
 from atoll.sql.errors import BusyError, ClosedError, DatabaseError, RepeatError, translated_errors
 from atoll.sql.journal import Committer
@@ -150,12 +150,14 @@ class Database:
             with Waiting("database"):
                 return await cast(Committer, committer).write(function)
 
-    async def _run(self, turns: Iterable[FairLimiter], transact: Callable[[], T]) -> T:
+    async def _run(self, turns: Sequence[FairLimiter], transact: Callable[[], T]) -> T:
         with keeping_turn(), ExitStack() as held:
             try:
                 with trio.fail_after(self._deadline_s):
-                    for turn in turns:
-                        held.enter_context(await turn.acquire())
+                    held.enter_context(await turns[0].acquire())
+                    for turn in turns[1:]:
+                        with urgently():  # all other writers wait for this one
+                            held.enter_context(await turn.acquire())
             except trio.TooSlowError as error:
                 raise BusyError(f"no turn within {self._deadline_s:g} s") from error
             if self._is_closed:  # a new connection would be closed by nobody

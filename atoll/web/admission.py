@@ -24,13 +24,14 @@ RETRY_AFTER_S: Final = 2.0
 
 
 class ProjectAdmission:
-    """The slots for one service's requests."""
+    """The slots for one service's requests. Reads have their own, because commits can stall."""
 
     def __init__(self) -> None:
-        self._limiter = FairLimiter(SLOTS, tenant_max=PROJECT_SLOTS, lease_s=LEASE_S)
+        self._reads = FairLimiter(SLOTS, tenant_max=PROJECT_SLOTS, lease_s=LEASE_S)
+        self._changes = FairLimiter(SLOTS, tenant_max=PROJECT_SLOTS, lease_s=LEASE_S)
 
     @asynccontextmanager
-    async def turn(self, caller: Caller) -> AsyncIterator[None]:
+    async def turn(self, caller: Caller, *, is_change: bool = True) -> AsyncIterator[None]:
         """Run a block in the share of a caller's project.
 
         A request that is part of another does not wait again, so none is refused halfway.
@@ -39,13 +40,14 @@ class ProjectAdmission:
             TooManyError: the project's queue is too long. The block did not run.
         """
         tenant = caller.project_id or caller.user_id
+        limiter = self._changes if is_change else self._reads
         with working_for(tenant):
-            with await self._acquire() if tenant and not is_in_turn() else nullcontext():
+            with await self._acquire(limiter) if tenant and not is_in_turn() else nullcontext():
                 yield
 
-    async def _acquire(self) -> Turn:
-        if self._limiter.backlog() < BACKLOG_MAX:
+    async def _acquire(self, limiter: FairLimiter) -> Turn:
+        if self._reads.backlog() + self._changes.backlog() < BACKLOG_MAX:
             with trio.move_on_after(WAIT_S_MAX), Waiting("admission"):
-                return await self._limiter.acquire()
+                return await limiter.acquire()
         message = "Too many requests of this project are waiting. Send fewer at once."
         raise TooManyError(message, RETRY_AFTER_S)

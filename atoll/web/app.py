@@ -214,7 +214,7 @@ class ServiceApp(Generic[S]):
         if versions:
             check_fields(call.body, version)
         try:
-            async with self._admission.turn(trace.caller):
+            async with self._admission.turn(trace.caller, is_change=route.is_audited):
                 deadline = trio.fail_after(route.limits.deadline_s)
                 with deadline, self._accompanied(request, trace, id_):
                     await self._apply_policies(call, route.action)

@@ -101,3 +101,19 @@ async def test_a_project_at_ten_times_the_capacity_is_refused_alone(autojump_clo
     assert set(refused) == {"flood"}
     assert max(seconds for project, seconds in served if project == "quiet") <= 1.51
     assert max(seconds for _, seconds in served) <= admission.WAIT_S_MAX + 5
+
+
+async def test_stalled_writes_do_not_hold_up_reads(autojump_clock):
+    gate, caller = ProjectAdmission(), Caller(user_id="u", project_id="p")
+
+    async def write():
+        async with gate.turn(caller):
+            with keeping_turn():
+                await trio.sleep(10)
+
+    async with trio.open_nursery() as nursery:
+        for _ in range(admission.PROJECT_SLOTS):
+            nursery.start_soon(write)
+        await wait_all_tasks_blocked()
+        async with gate.turn(caller, is_change=False):
+            assert trio.current_time() == 0

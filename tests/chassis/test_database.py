@@ -233,3 +233,24 @@ async def test_reports_go_first_and_projects_take_turns(database: Database) -> N
         await trio.testing.wait_all_tasks_blocked()
         release.set()
     assert order == ["report", "flood", "quiet", "flood", "flood"]
+
+
+async def test_the_sole_writer_does_not_wait_behind_its_projects_reads(database):
+    release, has_written = trio.Semaphore(0), trio.Event()
+
+    def read(_):
+        trio.from_thread.run(release.acquire)
+
+    async with trio.open_nursery() as nursery:
+        with working_for("flood"):
+            for _ in range(12):
+                nursery.start_soon(database.read, read)
+            await trio.testing.wait_all_tasks_blocked()
+            nursery.start_soon(database.write, lambda _: trio.from_thread.run_sync(has_written.set))
+        await trio.testing.wait_all_tasks_blocked()
+        release.release()
+        with trio.move_on_after(20) as waiting:
+            await has_written.wait()
+        for _ in range(11):
+            release.release()
+    assert not waiting.cancelled_caught
