@@ -29,7 +29,10 @@ from storage.model.seal import DamagedError, is_sealed, pack, unpack, unpack_bod
 from storage.model.sites import Subject, is_followed
 
 ENTRIES_MAX = 2_000_000
-"""About 300 MB. Beyond this, the standby has to compare everything."""
+BYTES_MAX = 256 * 1024 * 1024
+"""Beyond either limit, the standby has to compare everything."""
+FULL_DISK_BYTES_MAX = 256 * 1024
+"""Deletions may use a disk's reserve, which their entries must not exhaust."""
 SELECTION_BYTES: Final = 8
 """A token starts with a digest of the followed accounts."""
 _HEADER: Final = b"\0a"
@@ -58,7 +61,8 @@ class ChangeLog:
     def __init__(self, batch: Batch) -> None:
         self._batch = batch
         self._stored = _read_header(batch)
-        self.token, self._length, self._accounts = self._stored
+        self.token, self._length, self._accounts, self._size_bytes = self._stored
+        self.is_disk_full = False
 
     def record(self, mutation: Mutation) -> None:
         """Log a mutation that was just applied. The log must be open."""
@@ -75,32 +79,41 @@ class ChangeLog:
     def _append(self, subject: Subject, timestamp: bytes) -> None:
         if subject.version == FORWARDED or not is_followed(self._accounts, subject):
             return
-        if self._length >= ENTRIES_MAX:
+        bytes_max = FULL_DISK_BYTES_MAX if self.is_disk_full else BYTES_MAX
+        if self._length >= ENTRIES_MAX or self._size_bytes >= bytes_max:
             self.token = self.token[:SELECTION_BYTES] + xxhash.xxh3_64_digest(self.token)
             return
         key = _ENTRY + timestamp + xxhash.xxh3_64_digest(subject.path.encode() + subject.version)
-        self._length += self._batch.get(TABLE, key) is None
-        self._batch.put(TABLE, key, pack(key, subject))
+        value = pack(key, subject)
+        if self._batch.get(TABLE, key) is None:
+            self._length += 1
+            self._size_bytes += len(key) + len(value)
+        self._batch.put(TABLE, key, value)
 
     def update(
         self, cleared: Sequence[bytes], token: bytes | None, accounts: Sequence[str]
     ) -> None:
         """Apply `storage.model.mutation.UpdateChangeLog`."""
-        removed = sum([self._batch.delete(TABLE, _ENTRY + key) for key in cleared])
-        self._length = max(self._length - removed, 0)
+        for suffix in cleared:
+            key = _ENTRY + suffix
+            value = self._batch.get(TABLE, key)
+            if value is not None:
+                self._length = max(self._length - 1, 0)
+                self._size_bytes = max(self._size_bytes - len(key) - len(value), 0)
+                self._batch.delete(TABLE, key)
         if token is not None:
             self.token, self._accounts = token, list(accounts)
 
     def finish(self) -> None:
         """Write the header."""
-        header = self.token, self._length, self._accounts
+        header = self.token, self._length, self._accounts, self._size_bytes
         if header != self._stored:
             self._batch.put(TABLE, _HEADER, pack(_HEADER, header))
 
 
 def read_log(snapshot: Snapshot, after: bytes, limit: int) -> LogPage:
     """Return the entries that follow a key."""
-    token, length, _ = _read_header(snapshot)
+    token, length, _, _ = _read_header(snapshot)
     newest, start = snapshot.seek_before(TABLE, _END), _ENTRY + after + b"\0"
     last = newest[0][len(_ENTRY) :] if newest and newest[0].startswith(_ENTRY) else b""
     try:
@@ -114,9 +127,9 @@ def read_log(snapshot: Snapshot, after: bytes, limit: int) -> LogPage:
     return LogPage(token, length, last, entries)
 
 
-def _read_header(snapshot: Snapshot) -> tuple[bytes, int, list[str]]:
+def _read_header(snapshot: Snapshot) -> tuple[bytes, int, list[str], int]:
     value = snapshot.get(TABLE, _HEADER)
     if value is None or not is_sealed(_HEADER, value):
-        return b"", 0, []
-    token, length, accounts = unpack(TABLE, _HEADER, value)
-    return token, length, accounts
+        return b"", 0, [], 0
+    token, length, accounts, size_bytes = unpack(TABLE, _HEADER, value)
+    return token, length, accounts, size_bytes

@@ -515,6 +515,7 @@ class Writer:
                 if decision.effect is not None:
                     decision.effect()
             if txn.changes.token:
+                txn.changes.is_disk_full = self._last_room_bytes < self._reserve_bytes
                 for mutation in group:
                     txn.changes.record(mutation)
         except DamagedError as error:

@@ -304,3 +304,24 @@ async def test_the_stated_time_is_true_under_random_faults(seed, monkeypatch, au
         a.is_cut = False
         await assert_equal(a, b)
         assert await b.keys(1000) == await a.keys(1000)
+
+
+@pytest.mark.parametrize("limit", ["BYTES_MAX", "FULL_DISK_BYTES_MAX"])
+async def test_the_log_is_limited_in_bytes(sites, monkeypatch, limit, autojump_clock):
+    a, b = sites
+    names = [letter * 1000 for letter in "abcde"]
+    for name in names:
+        await a.put(name)
+    await b.follow(a)
+    await trio.sleep(1)
+    a.is_cut = True
+    monkeypatch.setattr(change_log, limit, 2000, raising=False)
+    with monkeypatch.context() as patch:
+        if limit != "BYTES_MAX":
+            patch.setattr(a.s3.memory.devices[0].writer, "_reserve_bytes", 2**60)
+        for name in names:
+            await a.call("DeleteObject", name)
+    assert await change_feed.ChangeFeed(a.site).local_backlog() == 2
+    a.is_cut = False
+    await assert_equal(a, b)
+    assert [entry async for entry in b.operations.recovered()] == []
