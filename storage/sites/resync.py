@@ -53,18 +53,20 @@ class Resync:
     remote: SourceBucket
     arn: str
 
-    async def push(self, records: Sequence[ObjectRecord]) -> None:
+    async def push(self, records: Sequence[ObjectRecord], started: Timestamp) -> None:
         """Send versions, so that the last one is current at the destination.
 
         Raises:
             ErrandFailedError: one may not have arrived.
-            PreconditionFailedError: a client has written the key meanwhile.
+            PreconditionFailedError: a client has written the key since `started`.
         """
         store, bucket, name = self.copier.store, self.remote.container, records[0].name
         before = await store.current_version(bucket, name)
-        await self.replicator.resend(bucket, records, self.arn)
+        is_outdated = before is not None and before.created > max(started, records[-1].created)
+        if not is_outdated:
+            await self.replicator.resend(bucket, records, self.arn)
         after = await store.current_version(bucket, name)
-        if (before and before.write_id) != (after and after.write_id):
+        if is_outdated or (before and before.write_id) != (after and after.write_id):
             raise PreconditionFailedError("it was written meanwhile; repeat the command")
 
     async def pull(self, records: Sequence[ObjectRecord], started: Timestamp) -> None:

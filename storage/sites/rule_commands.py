@@ -130,7 +130,7 @@ class Check:
 
         async def repair(records: Sequence[ObjectRecord]) -> None:
             try:
-                await (resync.pull(records, started) if pulls else resync.push(records))
+                await (resync.pull if pulls else resync.push)(records, started)
             except ErrandBlockedError:
                 raise
             except (ErrandFailedError, StoreError, S3Error) as error:

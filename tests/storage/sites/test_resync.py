@@ -9,6 +9,7 @@ from storage.s3.replication.deferred import DeferredChanges
 from storage.s3.replication.parts import PartLimits
 from storage.s3.replication.replicator import Replicator
 from storage.s3.replication.targets import StoredTargets
+from storage.sites.resync import Resync
 from storage.sites.rule_commands import Check
 from tests.storage.importer.migration import Bucket
 from tests.storage.s3.replication import conftest
@@ -136,3 +137,18 @@ async def test_the_direction_decides_a_conflict(
     assert await check(s3)
     for bucket in "photos", "copies":
         assert (await contents(tester, bucket))[0][-1] == winner
+
+
+async def test_a_push_does_not_bury_a_newer_write(s3, tester, monkeypatch, autojump_clock):
+    await replicate(tester, rule())
+    await Bucket(tester).put("a", b"old")
+    push = Resync.push
+
+    async def late_push(*arguments):
+        await Bucket(tester).put("a", b"new")
+        await settle(s3)
+        await push(*arguments)
+
+    monkeypatch.setattr(Resync, "push", late_push)
+    assert not await check(s3, "push")
+    assert (await contents(tester, "copies"))[0][-1] == b"new"
