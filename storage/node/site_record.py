@@ -64,6 +64,8 @@ class SiteRecord(NamedTuple):
         complete_ms: the standby has every write that was acknowledged before this time.
         scan: None unless a full comparison is due.
         keeps_from_ms: until that has ended, later writes of this site are set aside, not lost.
+        has_recovered: whether anything was set aside since this site became a standby.
+        former: the URL, authorities and sealed secret of a primary that is still to be demoted.
     """
 
     role: Role = Role.ALONE
@@ -84,6 +86,8 @@ class SiteRecord(NamedTuple):
     keeps_from_ms: int | None = None
     backlog: int = 0
     problem: str = ""
+    has_recovered: bool = False
+    former: Sequence[str] | None = None
 
     @property
     def is_writable(self) -> bool:

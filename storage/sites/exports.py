@@ -108,7 +108,7 @@ class Exports:
             subjects = {entry.name: Subject(*parent[:2], *entry[:2]) for entry in page}
         states = await gather(lambda subject: state_of(self, subject), subjects.values())
         return [
-            (name, subject.version, _summary(state.value))
+            (name, subject.version, summary(state.value))
             for (name, subject), state in zip(subjects.items(), states, strict=True)
             if state.value is not None
         ], following
@@ -153,7 +153,9 @@ class Exports:
         if container is None:
             return State(_GONE)
         record = await self._store.trace_object(container, subject.name, subject.version)
-        if record is None or not record.is_visible or record.container_id != container.id:
+        if record is not None and record.is_visible and record.container_id != container.id:
+            record = None  # its container was lost, which is no deletion
+        if record is None or not record.is_visible:
             return State(record.changed if record else ZERO, None, container.latest)
         data, data_key = None, b""
         if record.is_data and record.created != created:
@@ -170,7 +172,7 @@ class Exports:
             return b"".join([bytes(chunk) async for chunk in payload.read(start, stop)])
 
 
-def _summary(value: object) -> bytes:
+def summary(value: object) -> bytes:
     """Return a digest of settings. The sites may have different storage policies."""
     if isinstance(value, BucketState):
         value = sorted(item for item in value.values.items() if item[1]), value.documents

@@ -79,12 +79,14 @@ class Follower:
         if scan is None:
             self._complete_ms = max(self._complete_ms, checkpoint.time_ms)
             self._mirror.recovery.from_ms = None
+            self._mirror.recovery.is_comparing = False
         problems = (*self._problems.values(), *(mark.problem for mark in marks))
         return record._replace(
             checkpoint=checkpoint._replace(final=final),
             scan=scan,
             complete_ms=self._complete_ms,
             keeps_from_ms=self._mirror.recovery.from_ms,
+            has_recovered=self._mirror.recovery.has_recovered,
             backlog=max(self._backlog, len(self._waiting)),
             problem=next(filter(None, problems), ""),
         )
@@ -114,6 +116,7 @@ class Follower:
             worst = max(worst, page.coverage)
             if page.coverage is Coverage.BROKEN:
                 self._checkpoint, self._scan = page.checkpoint, ScanPosition()
+                self._mirror.recovery.is_comparing = True
                 self._scanning.cancel()
             is_tracked &= await self._apply(page.changes, page.checkpoint.time_ms, None)
             if not page.changes or page.changes[-1].key >= first.last:

@@ -110,6 +110,10 @@ class Mirror:
             former = await self._store.recent_container(subject.account, subject.container)
             is_copy = former is not None and former.is_read_only and RECOVERED not in former.values
             if former is not None and is_copy and stored is not None and stored.is_visible:
+                is_unknown = self.recovery.is_comparing and (
+                    (await state_of(self._primary, parent)).changed < stored.created
+                )
+                await self.recovery.keep(former, stored, is_unknown=is_unknown)
                 await self._remove(former, stored)
             return
         if self._applied.get(parent, b"") < state.container:
@@ -119,6 +123,8 @@ class Mirror:
             raise ContainerMissingError(subject.container)
         remote = None if state.value is None else ObjectRecord(*state.value)
         if stored is not None and stored.is_visible:
+            if (state.changed if remote is None else remote.created) < stored.created:
+                await self.recovery.keep(container, stored, is_unknown=True)
             if not await self._revise(container, stored, remote):
                 return
         elif stored is not None and remote is not None:
@@ -169,8 +175,9 @@ class Mirror:
             state = await state_of(self._primary, subject)
             if not is_followed(self._accounts, subject):
                 return state.changed
+            await self.recovery.keep_settings(subject, state)
             if subject.container and not subject.name and state.value is None:
-                await self._delete_container(subject, is_quick)
+                await self._delete_container(subject, state.changed, is_quick)
                 return state.changed
             with self._site.request():
                 if subject.name:
@@ -220,7 +227,7 @@ class Mirror:
                 raise SourceError("another account of this site has a bucket with this name")
             await BucketNames(store).take(name, account, owner)
 
-    async def _delete_container(self, subject: Subject, is_quick: bool) -> None:
+    async def _delete_container(self, subject: Subject, deleted: bytes, is_quick: bool) -> None:
         store, account, name = self._store, subject.account, subject.container
         container, is_empty = await store.container(account, name), True
         if container is not None and RECOVERED not in container.values:
@@ -230,6 +237,8 @@ class Mirror:
                         raise PostponedError
                     stored = await store.trace_object(container, entry.name, entry.version)
                     if stored is not None and stored.is_visible:
+                        is_unknown = deleted < stored.created
+                        await self.recovery.keep(container, stored, is_unknown=is_unknown)
                         is_empty &= await self._remove(container, stored)
             if not is_empty:
                 return

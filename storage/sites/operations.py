@@ -31,6 +31,7 @@ from storage.sites.listings import side_by_side
 from storage.sites.protocol import SECRET_BYTES, PrimaryClient, SiteReader
 from storage.sites.recovery import RECOVERED
 from storage.sites.site import Site
+from storage.sites.uploads import UploadCopy
 from storage.sites.walk import collections, walk
 
 TOKEN_PREFIX: Final = "atoll-site-1-"  # noqa: S105
@@ -97,7 +98,7 @@ class Operations:
             raise OperatorError("the token is from this site; run this command at the other one")
         is_peer = offer.cluster_id == record.peer
         if record.secret and not is_peer:
-            command = "detach" if record.has_standby else "promote --force"
+            command = "detach" if record.has_standby else "promote --force --keep-primary"
             raise OperatorError(f"this site is paired with another; run `atoll site {command}`")
         is_wider = not offer.accounts or (
             record.accounts and {*record.accounts} <= {*offer.accounts}
@@ -113,6 +114,11 @@ class Operations:
                     used.add(subject.account)
         for account in sorted(used):
             was_shared = is_peer and is_selected(record.accounts, account)
+            if was_shared and not offer.peer:
+                raise OperatorError(
+                    "the other site has no record of this one, so it has probably lost its data; "
+                    "run `atoll site promote --force` here if needed, and let it follow this site"
+                )
             if is_selected(offer.accounts, account) and not was_shared:
                 raise OperatorError(
                     f"account {account} has objects or IAM users here, which following would "
@@ -132,19 +138,21 @@ class Operations:
         def change(old: SiteRecord) -> SiteRecord:
             # A site that was not paired with this one was empty a moment ago.
             keeps_from_ms: int | None = 0 if offer.cluster_id == old.peer else examined_ms
-            checkpoint = Checkpoint()
-            if offer.accounts == old.accounts and offer.cluster_id == old.peer:
-                if old.has_standby and offer.peer == site.cluster_id:
+            checkpoint, complete_ms = Checkpoint(), 0
+            is_same_pair = (offer.cluster_id, offer.peer) == (old.peer, site.cluster_id)
+            if offer.accounts == old.accounts and is_same_pair:
+                if old.has_standby:
                     checkpoint = Checkpoint(*offer.checkpoint)  # the logs here tell what it lacks
                 elif old.role is Role.ALONE and old.complete_ms:
                     keeps_from_ms = old.since_ms - DRIFT_MS_MAX  # its promotion was a drill
                 elif old.role is Role.STANDBY:
-                    keeps_from_ms = old.keeps_from_ms
+                    keeps_from_ms, complete_ms = old.keeps_from_ms, old.complete_ms
             link = offer.accounts, offer.cluster_id, offer.url, offer.ca_pem, site.seal(secret)
             return SiteRecord(Role.JOINING, site.now_ms(), *link)._replace(
                 holder=old.holder,
                 renewals=old.renewals,
                 checkpoint=checkpoint,
+                complete_ms=complete_ms,
                 keeps_from_ms=keeps_from_ms,
             )
 
@@ -156,9 +164,11 @@ class Operations:
         record = await self.record()
         async with aclosing(self._primary(record)) as client:
             try:
-                await client.states([])
+                importing = await client.call("imports")
             except SourceError as error:
                 raise OperatorError(f"{error}; if it is lost, use --force") from error
+        if importing:
+            raise OperatorError(f"{importing[0]} is being imported there; finish that first")
         if record.problem or record.scan is not None:
             reason = record.problem or "a full comparison is running"
             raise OperatorError(f"this site has not caught up: {reason}")
@@ -166,22 +176,35 @@ class Operations:
     async def switch(self) -> None:
         """Make the primary read-only, copy the rest, and take over."""
         await self.check_switch()
-        async with aclosing(self._primary(await self.record())) as client:
+        record = await self.record()
+        async with aclosing(self._primary(record)) as client:
+            uploads = UploadCopy(self.site, client)
+            await uploads.run(record.accounts)  # most parts, while clients can still write
             ticket = await client.call("settle", True)
-        await self.wait(lambda record: record.scan is None and record.checkpoint.final >= ticket)
+            await self.wait(lambda now: now.scan is None and now.checkpoint.final >= ticket)
+            await uploads.run(record.accounts)
         await self.promote()
 
-    async def promote(self) -> SiteRecord:
-        """Accept writes, whatever the other site does."""
+    async def promote(self, *, demotes: bool = False) -> SiteRecord:
+        """Accept writes, whatever the other site does.
+
+        Args:
+            demotes: keepers make the primary read-only as soon as they reach it.
+        """
         record = await self.record()
-        link = {} if record.has_standby else {"secret": "", "url": "", "ca_pem": "", "problem": ""}
+        former = (record.url, record.ca_pem, record.secret) if demotes else None
+        unlinked = {"secret": "", "url": "", "ca_pem": "", "problem": "", "former": former}
+        link = {} if record.has_standby else unlinked
         if record.role is not Role.PROMOTING:
             roles = Role.JOINING, Role.STANDBY, Role.DEMOTED
             await self._change(roles, role=Role.PROMOTING, since_ms=self.site.now_ms(), **link)
         return await self.wait(lambda current: current.role is not Role.PROMOTING)
 
     async def detach(self) -> None:
-        """Refuse the standby from now on, and stop logging changes for it."""
+        """Stop serving the standby, or stop trying to demote the former primary."""
+        if (await self.record()).former is not None:
+            await self._change((Role.ALONE,), former=None)
+            return
         fields = {"secret": "", "invitation": None, "complete_ms": 0}
         await self._change((Role.PRIMARY,), role=Role.ALONE, **fields)
 

@@ -27,12 +27,18 @@ from storage.sites.credentials import (
 from storage.sites.exports import Exports
 from storage.sites.protocol import PREFIX, Cipher
 from storage.sites.site import Site
+from storage.sites.uploads import list_uploads
+from storage.sites.walk import collections
 
 REQUEST_BYTES_MAX: Final = 1024 * 1024
 REQUEST_AGE_MS_MAX: Final = 300_000
 REPORT_INTERVAL_MS: Final = 3000
 _WITH_TOKEN: Final = ("describe", "pair")
-_WITH_SECRET: Final = ("changes", "credentials", "states", "read", "children", "settle")
+_WITH_SECRET: Final = (
+    *("changes", "credentials", "states", "read", "children", "settle"),
+    "imports",
+    "uploads",
+)
 _BAD_TOKEN: Final = "the token is wrong, used or expired"  # noqa: S105
 _NOT_STANDBY: Final = "the caller is not this site's standby; it needs a new token"
 
@@ -158,6 +164,22 @@ class Primary:
     async def children(self, record: SiteRecord, parent: Any, marker: Any) -> object:
         """See `SiteReader`."""
         return await Exports(self._site, record.accounts).children(Subject(*parent), marker)
+
+    async def imports(self, record: SiteRecord) -> list[str]:
+        """Return the followed buckets that are being imported."""
+        return [
+            subject.path
+            for subject, _ in await collections(Exports(self._site, record.accounts))
+            if subject.container
+            and (container := await self._site.store.container(*subject[:2]))
+            and container.is_importing
+        ]
+
+    async def uploads(self, record: SiteRecord, subject: Any, marker: Any) -> object:
+        """See `list_uploads`."""
+        store = self._site.store
+        bucket = is_selected(record.accounts, subject[0]) and await store.container(*subject[:2])
+        return await list_uploads(store, bucket, marker) if bucket else []
 
     async def _update(self, record: SiteRecord, **fields: Any) -> None:
         with suppress(StoreError):  # a full primary must still serve its standby

@@ -93,7 +93,7 @@ def status(data: Path, as_json: bool) -> None:
     """Show this site's role, and up to when the standby is complete."""
     record = _run(data, lambda operations: operations.record())
     if as_json:
-        fields = "role", "accounts", "url", "complete_ms", "backlog", "problem"
+        fields = "role", "accounts", "url", "complete_ms", "backlog", "problem", "has_recovered"
         view = {name: getattr(record, name) for name in fields}
         print_json(view | {"is_comparing": record.scan is not None})
         return
@@ -106,15 +106,20 @@ def status(data: Path, as_json: bool) -> None:
         click.echo(f"Backlog: {record.backlog:,}")
         if record.scan is not None:
             click.echo(printable(f"Comparing everything, now at /{'/'.join(record.scan[1:])}"))
+    if record.has_recovered:
+        click.echo("Data that only this site had was set aside; see `atoll site recovered`.")
+    if record.former:
+        click.echo(f"The former primary {record.former[0]} has not been made read-only yet.")
     if record.problem:
         click.echo(printable(f"Problem: {record.problem}"))
 
 
 @site_group.command()
 @data_option
-@click.option("--force", is_flag=True, help="Do not contact the other site, as after a disaster.")
+@click.option("--force", is_flag=True, help="Do not wait for the other site, as after a disaster.")
+@click.option("--keep-primary", is_flag=True, help="With --force: leave it writable, for a drill.")
 @_plan_option
-def promote(data: Path, force: bool, plan: bool) -> None:
+def promote(data: Path, force: bool, keep_primary: bool, plan: bool) -> None:
     """Let clients write here. The primary first becomes read-only, so nothing is lost.
 
     To abandon an unfinished switch, run this with --force at the former primary.
@@ -122,14 +127,19 @@ def promote(data: Path, force: bool, plan: bool) -> None:
     from storage.node.site_record import Role
     from storage.sites.operations import require_role
 
+    if keep_primary and not force:
+        raise click.UsageError("--keep-primary needs --force")
+
     async def perform(operations: Operations) -> None:
         record = await operations.record()
         if force or record.role is Role.PROMOTING:
             require_role(record, (Role.STANDBY, Role.DEMOTED, Role.JOINING, Role.PROMOTING))
-            record = record if plan else await operations.promote()
+            demotes = bool(record.former or (record.url and not keep_primary))
+            record = record if plan else await operations.promote(demotes=demotes)
             if not record.has_standby:
                 click.echo(_completeness(record))
-            click.echo("The other site is not told; keep clients away from it.")
+            outcome = "becomes read-only once it responds" if demotes else "is not told"
+            click.echo(f"The other site {outcome}; keep clients away from it.")
         else:
             await operations.check_switch()
             click.echo(f"{record.url} becomes read-only, and its last writes are copied.")
@@ -138,13 +148,16 @@ def promote(data: Path, force: bool, plan: bool) -> None:
         if not plan:
             click.echo("This site now accepts writes.")
 
-    _run(data, perform, "" if plan else "promote_site")
+    _run(data, perform, "" if plan else "promote_site", needs_keys=not force)
 
 
 @site_group.command()
 @data_option
 def detach(data: Path) -> None:
-    """On a primary: stop serving its standby, which keeps its copy."""
+    """On a primary: stop serving its standby, which keeps its copy.
+
+    After a forced promotion: stop trying to reach the former primary.
+    """
     _run(data, lambda operations: operations.detach(), "detach_site")
     click.echo("This site has no standby now.")
 
@@ -179,11 +192,11 @@ def verify(data: Path, repair: bool) -> None:
 @site_group.command()
 @data_option
 def recovered(data: Path) -> None:
-    """List the writes that only this site had when it became a standby, and where they are now."""
+    """List what this site has set aside because its primary lacks it, and where it is now."""
 
     async def perform(operations: Operations) -> None:
         record = await operations.record()
-        if record.url and record.keeps_from_ms is not None:
+        if record.url and record.scan is not None:
             click.echo("warning: the comparison has not ended, so more may follow", err=True)
         async for bucket, entry in operations.recovered():
             kind = "deleted" if entry.is_delete_marker else "written"
@@ -228,15 +241,20 @@ def _run(
     perform: Callable[[Operations], Awaitable[T]],
     audited_as: str = "",
     timeout_s: float = TIMEOUT_S,
+    *,
+    needs_keys: bool = False,
 ) -> T:
     from storage.auth.command_audit import open_command_audit
     from storage.importer.source import SourceError
     from storage.model.reserved import SYSTEM_ACCOUNT
     from storage.node.running import run_on_cloud
+    from storage.s3.encryption.node_keys import node_keyring
     from storage.sites.operations import Operations
     from storage.sites.site import Site
 
     async def on_node(running: Running) -> T:
+        if needs_keys:
+            running.node.store.keys = node_keyring(running.world, running.data, running.config)
         try:
             result = await perform(Operations(Site.of(running.node)))
         except SourceError as error:

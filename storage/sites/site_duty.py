@@ -12,6 +12,7 @@ from atoll.concurrency import gather
 from atoll.ticking import note_activity, rest
 from atoll.together import together
 from storage.duties.failures import WHOLE_DUTY, isolate
+from storage.importer.source import SourceError
 from storage.model.container import READ_ONLY
 from storage.model.errors import ContainerMissingError, StoreError
 from storage.model.sites import Subject
@@ -34,6 +35,7 @@ from storage.sites.site import Site
 from storage.sites.walk import collections
 
 INTERVAL_S: Final = 1.0
+DEMOTION_TIMEOUT_S: Final = 5.0
 LEASE_S: Final = 15.0
 TAKEOVER_S: Final = 25.0
 """Another keeper takes over when it has seen no renewal for this long."""
@@ -83,7 +85,20 @@ class SiteDuty:
                 if _has_work(record) and (is_free or trio.current_time() > seen_s + TAKEOVER_S):
                     await self._hold(record)
                     continue
+                await self._demote_former(record)
             await rest(INTERVAL_S)
+
+    async def _demote_former(self, record: SiteRecord) -> None:
+        """After a forced promotion, try to make the former primary read-only."""
+        if record.former is None:
+            return
+        site, (url, ca_pem, secret) = self._site, record.former
+        client = PrimaryClient(site.store.world, url, ca_pem, site.unseal(secret))
+        async with aclosing(client):
+            with suppress(SourceError), trio.move_on_after(DEMOTION_TIMEOUT_S):
+                await client.call("settle", True)
+                with site.request():
+                    await update_site(site.store, lambda current: current._replace(former=None))
 
     async def _tend_logs(self) -> None:
         if self._record.has_standby:
@@ -169,16 +184,10 @@ class SiteDuty:
 
     async def _first_uncopied_ms(self, record: SiteRecord) -> int | None:
         """Return the time of the oldest write that this site's former standby may lack."""
-        after = b""
-        while record.checkpoint.time_ms:
-            page = await self._feed.read(record.checkpoint, after, record.accounts)
-            if page.coverage is not Coverage.COMPLETE:
-                break
-            if not page.changes:
-                return None
-            for after, subject, _ in page.changes:
-                if subject.name:
-                    return milliseconds(after)
+        if record.checkpoint.time_ms:
+            page = await self._feed.read(record.checkpoint, b"", record.accounts)
+            if page.coverage is Coverage.COMPLETE:
+                return milliseconds(page.changes[0].key) if page.changes else None
         return record.keeps_from_ms
 
 

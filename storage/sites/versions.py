@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from functools import partial
 from typing import Final
 
 from atoll.concurrency import gather
@@ -51,7 +52,14 @@ def has_same_attributes(one: ObjectRecord, other: ObjectRecord) -> bool:
 class _StoredBytes:
     """The stored bytes of a version, as the body of an upload."""
 
-    def __init__(self, reader: SiteReader, record: ObjectRecord, data: bytes | None) -> None:
+    def __init__(
+        self,
+        reader: SiteReader,
+        record: ObjectRecord,
+        data: bytes | None,
+        reseal: Callable[[], Mapping[str, str]],
+    ) -> None:
+        self._reseal = reseal
         self._reader = reader
         self._record = record
         self._data = data
@@ -69,7 +77,8 @@ class _StoredBytes:
 
     def trailer(self) -> Trailer:
         record = self._record
-        return Trailer({}, Shown(record.size_bytes, record.etag) if record.is_sealed else None)
+        seal = self._reseal()  # the master key may have rotated during the copy
+        return Trailer(seal, Shown(record.size_bytes, record.etag) if record.is_sealed else None)
 
 
 class Versions:
@@ -93,11 +102,11 @@ class Versions:
 
         def upload_of(source: State, system: Mapping[str, str] | None = None) -> Upload:
             record = ObjectRecord(*source.value)
-            seal = resealed(self._site.keyring, record, source.data_key, place_of(local))
-            system = _without(record.system if system is None else system, _OF_WRITE) | seal
+            reseal = partial(resealed, self._site.keyring, record, source.data_key, place_of(local))
+            system = _without(record.system if system is None else system, _OF_WRITE) | reseal()
             return Upload(
                 Attributes(record.content_type, record.metadata, system),
-                _StoredBytes(reader, record, source.data),
+                _StoredBytes(reader, record, source.data, reseal),
                 payload_size(record),
                 None if record.is_sealed else record.etag,
             )

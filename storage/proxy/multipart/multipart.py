@@ -28,6 +28,7 @@ from storage.model.errors import OutcomeUnknownError, StoreError, VersionMissing
 from storage.model.object import ObjectRecord
 from storage.model.reserved import parts_of, uploads_of
 from storage.model.row import STORAGE_CLASS
+from storage.model.sites import require_writable
 from storage.model.timestamp import HybridClock, Timestamp
 from storage.proxy.engine import (
     Attributes,
@@ -147,6 +148,7 @@ class Multipart:
                 algorithm.
             initiator: who began the upload; shown in listings.
         """
+        require_writable(bucket)
         upload_id = self._clock.now().hex() + self._world.random.randbytes(16).hex()
         upload = Upload(key, upload_id, bucket.id, initiator, attributes, plan)
         await self._make_ready(bucket)
@@ -205,6 +207,7 @@ class Multipart:
             NoSuchUploadError: the upload was completed or aborted meanwhile; the part is not
                 stored.
         """
+        require_writable(bucket)
         older = await self._parts.attempts(bucket, upload.key, upload.id, number)
         for attempt in older:
             self._clock.observe(attempt.written)  # so that this attempt is newer
@@ -295,6 +298,7 @@ class Multipart:
             ChecksumMismatchError: the object would have another checksum.
             PreconditionFailedError: the condition refused.
         """
+        require_writable(bucket)
         request = CompletionRequest(
             check_order(parts), checksum, size_bytes, condition, versioned, write_id
         )
@@ -325,6 +329,7 @@ class Multipart:
         Raises:
             NoSuchUploadError: there is none, or it is completed already.
         """
+        require_writable(bucket)
         known = await self.look(bucket, key, upload_id, prefetched)
         while True:
             held, known = await self._unclaimed(bucket, key, upload_id, known), None

@@ -1,0 +1,105 @@
+"""Moves unfinished multipart uploads to the standby in a planned switch."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+from atoll.concurrency import gather
+from storage.importer.source import SourceError
+from storage.model.container import ContainerRecord
+from storage.model.object import NULL_VERSION, ObjectRecord
+from storage.model.reserved import parts_of, uploads_of
+from storage.model.sites import Subject, is_following
+from storage.model.timestamp import ZERO
+from storage.proxy.engine import Attributes, Engine
+from storage.proxy.multipart.errors import NoSuchUploadError
+from storage.proxy.multipart.multipart import Multipart
+from storage.proxy.multipart.part_reclaim import PartReclaimer
+from storage.proxy.multipart.parts import Parts, newest, upload_prefix
+from storage.proxy.multipart.uploads import Upload, UploadQuery, Uploads
+from storage.proxy.system_containers import ensure_container
+from storage.sites.exports import Exports
+from storage.sites.protocol import PrimaryClient, state_of
+from storage.sites.site import Site
+from storage.sites.versions import PARTS_AT_ONCE, Versions
+from storage.sites.walk import collections
+
+PAGE = 16
+"""An upload may have 10,000 parts with long names."""
+
+
+async def list_uploads(engine: Engine, bucket: ContainerRecord, marker: Sequence[str]) -> list[Any]:
+    """Return the uploads after a key and id, each with the names of its parts."""
+    page, listed = await Uploads(engine).list(bucket, UploadQuery(PAGE, *marker)), []
+    for upload in page.uploads:
+        parts = newest(await Parts(engine).of_upload(bucket, upload.key, upload.id))
+        fields = upload.key, upload.id, upload.initiator, upload.attributes, upload.plan
+        listed.append((*fields, [part.name for part in parts]))
+    return listed
+
+
+class UploadCopy:
+    """Makes the standby's uploads equal to the primary's. A second run copies only new parts."""
+
+    def __init__(self, site: Site, primary: PrimaryClient) -> None:
+        self._site = site
+        self._store = site.store
+        self._primary = primary
+
+    async def run(self, accounts: Sequence[str]) -> None:
+        """Copy the uploads of all buckets in some accounts."""
+        token = is_following.set(True)
+        try:
+            listed = await collections(Exports(self._site, accounts))
+            await gather(self._bucket, [subject for subject, _ in listed if subject.container], 8)
+        finally:
+            is_following.reset(token)
+
+    async def _bucket(self, subject: Subject) -> None:
+        store, ended, marker = self._store, set[tuple[str, str]](), ("", "")
+        if (bucket := await store.container(*subject[:2])) is None:
+            return
+        while page := await list_uploads(store, bucket, marker):
+            ended.update(entry[:2] for entry in page)
+            marker = page[-1][:2]
+        if (bucket := await store.container(*subject[:2])) is None or not bucket.is_read_only:
+            return  # another command has promoted this site, so those may be new uploads
+        marker = "", ""
+        while page := await self._primary.call("uploads", subject, marker):
+            for key, upload_id, initiator, attributes, plan, parts in page:
+                ended.discard(marker := (key, upload_id))
+                upload = Upload(key, upload_id, bucket.id, initiator, Attributes(*attributes), plan)
+                await self._upload(bucket, upload, parts)
+        for key, upload_id in ended:
+            with self._site.request(), suppress(NoSuchUploadError):
+                await Multipart(store.world, store.clock, store).abort(bucket, key, upload_id)
+
+    async def _upload(self, bucket: ContainerRecord, upload: Upload, names: Sequence[str]) -> None:
+        store, account = self._store, bucket.account
+        with self._site.request():
+            if await PartReclaimer(store).composites_of(bucket, upload.key, upload.id):
+                return  # it was completed here earlier, and an object needs its parts
+            await ensure_container(store, account, uploads_of(bucket.name), bucket.policy)
+            parts = await ensure_container(store, account, parts_of(bucket.name), bucket.policy)
+            await Uploads(store).create(bucket, upload)
+            prefix = upload_prefix(upload.key, upload.id)
+            await Parts(store).discard(account, bucket.name, prefix, set(names))
+        await gather(partial(self._part, parts), names, PARTS_AT_ONCE)
+
+    async def _part(self, parts: ContainerRecord, name: str) -> None:
+        stored = await self._store.trace_object(parts, name, NULL_VERSION)
+        if stored is not None and stored.is_data:
+            return
+        subject = Subject(parts.account, parts.name, name, NULL_VERSION)
+        if (state := await state_of(self._primary, subject)).value is None:
+            return
+        local = ObjectRecord(*state.value)._replace(container_id=parts.id)
+        replaces = stored.changed if stored else ZERO
+        try:
+            await Versions(self._site).copy(self._primary, state, local, replaces)
+        except SourceError:
+            if (await state_of(self._primary, subject)).value is not None:
+                raise
