@@ -80,8 +80,11 @@ class Call:
         self.reply = _NO_REPLY
         self.size_bytes = 0
 
-    async def wait(self) -> Reply:
+    async def wait(self, *, is_resumable: bool = False) -> Reply:
         """Return the answer. On cancel: the other side is told to stop; the outcome is unknown.
+
+        Args:
+            is_resumable: whether the call goes on instead, until `give_up`.
 
         Raises:
             BrokenError: the connection broke first.
@@ -92,7 +95,7 @@ class Call:
             with Waiting(self._connection.name):
                 await self.done.wait()
         finally:
-            if not self.done.is_set():
+            if not (is_resumable or self.done.is_set()):
                 self.give_up()
         if self.error is not None:
             raise self.error

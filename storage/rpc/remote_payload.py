@@ -149,10 +149,7 @@ class RemotePayload:
             try:
                 piece = await self._piece(block, count)
                 if piece.data is None:
-                    await piece.call.done.wait()  # `Call.wait` would give it up on cancel
-                    if piece.call.error is not None:
-                        raise piece.call.error
-                    piece.data = self._checked(piece, piece.call.reply)
+                    piece.data = self._checked(piece, await piece.call.wait(is_resumable=True))
             except (BrokenError, NotSentError):
                 self.close()  # the next attempt uses another connection
                 attempts -= 1

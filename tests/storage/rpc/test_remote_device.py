@@ -10,6 +10,7 @@ import pytest
 import trio
 import trio.testing
 
+from atoll import waits
 from atoll.world import DiskError
 from atoll.world.simulated import MemoryDisk
 from storage.device.payload import PayloadReader
@@ -397,3 +398,14 @@ async def test_a_device_with_a_cold_index_answers_other_nodes(autojump_clock: Cl
         record = await seen.remote.read(reads.NEWEST, PREFIX)
         assert await seen.remote.inline_payload(record) == b"x"
         assert not seen.local.is_cold
+
+
+async def test_the_wait_for_a_payload_names_its_node(autojump_clock, monkeypatch):
+    monkeypatch.setattr(waits, "WAIT_S_MIN", 0)
+    async with replica_pair() as seen:
+        record, _ = await store(seen, 32)
+        payload = await seen.remote.open_payload(record)
+        waits.current_waits.set({})
+        await payload.read_blocks(28, 4)
+        payload.close()
+        assert [place.split()[0] for place in waits.longest_waits_ms()] == ["node"]
