@@ -10,14 +10,13 @@ from statistics import median_high
 from typing import Any, Final, NamedTuple
 
 from atoll.status import MEASURES
-from storage.model.latency import DISK_TIMES, ROUND_TRIPS
+from storage.model.latency import DISK_TIMES, ROUND_TRIPS, SLOW_S_MIN
 from storage.node.report import Report, keeper_status, roster_of, spaces_of
 from storage.placement.device_classes import class_of
 from storage.placement.node_file import rpc_address
 from storage.placement.rings import Rings
 
 SLOW_RATIO: Final = 5.0
-SLOW_S_MIN: Final = 0.02
 EVIDENCE_S_MIN: Final = 1.0
 """A device's recent operations must have taken so long together; less may be a single hiccup."""
 

@@ -13,6 +13,9 @@ ROUND_TRIPS: Final = "round_trips"
 SAMPLES_MAX: Final = 128
 SAMPLES_MIN: Final = 4
 WINDOW_S: Final = 40.0
+SLOW_S_MIN: Final = 0.02
+"""Health reports no device or link that is faster."""
+SLOW_LINK_FOR_S: Final = 25.0
 FRESH_S: Final = 10.0
 """Estimates expire, so that a device that was avoided gets another request."""
 REFRESH_SAMPLES: Final = 32
@@ -97,6 +100,20 @@ class Meter:
         latencies_s = self.recent(-math.inf)
         return math.fsum(latencies_s) / len(latencies_s) if latencies_s else None
 
-    def recent(self, now_s: float) -> list[float]:
-        """Return the last latencies within `WINDOW_S`. Other threads may record meanwhile."""
-        return [latency_s for at_s, latency_s in self._samples.copy() if at_s > now_s - WINDOW_S]
+    def recent(self, now_s: float, window_s: float = WINDOW_S) -> list[float]:
+        """Return the last latencies within a window. Other threads may record meanwhile."""
+        return [latency_s for at_s, latency_s in self._samples.copy() if at_s > now_s - window_s]
+
+
+def shortest_round_trip_s(link: Meter, now_s: float) -> float | None:
+    """Return a link's shortest recent round trip; None if it is unknown.
+
+    A few long ones prove nothing: a node that has just started or returned is busy.
+    """
+    latencies_s = link.recent(now_s)
+    if not latencies_s:
+        return None
+    latest = len(link.recent(now_s, SLOW_LINK_FOR_S))
+    has_lasted = len(latencies_s) > latest and len(latencies_s) >= SAMPLES_MIN
+    shortest_s = min(latencies_s)
+    return round(shortest_s, 6) if has_lasted or shortest_s <= SLOW_S_MIN else None

@@ -5,14 +5,14 @@ from __future__ import annotations
 import trio
 
 from storage.model.activity import DEVICE_RATES
-from storage.model.latency import DISK_TIMES, ROUND_TRIPS, SAMPLES_MIN
+from storage.model.latency import DISK_TIMES, ROUND_TRIPS, shortest_round_trip_s
 from storage.node.node import Node
 
 
 def latency_measures(node: Node) -> dict[str, object]:
     """Return the measures for a status. The shortest round trip does not depend on the load."""
     now_s = trio.current_time()
-    links = {address: one.link.recent(now_s) for address, one in node.peers.known.items()}
+    links = {at: shortest_round_trip_s(one.link, now_s) for at, one in node.peers.known.items()}
     return {
         DISK_TIMES: [
             (number, name, *timer.totals())
@@ -26,7 +26,5 @@ def latency_measures(node: Node) -> dict[str, object]:
             str(number): one.replica.read_timer.rates() + one.replica.write_timer.rates()
             for number, one in node.local.by_number.items()
         },
-        ROUND_TRIPS: {
-            at: round(min(one), 6) for at, one in links.items() if len(one) >= SAMPLES_MIN
-        },
+        ROUND_TRIPS: {at: one for at, one in links.items() if one is not None},
     }

@@ -7,6 +7,7 @@ import pytest
 
 from storage.device.timing import DiskTimer
 from storage.fleet.slow_parts import slow_findings
+from storage.model.latency import Meter, shortest_round_trip_s
 from tests.storage.fleet.fleet_samples import address, first_rings
 
 NODES = range(4)
@@ -78,3 +79,19 @@ def test_an_operation_counts_while_it_runs_and_for_less_than_a_minute_afterwards
     assert timer.run(work) == timer.totals() == (1, 5.0)
     clock.monotonic_s = lambda: 60.0
     assert timer.totals() == (0, 0.0)
+
+
+@pytest.mark.parametrize(
+    ("latency_s", "probes_at_s", "reported_s"),
+    [
+        pytest.param(0.001, range(1), 0.001, id="fast"),
+        pytest.param(0.1, range(10), None, id="a busy node that has just started"),
+        pytest.param(0.1, (0, 35), None, id="too few probes"),
+        pytest.param(0.1, range(0, 35, 7), 0.1, id="slow, and probed by an idle node"),
+    ],
+)
+def test_a_long_round_trip_is_reported_only_if_it_lasts(latency_s, probes_at_s, reported_s):
+    link = Meter()
+    for now_s in probes_at_s:
+        link.record(now_s - latency_s, now_s)
+    assert shortest_round_trip_s(link, now_s) == reported_s
