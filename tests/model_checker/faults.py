@@ -3,6 +3,7 @@
 import os
 import random
 import signal
+import time
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
@@ -27,6 +28,17 @@ def kill_process(index: int, role: str, cluster: Cluster) -> None:
     for name in [entry["name"] for entry in node.status()["roles"] if entry["role"] == role][:1]:
         with suppress(ProcessLookupError):
             os.kill(node.pid(name), signal.SIGKILL)
+
+
+def slow_down_node(index: int, cluster: Cluster) -> None:
+    """Pause a node again and again for 8 s, each time too briefly for it to count as down."""
+    pids = cluster.nodes[index].role_pids()
+    for _ in range(20):
+        for number, duration_s in ((signal.SIGSTOP, 0.3), (signal.SIGCONT, 0.1)):
+            for pid in pids:
+                with suppress(ProcessLookupError):
+                    os.kill(pid, number)
+            time.sleep(duration_s)
 
 
 def move_bucket(name: str, policy: str, cluster: Cluster) -> None:

@@ -7,7 +7,13 @@ from functools import partial
 import pytest
 
 from tests.model_checker.cluster import Cluster
-from tests.model_checker.faults import kill_node, no_fault, rotate_master_key, schedule
+from tests.model_checker.faults import (
+    kill_node,
+    no_fault,
+    rotate_master_key,
+    schedule,
+    slow_down_node,
+)
 from tests.model_checker.model import Violation
 from tests.model_checker.run import Run
 
@@ -49,6 +55,13 @@ def test_default_encryption_and_key_rotation(tmp_path):
         outage = [partial(kill_node, 1), no_fault, Cluster.start_nodes]
         faults = [no_fault, rotate_master_key, *outage, rotate_master_key]
         Run(cluster, FIRST_SEED, batch=12).check(faults)
+
+
+@pytest.mark.long
+def test_slow_nodes(tmp_path):
+    with Cluster(tmp_path) as cluster:
+        cluster.start(3)
+        Run(cluster, FIRST_SEED, batch=12).check(partial(slow_down_node, n) for n in range(3))
 
 
 @pytest.mark.long
