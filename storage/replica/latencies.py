@@ -74,6 +74,11 @@ class DeviceLatencies:
         link = self._links.get(number)
         return 0.0 if link is None else link.expected_s(now_s)
 
+    def longest_round_trip_s(self, numbers: Iterable[int]) -> float:
+        """Return the round-trip time to the farthest of some devices."""
+        now_s = trio.current_time()
+        return max([self.round_trip_s(number, now_s) for number in numbers])
+
     def fastest_first(self, numbers: Iterable[int]) -> list[int]:
         """Sort devices by their expected latency, unreachable ones last.
 

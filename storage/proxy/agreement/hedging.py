@@ -68,6 +68,14 @@ class HedgedRead(Generic[T]):
                     nursery.start_soon(self._ask_one, number, spare)
                 await self._ask_one(numbers[0], spare)  # avoids the cost of one more task
 
+    async def ask_within(self, numbers: Sequence[int], limit_s: float) -> None:
+        """Ask devices at once. Those that miss the limit count as late for later reads."""
+        began_s = trio.current_time()
+        with trio.move_on_after(limit_s):
+            await self.ask_all(numbers)
+        for number in self.unanswered(numbers):
+            self._latencies.meter(number).record_late(began_s, trio.current_time())
+
     async def _race(self, numbers: list[int], needed: int) -> None:
         async with trio.open_nursery() as nursery:
             for number in numbers:

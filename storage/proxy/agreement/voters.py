@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from typing import Final, TypeVar
 
-import trio
-
 from storage.model.errors import UnavailableError
 from storage.model.latency import Meter
 from storage.model.mutation import Mutation
@@ -80,6 +78,12 @@ class Voters:
         """Tell whether any of these voters `is_slow`."""
         return any(self.is_slow(number, numbers) for number in numbers)
 
+    def prompt_listers(self, numbers: Sequence[int], needed: int) -> list[Replica]:
+        """Return at least `needed` of these replicas, without those whose listings are slow."""
+        prompt = self.latencies.listings.without_slow(numbers, needed)
+        replicas = [self.replicas[number] for number in numbers]
+        return [one for one in replicas if one.number in prompt or _is_immediate(one)]
+
     def worth_repairing(self, lagging: list[int], numbers: Sequence[int]) -> list[int]:
         """Return the lagging voters for whose repair a reader may wait; the keeper has the rest."""
         if not lagging:
@@ -135,8 +139,9 @@ class Voters:
             if everyone or (needed <= len(answers) < len(numbers) and _differ(answers, are_alike)):
                 if skips_slow:
                     prompt = self.latencies.index.without_slow(numbers, needed)
-                    with trio.move_on_after(OPTIONAL_S_MAX):
-                        await read.ask_all([n for n in read.unanswered(others) if n in prompt])
+                    await read.ask_within(
+                        [n for n in read.unanswered(others) if n in prompt], OPTIONAL_S_MAX
+                    )
                 else:
                     await read.ask_all(read.unanswered(others))
         if len(answers) < needed:
@@ -156,13 +161,27 @@ class Voters:
         return list(answers.values())
 
     async def read_each(
-        self, ask: Callable[[Replica], Awaitable[T]], numbers: Collection[int] | None = None
+        self,
+        ask: Callable[[Replica], Awaitable[T]],
+        numbers: Collection[int] | None = None,
+        are_enough: Callable[[Mapping[int, T]], bool] | None = None,
     ) -> dict[int, T]:
-        """Ask devices, by default all of the cluster; return the answers of those that reply."""
+        """Ask devices, by default all of the cluster; return the answers of those that reply.
+
+        Args:
+            are_enough: tells whether some answers suffice, so that slow devices can be skipped.
+        """
         answers: dict[int, T] = {}
         asked = list(self.replicas if numbers is None else numbers)
         others = await self._ask_immediate(asked, ask, answers)
-        await HedgedRead(self.replicas, self.latencies.index, ask, answers).ask_all(others)
+        read = HedgedRead(self.replicas, self.latencies.index, ask, answers)
+        if others and are_enough is not None and len(asked) > majority(len(asked)):
+            prompt = self.latencies.index.without_slow(asked, majority(len(asked)))
+            limit_s = OPTIONAL_S_MAX + self.latencies.index.longest_round_trip_s(prompt)
+            await read.ask_within([n for n in others if n in prompt], limit_s)
+            if read.unanswered(others) and are_enough(answers):
+                return answers
+        await read.ask_all(read.unanswered(others))
         return answers
 
     async def _ask_immediate(

@@ -105,6 +105,7 @@ class FragmentReader:
         self._latencies = voters.latencies.payloads
         self._spare: int | None = None
         self._hedges = 0
+        self._earlier_hedges = 0
         self._was_late = False
         self._is_streaming = False
         self._nearest = self._rank()
@@ -258,13 +259,13 @@ class FragmentReader:
             del self._sources[number]
 
     def _timed(self, device: int) -> TimedRequest:
-        return self._latencies.timed(device, self._spare, self._hedges)
+        return self._latencies.timed(device, self._spare, self._earlier_hedges)
 
     def _put_off(self, number: int) -> None:
         """Ask for a late fragment again only after all others."""
         _LATE.reached()
         self._was_late = True
-        self._hedges += 1
+        self._hedges = self._earlier_hedges + 1  # fragments that are late together count once
         self._nearest.remove(number)
         self._nearest.append(number)
 
@@ -349,6 +350,7 @@ class FragmentReader:
     async def _for_each(self, numbers: Iterable[int], work: _Work) -> None:
         """Run `work` for several numbers at once."""
         todo = list(numbers)
+        self._earlier_hedges = self._hedges
         if len(todo) == 1:  # avoids the cost of a nursery
             await work(todo[0])
         elif todo:

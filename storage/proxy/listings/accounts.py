@@ -8,7 +8,7 @@ reports that are owed to it, so its counters are exact. The updater delivers the
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial, reduce
 
 import trio
@@ -243,7 +243,8 @@ class Accounts:
         """
         delivered = 0
         failures: list[Exception] = []
-        outboxes = _OutboxPass(self._voters, account_hash, devices)
+        are_needed = self._may_hide_reports if account_hash else None
+        outboxes = _OutboxPass(self._voters, account_hash, devices, are_needed)
         latest_ms = self._clock.latest_ms - rest_s * 1000 if rest_s else math.inf
         while not outboxes.is_complete:
             owing = await outboxes.next_page(latest_ms)
@@ -336,7 +337,11 @@ class Accounts:
             raise UnavailableError("too many reports at once")
         by_key: dict[bytes, dict[int, list[Mutation]]] = {}
         for number, owed in debts:
-            by_key.setdefault(owed.key, {})[number] = [ClearOutbox(owed.key, owed.stamp)]
+            group: list[Mutation] = [ClearOutbox(owed.key, owed.stamp)]
+            if self._voters.latencies.commits.is_straggler(number, trio.current_time()):
+                self._voters.offer(number, group)  # a debt that stays is only reported again
+            else:
+                by_key.setdefault(owed.key, {})[number] = group
         is_cleared = False
         for groups in by_key.values():
             is_cleared |= bool((await self._voters.write(groups, list(groups))).accepted_by())
@@ -366,13 +371,22 @@ class _OutboxPass:
     A debt that arises behind the cursor is left to the updater. Otherwise a reader would wait for
     as long as clients write.
 
+    Args:
+        are_needed: tells whether a pass cannot do without some devices. With it, slow devices are
+            skipped where possible.
+
     Attributes:
         silent: the devices that did not answer.
     """
 
     def __init__(
-        self, voters: Voters, account_hash: bytes, devices: Collection[int] | None
+        self,
+        voters: Voters,
+        account_hash: bytes,
+        devices: Collection[int] | None,
+        are_needed: Callable[[set[int]], bool] | None,
     ) -> None:
+        self._are_needed = are_needed
         self._voters = voters
         self._account_hash = account_hash
         self._cursors = dict.fromkeys(voters.replicas if devices is None else devices, b"")
@@ -383,13 +397,21 @@ class _OutboxPass:
     def is_complete(self) -> bool:
         return not self._cursors
 
+    def _are_enough(self, pages: Mapping[int, Sequence[Debt]]) -> bool:
+        """Only the last pages can be enough, because a device may fail on a later one."""
+        if self._are_needed is None or any(len(one) == self._limit for one in pages.values()):
+            return False
+        return not self._are_needed(self.silent | (self._cursors.keys() - pages.keys()))
+
     async def next_page(self, latest_ms: float) -> dict[tuple[str, str], list[tuple[int, Debt]]]:
         """Return further debts by container, each with its device; recent ones only if many."""
         owing: dict[tuple[str, str], list[tuple[int, Debt]]] = {}
         cursors, limit = self._cursors, self._limit
         numbers = [number for number in cursors if number in self._voters.replicas]
         pages = await self._voters.read_each(
-            lambda replica: replica.read(reads.OWED, self._account_hash, limit), numbers
+            lambda replica: replica.read(reads.OWED, self._account_hash, limit),
+            numbers,
+            None if self._are_needed is None else self._are_enough,
         )
         self.silent |= set(numbers) - pages.keys()
         self._cursors = {}

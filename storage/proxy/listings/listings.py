@@ -143,6 +143,10 @@ async def _list(
     _MERGED.reached()
     replicas = [voters.replicas[number] for number in found]
     enough = len(replicas) if everyone else max(needed, majority(len(numbers)))
+    if len(replicas) > enough:
+        prompt, latencies = voters.prompt_listers(list(found), enough), voters.latencies.listings
+        with suppress(UnavailableError):  # the slow ones are needed after all
+            return await walk_merged(prompt, enough, enough, owner_ids, work, page, latencies)
     return await walk_merged(replicas, needed, enough, owner_ids, work, page)
 
 

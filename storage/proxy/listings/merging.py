@@ -8,7 +8,7 @@ complete page from that name on shows whether the replica has deleted it.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from functools import partial
 from typing import Final, TypeVar
 
@@ -20,6 +20,7 @@ from storage.model.paging import PAGE_ROWS_MAX, PagedRows, PageMissingError, Pag
 from storage.model.row import Row
 from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError
+from storage.replica.latencies import DeviceLatencies
 
 SPARE_ROWS: Final = 24
 FIRST_ROWS_MAX: Final = 128
@@ -35,7 +36,14 @@ class _ReplicaRows:
         complete: has all rows.
     """
 
-    def __init__(self, replica: Replica, owner_id: bytes, page: PageRequest) -> None:
+    def __init__(
+        self,
+        replica: Replica,
+        owner_id: bytes,
+        page: PageRequest,
+        latencies: DeviceLatencies | None,
+    ) -> None:
+        self._latencies = latencies
         self.replica = replica
         self.sparse = PagedRows()
         self.complete = PagedRows()
@@ -51,16 +59,23 @@ class _ReplicaRows:
         pair = next(source.scan_back(name + b"\0") if backwards else source.scan(name), None)
         return pair[1] if pair is not None and pair[0] == name else None
 
-    async def fetch(self, missing: PageMissingError, is_complete: bool) -> None:
-        """Fetch the page that a walk lacks, unless this replica's rows are there."""
+    async def fetch(self, missing: PageMissingError, is_complete: bool, spare: int | None) -> None:
+        """Fetch the page that a walk lacks, unless this replica's rows are there.
+
+        Args:
+            spare: a device that can replace this one, which then fails if it is late.
+        """
         start = (self.complete if is_complete else self.sparse).lacks(missing)
         if start is None:
             return
         request = self._page._replace(start=start, backwards=missing.backwards)
-        try:
+        latencies, number = self._latencies, self.replica.number
+        # The delay is that of a second hedge, because the walk starts again.
+        timed = nullcontext() if latencies is None else latencies.timed(number, spare, 1)
+        self.has_failed = True
+        with suppress(ReplicaFailedError), timed:
             await (self._fetch_complete if is_complete else self._fetch_sparse)(request)
-        except ReplicaFailedError:
-            self.has_failed = True
+            self.has_failed = False
 
     async def _fetch_complete(self, request: PageRequest) -> None:
         request = request._replace(limit=self._complete_limit)
@@ -102,6 +117,7 @@ async def walk_merged(
     owner_ids: Sequence[bytes],
     walk: Callable[[Sequence[Source]], T],
     page: PageRequest,
+    latencies: DeviceLatencies | None = None,
 ) -> T:
     """Return the result of a walk over the newest rows of several replicas.
 
@@ -109,13 +125,14 @@ async def walk_merged(
         enough: how many are read beyond the first page; each costs a pass over deleted rows.
         walk: gets a sparse source for each collection, and is repeated after each fetch.
         page: the first page; the walk sets its start and direction.
+        latencies: with these, a late replica counts as failed while there are more than needed.
 
     Raises:
         UnavailableError: fewer replicas can be read than are needed.
     """
     while len(replicas) >= needed:
         sources = [
-            _source([_ReplicaRows(replica, owner_id, page) for replica in replicas])
+            _source([_ReplicaRows(replica, owner_id, page, latencies) for replica in replicas])
             for owner_id in owner_ids
         ]
         failed: list[Replica] = []
@@ -127,7 +144,9 @@ async def walk_merged(
                     del error.replicas[enough:]  # the list that this collection's source merges
                 async with trio.open_nursery() as nursery:
                     for rows in error.replicas:
-                        nursery.start_soon(rows.fetch, error.missing, error.is_complete)
+                        others = [one.number for one in replicas if one is not rows.replica]
+                        spare = others[-1] if len(others) >= needed else None
+                        nursery.start_soon(rows.fetch, error.missing, error.is_complete, spare)
                 failed = [rows.replica for rows in error.replicas if rows.has_failed]
         replicas = [replica for replica in replicas if replica not in failed]
     raise UnavailableError(f"{len(replicas)} replicas can be read, {needed} are needed")

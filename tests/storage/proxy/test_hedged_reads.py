@@ -10,8 +10,9 @@ import trio
 
 from storage.model.latency import FRESH_S
 from storage.model.listing import Query
-from storage.proxy.agreement.voters import Voters
+from storage.proxy.agreement.voters import OPTIONAL_S_MAX, Voters
 from storage.proxy.engine import Attributes
+from storage.replica import reads
 from tests.storage.memory_store import BytesBody, memory_store
 
 PLAIN = Attributes("text/plain", {}, {})
@@ -52,8 +53,8 @@ class Remote:
 
 
 @asynccontextmanager
-async def cluster(policy, network):
-    async with memory_store(devices=4, replicas=3, policies=[policy]) as memory:
+async def cluster(policy, network, devices=4):
+    async with memory_store(devices=devices, replicas=3, policies=[policy]) as memory:
         await memory.store.create_container("a", "c", {})
         container = await memory.store.container("a", "c")
         await memory.store.put_object(container, "o", PLAIN, BytesBody(DATA))
@@ -166,3 +167,78 @@ async def test_replicas_that_differ_are_reconciled_without_the_slow_one(autojump
         memory.devices[lagging].replica.failed = None
         with trio.fail_after(0.1):
             assert (await memory.store.object(container, "o")).size_bytes == 3
+
+
+@pytest.mark.parametrize("policy", ["3", "ec:2+2"])
+async def test_reads_succeed_when_all_devices_become_slow(autojump_clock, policy):
+    async with cluster(policy, network := Network()) as (memory, container):
+        await durations(4, get, memory.store, container)
+        network.usual_s = lambda: 2.0
+        with trio.fail_after(60):
+            await get(memory.store, container)
+            await listing(memory.store, container)
+            assert (await memory.store.accounts.summary("a"))[1].objects == 1
+
+
+async def test_fragments_that_are_late_together_count_as_one_hedge(autojump_clock):
+    async with cluster("ec:3+4", network := Network(), devices=7) as (memory, container):
+        for number in memory.placement.fragments(0, memory.hasher("a", "c", "o"))[:4]:
+            network.extra_s[number] = 3600
+        hung, network.extra_s = network.extra_s, Counter()
+        _, opening = await memory.store.get_object(container, "o")
+        network.extra_s = hung
+        with trio.fail_after(5):
+            async with opening:
+                pass
+
+
+async def test_a_silent_voter_that_no_majority_needs_is_remembered(autojump_clock):
+    network = Network(lambda: 0.0001)
+    network.extra_s[2] = 3600
+    voters = Voters({number: Remote(network, number) for number in range(3)}, 1.0)
+
+    async def ask(replica):
+        await network.travel(replica.number)
+        return replica.number
+
+    _, *later_s = await durations(5, lambda: voters.read(range(3), ask, skips_slow=True))
+    assert max(later_s) < FAST_S
+
+
+async def put_without(memory, container, number, name):
+    memory.devices[number].replica.failed = "for one write"
+    await memory.store.put_object(container, name, PLAIN, BytesBody(b"new"))
+    memory.devices[number].replica.failed = None
+
+
+@pytest.mark.parametrize("slow", [(0,), (1,), (2,), (0, 1), (0, 1, 2)])
+async def test_merged_pages_wait_only_for_a_majority(autojump_clock, monkeypatch, slow):
+    async def read(remote, what, *arguments):
+        await trio.sleep(5 if what is reads.PAGE and remote.number in slow else FAST_S)
+        return await remote._inner.read(what, *arguments)
+
+    async def list_all():
+        entries = await memory.store.list_objects(container, Query())
+        assert [one.name for one in entries] == ["0", "1", "2", "o"]
+
+    async with cluster("3", Network(), devices=3) as (memory, container):
+        for number in range(3):
+            await put_without(memory, container, number, str(number))
+        monkeypatch.setattr(Remote, "read", read, raising=False)
+        first_s, *later_s = await durations(3, list_all)
+        assert len(slow) > 1 or (first_s < 2 and max(later_s) < 0.05)
+
+
+async def test_an_account_is_read_without_a_slow_device_unless_it_is_needed(autojump_clock):
+    async def count():
+        return (await memory.store.accounts.summary("a"))[1].objects
+
+    async with cluster("3", network := Network(), devices=3) as (memory, container):
+        network.extra_s[0] = 5
+        with trio.fail_after(3 * OPTIONAL_S_MAX):
+            assert await count() == 1
+        assert max(await durations(3, count)) < 0.05
+
+        await put_without(memory, container, 2, "p")
+        memory.devices[1].replica.failed = "only the slow device knows of the write"
+        assert await count() == 2
