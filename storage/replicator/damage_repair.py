@@ -115,7 +115,7 @@ class DamageRepair:
         """Copy a record with its payload from the fastest voter that has it undamaged."""
         policy, name_hash = damage.policy, damage.name_hash
         for number in self._latencies.fastest_first(self._placement.object(policy, name_hash)):
-            if number == self._local.number:
+            if number == self._local.number or number not in self._replicas:
                 continue
             source, meter = self._replicas[number], self._latencies.meter(number)
             with isolate(f"the object with hash {name_hash.hex()} on device {number}"):
