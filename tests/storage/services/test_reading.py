@@ -5,25 +5,25 @@ from types import SimpleNamespace
 
 import pytest
 
-from atoll.cluster import create_cluster
 from atoll.world import real_world
 from storage.s3.encryption.seal import Mode
 from storage.s3.errors import S3Error
-from storage.s3.settings import S3Settings
 from storage.services.opening import Accounts
+from tests.rotation import KeyFolder
 from tests.storage.memory_store import memory_store
 
 
 def accounts_of(store, key_file):
     world = real_world()
-    node = SimpleNamespace(store=store, cluster=create_cluster(world))
+    node = SimpleNamespace(store=store, secret=bytes(32))
 
     async def engine():
         return store
 
     async def running():
-        config = {S3Settings: S3Settings(kms_key_file=key_file)}
-        return SimpleNamespace(node=node, world=world, config=config)
+        config = SimpleNamespace(value={"s3.kms_key_file": key_file}.get)
+        data = KeyFolder(key_file.parent).data
+        return SimpleNamespace(node=node, world=world, config=config, data=data)
 
     return Accounts(engine, running)
 
