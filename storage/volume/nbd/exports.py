@@ -35,6 +35,7 @@ from storage.volume.front.attached import Attached
 from storage.volume.front.failover import FailoverConnection
 from storage.volume.model import DEFAULT_POOL, NAME
 from storage.volume.nbd.grants import fingerprint
+from storage.volume.nbd.rounds import Rounds
 from storage.volume.volumes import Volumes
 from storage.volume.waiting import Signal
 
@@ -72,10 +73,12 @@ class Exports:
 
     Attributes:
         counters: by key, of the volumes that have clients here. Snapshots are not counted.
+        rounds: schedules the connections of all listeners.
     """
 
     def __init__(self, volumes: Volumes) -> None:
         self.counters = WeakValueDictionary[str, Counters]()
+        self.rounds = Rounds(self.share_bytes)
         self._volumes = volumes
         self._node = volumes.cluster.node
         self._clients: list[_Client] = []

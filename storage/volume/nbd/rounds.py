@@ -66,7 +66,7 @@ class Member:
 
 
 class Rounds:
-    """The scheduler of a listener's connections. `run` must be running while there are several.
+    """The scheduler of a node's connections. `run` must be running while there are several.
 
     Args:
         share_bytes: returns how much memory a connection may use for each of its buffers.
@@ -76,6 +76,7 @@ class Rounds:
         self.share_bytes = share_bytes
         self.threads = min(THREADS_MAX, len(os.sched_getaffinity(0)))
         self._count = 0
+        self._running = trio.Lock()
         self._queue: dict[Member, None] = {}
         self._queued = Signal()
         self._short_until_s = -math.inf
@@ -128,7 +129,14 @@ class Rounds:
         return Outcome.OTHER if member.outcome is None else member.outcome
 
     async def run(self) -> None:
-        """Serve the busy connections in order of arrival, until cancelled."""
+        """Serve the busy connections in order of arrival, until cancelled.
+
+        Each listener calls it, and one of these calls does the work.
+        """
+        async with self._running:
+            await self._run()
+
+    async def _run(self) -> None:
         with select.epoll() as interrupt:
             interrupt.register(_loop_descriptor(), select.EPOLLIN)
             self._interrupt = interrupt

@@ -43,7 +43,7 @@ async def serve(
         tls: if given, they are on other machines, and have to use it.
         grants: what other users of this machine may open; without it, nothing.
     """
-    free, rounds = trio.Semaphore(CONNECTIONS_MAX), Rounds(exports.share_bytes)
+    free, rounds = trio.Semaphore(CONNECTIONS_MAX), exports.rounds
 
     async def serve_and_release(stream: Stream) -> None:
         with trio.CancelScope() as scope, rounds.joined():

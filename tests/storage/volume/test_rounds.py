@@ -10,6 +10,7 @@ from atoll.world.write_steps import WriteSteps
 from native.volume_counters import Operation
 from storage.volume.nbd import exports, rounds
 from storage.volume.nbd.client import open_export
+from storage.volume.nbd.server import serve
 from tests.storage.volume.test_quick_path import on_real_files
 from tests.storage.volume.volume_rig import B
 
@@ -59,7 +60,9 @@ async def test_a_write_beside_a_quiet_volume_takes_several_turns(tmp_path, monke
         monkeypatch.setattr(rounds, name, value)
     async with on_real_files(tmp_path) as (node, first):
         await node.volumes.create(B, 3 * SIZE)
-        second = f"nbd+unix:///{await node.attach(B)}?socket={tmp_path}/nbd"
+        listener = await network.listen(f"{tmp_path}/other")
+        node.process.nursery.start_soon(serve, listener, node.process.exports)
+        second = f"nbd+unix:///{await node.attach(B)}?socket={tmp_path}/other"
         async with open_export(network, first) as quiet, open_export(network, second) as busy:
             for _ in range(20):
                 await quiet.read(0, 4096)
