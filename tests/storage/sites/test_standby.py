@@ -278,6 +278,10 @@ async def test_the_stated_time_is_true_under_random_faults(seed, monkeypatch, au
         for step in range(60):
             key, action = rng.choice("xy"), rng.randrange(10)
             body = rng.randbytes(rng.choice((10, 3000)))
+            if step % 5 == 0:  # a device misses writes, and returns without repair
+                absent = rng.randrange(5)
+                for number, device in rng.choice((a, b)).s3.memory.devices.items():
+                    device.replica.failed = "it is away" if number == absent else None
             if action < 2:
                 await a.put(key, body)
             elif action < 4:
@@ -301,9 +305,12 @@ async def test_the_stated_time_is_true_under_random_faults(seed, monkeypatch, au
             complete_ms = (await b.operations.record()).complete_ms
             due = {name for name, at_ms in acknowledged.items() if at_ms < complete_ms}
             assert due <= set(await b.keys(1000))
+        for device in *a.s3.memory.devices.values(), *b.s3.memory.devices.values():
+            device.replica.failed = None
         a.is_cut = False
         await assert_equal(a, b)
         assert await b.keys(1000) == await a.keys(1000)
+        assert [entry async for entry in b.operations.recovered()] == []
 
 
 @pytest.mark.parametrize("limit", ["BYTES_MAX", "FULL_DISK_BYTES_MAX"])
