@@ -24,6 +24,7 @@ from storage.s3.marks import REPLICATION_STATUS
 from storage.s3.replication.configuration import Rule, rules_for
 from storage.s3.replication.progress import sent_to
 from storage.s3.replication.receiving import origin_of
+from storage.sites.equal_pages import skip_equal
 from storage.sites.listings import side_by_side
 
 
@@ -67,11 +68,13 @@ class Comparison:
         self._rules = [rule for rule in rules if rule.arn == arn and rule.is_enabled]
         self.compared = 0
 
-    async def differences(self) -> AsyncGenerator[Difference]:
+    async def differences(self, url: str) -> AsyncGenerator[Difference]:
         """Yield the keys that differ; raises SourceError if the destination cannot be listed."""
         bucket, prefixes = self._remote.container, tuple(rule.prefix for rule in self._rules)
-        histories = self._remote.histories(Scan(self._remote.has_versions))
-        async with aclosing(side_by_side(local_versions(self._engine, bucket), histories)) as keys:
+        after, self.compared = await skip_equal(self._engine, bucket, url, prefixes)
+        local = local_versions(self._engine, bucket, after=after)
+        histories = self._remote.histories(Scan(self._remote.has_versions, after=after))
+        async with aclosing(side_by_side(local, histories)) as keys:
             async for name, entries, history in keys:
                 if not name.startswith(prefixes):
                     continue

@@ -141,7 +141,8 @@ class Check:
         async with open_destination(store, bucket.local, self.urls[arn]) as remote:
             comparison = Comparison(store, remote, arn, rules)
             resync = Resync(self.replicator, self.copier, remote, arn)
-            async with together() as nursery, aclosing(comparison.differences()) as differences:
+            differences = comparison.differences(self.urls[arn])
+            async with together() as nursery, aclosing(differences):
                 async for name, finding, to_push, to_pull in differences:
                     records = to_pull if pulls else to_push
                     size_bytes = sum(record.size_bytes for record in records)

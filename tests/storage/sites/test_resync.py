@@ -9,6 +9,7 @@ from storage.s3.replication.deferred import DeferredChanges
 from storage.s3.replication.parts import PartLimits
 from storage.s3.replication.replicator import Replicator
 from storage.s3.replication.targets import StoredTargets
+from storage.sites import equal_pages
 from storage.sites.resync import Resync
 from storage.sites.rule_commands import Check
 from tests.storage.importer.migration import Bucket
@@ -152,3 +153,21 @@ async def test_a_push_does_not_bury_a_newer_write(s3, tester, monkeypatch, autoj
     monkeypatch.setattr(Resync, "push", late_push)
     assert not await check(s3, "push")
     assert (await contents(tester, "copies"))[0][-1] == b"new"
+
+
+async def test_equal_pages_hide_no_difference(s3, tester, monkeypatch, capsys, autojump_clock):
+    monkeypatch.setattr(equal_pages, "PAGE", 2)
+    await replicate(tester, rule())
+    for number, key in enumerate(["a +&", *"bbbcde"]):
+        await Bucket(tester).put(key, b"%d" % number)
+    await settle(s3)
+    store, (url, *_) = s3.memory.store, SETTINGS.replication_targets.values()
+    bucket = await store.container("AUTH_test", "photos")
+    assert await equal_pages.skip_equal(store, bucket, url, ("",)) == ("d", 4)
+    damaged = set()
+    for entry in (await tester.call("ListObjectVersions", Bucket="copies"))["Versions"][::-1]:
+        version = {name: entry[name] for name in ("Key", "VersionId")}
+        await tester.call("DeleteObject", Bucket="copies", **version)
+        damaged.add(entry["Key"])
+        assert not await check(s3)
+        assert f"{len(damaged)} of 5 keys differ" in capsys.readouterr().out
