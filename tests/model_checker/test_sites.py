@@ -16,7 +16,13 @@ from storage.model.mutation import UpdateChangeLog
 from tests.model_checker import verification
 from tests.model_checker.client import Client, retry
 from tests.model_checker.cluster import Cluster
-from tests.model_checker.faults import kill_node, no_fault
+from tests.model_checker.faults import (
+    change_rings,
+    kill_node,
+    move_bucket,
+    no_fault,
+    rotate_master_key,
+)
 from tests.model_checker.model import Unavailable, Violation, expect
 from tests.model_checker.run import Run
 
@@ -89,7 +95,8 @@ def test_only_writes_after_the_stated_time_are_lost(tmp_path, seed, loses_logs):
         def continue_at(cluster):
             for bucket in run.buckets:
                 bucket.client = client(cluster.nodes)
-                bucket.uploads.clear()  # unfinished uploads are not copied
+                if cluster is b:
+                    bucket.uploads.clear()  # only a planned switch copies them
                 verification.check_contents(bucket)
             run.work_during(no_fault)
 
@@ -129,3 +136,30 @@ def test_only_writes_after_the_stated_time_are_lost(tmp_path, seed, loses_logs):
                 assert run.buckets[0].client.s3("GET", f"last/{number}").body == b"data"
             for cluster in b, rebuilt:
                 verification.check_logs(cluster)
+
+
+def test_a_switch_after_maintenance_at_both_sites(tmp_path):
+    for name in "ab":
+        (tmp_path / name).mkdir()
+    with Cluster(tmp_path / "a") as a, Cluster(tmp_path / "b") as b:
+        a.start(3, SETTINGS)
+        b.start(3, SETTINGS | {"storage.object_encryption": True})
+        run = Run(a, 3, batch=8)
+        follow(b, a)
+        run.work_during(no_fault)
+        catch_up(b)
+        run.work_during(lambda _: rotate_master_key(b))
+        run.work_during(partial(move_bucket, run.buckets[0].name, "coded"))
+        run.work_during(partial(change_rings, 0, ("add",)))
+        run.work_during(lambda _: change_rings(0, ("add",), b))
+        catch_up(b)
+        run.work_during(no_fault)
+        atoll(b, "site", "promote")
+        crash(a)
+        assert not atoll(b, "site", "recovered")
+        for bucket in run.buckets:
+            bucket.client = a.enter_context(closing(Client(lambda: b.nodes, a.site.credentials())))
+            verification.check_contents(bucket)
+        run.work_during(no_fault)
+        for cluster in a, b:
+            verification.check_logs(cluster)
