@@ -17,6 +17,7 @@ from storage.model.errors import ObjectMissingError, PreconditionFailedError, Un
 from storage.model.object import ObjectRecord
 from storage.model.reserved import configuration_of
 from storage.model.sites import require_writable
+from storage.proxy.agreement.leases import run_out
 from storage.proxy.engine import Attributes, BytesBody, Engine, if_unchanged
 from storage.proxy.system_containers import ensure_container
 from storage.s3.errors import S3Error
@@ -159,6 +160,8 @@ class Configurations:
             ContainerMissingError: the bucket was deleted meanwhile.
         """
         if not pointer_of(bucket, kind):
+            if self._engine.has_replicas(bucket):
+                await run_out()  # another request may have deleted it just now
             return False
         await self._engine.update_container(bucket.account, bucket.name, {POINTER + kind: ""})
         container = await self._engine.container(bucket.account, configuration_of(bucket.name))
