@@ -23,6 +23,7 @@ import trio
 from atoll.concurrency import both
 from atoll.config import setting
 from atoll.world import World, wall_ms, wall_s
+from storage.device.pack_format import PACKED_BYTES_MAX
 from storage.model.container import ContainerRecord
 from storage.model.errors import OutcomeUnknownError, StoreError, VersionMissingError
 from storage.model.object import ObjectRecord
@@ -47,8 +48,16 @@ from storage.proxy.multipart.completion import (
     check_order,
 )
 from storage.proxy.multipart.errors import NoSuchUploadError
+from storage.proxy.multipart.gated_body import GatedBody
 from storage.proxy.multipart.part_reclaim import PartReclaimer
-from storage.proxy.multipart.parts import PART_NUMBER_MAX, Parts, newest, part_name, upload_prefix
+from storage.proxy.multipart.parts import (
+    PART_NUMBER_MAX,
+    Part,
+    Parts,
+    newest,
+    part_name,
+    upload_prefix,
+)
 from storage.proxy.multipart.selection import PartSelection
 from storage.proxy.multipart.uploads import (
     Completion,
@@ -208,21 +217,35 @@ class Multipart:
                 stored.
         """
         require_writable(bucket)
-        older = await self._parts.attempts(bucket, upload.key, upload.id, number)
-        for attempt in older:
-            self._clock.observe(attempt.written)  # so that this attempt is newer
+
+        async def list_attempts() -> list[Part]:
+            attempts = await self._parts.attempts(bucket, upload.key, upload.id, number)
+            for attempt in attempts:
+                self._clock.observe(attempt.written)  # so that this attempt is newer
+            return attempts
+
         name = part_name(upload.key, upload.id, number, self._world.random.randbytes(8))
         if STORAGE_CLASS in upload.attributes.system:  # it selects the policy of the part
             storage_class = {STORAGE_CLASS: upload.attributes.system[STORAGE_CLASS]}
             attributes = attributes._replace(system={**attributes.system, **storage_class})
-        record = await self._parts.put(bucket, name, attributes, body, size_bytes, etag)
+        put = partial(self._parts.put, bucket, name, attributes, size_bytes=size_bytes, etag=etag)
+        if size_bytes is not None and size_bytes > PACKED_BYTES_MAX:
+            gated = GatedBody(body)
+            listed, record = await both(lambda: gated.open_after(list_attempts), lambda: put(gated))
+        else:
+            listed, record = await list_attempts(), await put(body)
+        check = partial(self._unclaimed, bucket, upload.key, upload.id)
         try:
-            now = await self._unclaimed(bucket, upload.key, upload.id)
+            if listed:  # one of them may have a newer timestamp by now, so that it counts
+                now, listed = await both(check, list_attempts)
+            else:
+                now = await check()
             if now.completion is not None:
                 raise NoSuchUploadError(upload.id)
         except NoSuchUploadError:
             await self.reclaim_parts(bucket.account, bucket.name, upload.key, upload.id)
             raise
+        older = [one for one in listed if one.written < record.created]
         if older and now.state is UploadState.OPEN:
             await self._parts.drop(bucket, older)
         return record

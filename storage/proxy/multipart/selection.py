@@ -12,7 +12,7 @@ from contextlib import suppress
 from storage.model.container import ContainerRecord
 from storage.model.errors import StoreError
 from storage.model.object import ObjectRecord
-from storage.proxy.multipart.parts import Part, Parts, newest
+from storage.proxy.multipart.parts import Part, Parts
 from storage.proxy.multipart.uploads import Upload
 
 
@@ -33,7 +33,7 @@ class PartSelection:
         self._bucket = bucket
         self._upload = upload
         self._numbers = numbers
-        self._selected: list[Part] = []
+        self._named: list[Part] = []
         self._records: dict[Part, ObjectRecord] = {}
         self.uses_all = False
 
@@ -45,15 +45,20 @@ class PartSelection:
 
     async def select(self) -> dict[int, ObjectRecord]:
         """Return the newest attempt at each named part, by number. The upload must be claimed."""
-        self.uses_all = await self._list() == len(self._selected)
+        count = await self._list()
         await self._read()
-        return {one.number: self._records[one] for one in self._selected if one in self._records}
+        stored = [one for one in self._named if one in self._records]
+        # A row's timestamp grows when its record is amended, even while that is being deleted.
+        stored.sort(key=lambda one: (one.number, self._records[one].created))
+        selected = {one.number: self._records[one] for one in stored}
+        self.uses_all = count == len(selected)
+        return selected
 
     async def _list(self) -> int:
         attempts = await self._parts.of_upload(self._bucket, self._upload.key, self._upload.id)
-        self._selected = [one for one in newest(attempts) if one.number in self._numbers]
+        self._named = [one for one in attempts if one.number in self._numbers]
         return len(attempts)
 
     async def _read(self) -> None:
-        missing = [one for one in self._selected if one not in self._records]
+        missing = [one for one in self._named if one not in self._records]
         self._records |= await self._parts.records(self._bucket, missing)

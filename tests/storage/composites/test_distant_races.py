@@ -5,11 +5,14 @@ from contextlib import suppress
 import pytest
 import trio
 
-from storage.model.errors import StoreError
+from storage.model.errors import StoreError, UnavailableError
+from storage.model.listing import Query
+from storage.model.reserved import parts_of
+from storage.proxy.engine import BytesBody
 from storage.proxy.multipart.errors import MultipartError
 from storage.proxy.multipart.multipart import Multipart, MultipartSettings
 from storage.proxy.multipart.uploads import Uploads, UploadState
-from tests.storage.composites.multipart_env import Env
+from tests.storage.composites.multipart_env import PART, Env
 from tests.storage.proxy.distant_cluster import run
 
 SETTINGS = MultipartSettings(part_size_bytes_min=1, completion_s_max=20)
@@ -133,3 +136,58 @@ def test_a_replica_that_missed_an_abort_does_not_revive_the_upload(is_prepared_f
         assert await near.multipart.look(bucket, "k", upload.id) is None
 
     run(0, 2, work)
+
+
+@pytest.mark.parametrize("is_amended_late", [False, True])
+def test_an_amended_attempt_is_not_deleted_under_a_completion(is_amended_late):
+    async def work(cluster, bucket):
+        near, far = nodes_of(cluster, bucket)
+        upload, parts = await fill(near)
+        store, hidden = cluster.stores[0], await near.store.container("a", parts_of("c"))
+        first = (await near.store.list_objects(hidden, Query()))[0].name
+
+        async def put_and_amend(*arguments, **options):
+            del store.put_object
+            record = await store.put_object(*arguments, **options)
+            if not is_amended_late:
+                await store.amend_object(hidden, first, lambda _: PART)  # as a key rotation does
+            return record
+
+        async def delete_late(*arguments, **options):
+            del store.delete_object
+            await store.amend_object(hidden, first, lambda _: PART)
+            await near.complete(upload, parts)
+            return await store.delete_object(*arguments, **options)
+
+        store.put_object, store.delete_object = put_and_amend, delete_late
+        await far.part(upload, 1, PARTS[0])
+        await near.complete(upload, parts)
+        assert await near.get("k") == b"onetwo"
+
+    run(0, 1, work)
+
+
+@pytest.mark.parametrize("fails", [False, True])
+def test_a_streamed_part_is_stored_only_after_the_earlier_attempts_are_listed(fails):
+    async def work(cluster, bucket):
+        near, far = nodes_of(cluster, bucket)
+        upload, store, seen = await near.begin("k"), cluster.stores[0], []
+
+        async def count():
+            seen.append(len((await near.multipart.list_parts(bucket, "k", upload.id)).parts))
+
+        async def list_late(*_):
+            await trio.sleep(5)
+            await count()
+            if fails:
+                raise UnavailableError("no majority")
+            return []
+
+        store.list_objects, size = list_late, 2 * 2**20
+        with suppress(UnavailableError):
+            body = BytesBody(bytes(size))
+            await far.multipart.upload_part(bucket, upload, 1, PART, body, size_bytes=size)
+        await count()
+        assert seen == [0, 0 if fails else 1]
+
+    run(0, 1, work)
