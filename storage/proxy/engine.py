@@ -264,6 +264,9 @@ class Engine(Protocol):
     def needs_lookup(self, container: ContainerRecord, *, with_account: bool) -> bool:
         """Tell whether the current request must renew the lease on a container or its account."""
 
+    def has_peers(self) -> bool:
+        """Tell whether any device is on another node."""
+
     def has_replicas(self, container: ContainerRecord) -> bool:
         """Tell whether several devices hold a container."""
 
@@ -329,6 +332,9 @@ class Engine(Protocol):
         self, account: str, container: str, name: str, *, with_payload: bool = False
     ) -> Lookup:
         """Do `request_container`, and `object` or `get_object`, usually in one round trip."""
+
+    async def prefetch_versions(self, container: ContainerRecord, name: str) -> None:
+        """Do the read of the current request's versioned write. The container may be outdated."""
 
     async def trace_object(
         self, container: ContainerRecord, name: str, version: bytes

@@ -179,6 +179,9 @@ class Store:
             return True
         return self.containers.expired(account, container.name, at) is not None
 
+    def has_peers(self) -> bool:
+        return not all(one.is_local for one in self.records.context.voters.replicas.values())
+
     def has_replicas(self, container: ContainerRecord) -> bool:
         return len(self._placement.container(self.hasher(container.account, container.name))) > 1
 
@@ -261,6 +264,9 @@ class Store:
             return Lookup(current, await self.object(current, name))
         found = await self.get_object(current, name)
         return Lookup(current) if found is None else Lookup(current, found[0], found[1])
+
+    async def prefetch_versions(self, container: ContainerRecord, name: str) -> None:
+        await self.objects.prefetch_versions(container, name)
 
     async def trace_object(
         self, container: ContainerRecord, name: str, version: bytes

@@ -16,7 +16,7 @@ import trio
 
 from atoll.concurrency import call_all
 from storage.auth.keys import AccessKey
-from storage.model.container import ContainerRecord
+from storage.model.container import VERSIONING, ContainerRecord
 from storage.model.errors import StoreError
 from storage.model.reserved import parts_of, uploads_of
 from storage.proxy.agreement.request_scope import request_scope
@@ -29,6 +29,7 @@ HINTS_MAX: Final = 4096
 DEADLINE_S: Final = 1.0
 _READS: Final = frozenset(("GetObject", "HeadObject"))
 _WRITES: Final = frozenset(("PUT", "POST"))
+_NEW_VERSION: Final = frozenset(("PutObject", "DeleteObject", "CompleteMultipartUpload"))
 _ON_UPLOAD: Final = frozenset(("UploadPart", "CompleteMultipartUpload", "AbortMultipartUpload"))
 _MULTIPART: Final = _ON_UPLOAD | {"CreateMultipartUpload", "ListParts"}
 Call = Callable[[], Awaitable[object]]
@@ -56,6 +57,8 @@ class Prefetcher:
 
     def remember(self, request: Request) -> None:
         """Note what an authorized request has found."""
+        if not self._hints and not self._engine.has_peers():
+            return  # prefetching would only cost CPU time
         bucket, scope = request.container, request_scope.get()
         if bucket is None or scope is None:
             return
@@ -75,7 +78,9 @@ class Prefetcher:
         if hint is None or not request.key or hint.bucket.is_importing:
             return None
         name = request.operation.name
-        if name in _MULTIPART or (hint.has_read_records and name in _READS):
+        if name in _MULTIPART or (
+            hint.has_read_records and (name in _READS or _adds_version(request, hint.bucket))
+        ):
             return hint if self._engine.has_replicas(hint.bucket) else None
         is_due = self._engine.needs_lookup(hint.bucket, with_account=request.method in _WRITES)
         return hint if is_due else None
@@ -99,6 +104,8 @@ class Prefetcher:
         reads: list[Call] = [partial(self._engine.request_container, account, one) for one in names]
         if request.method in _WRITES:
             reads.append(partial(self._engine.request_account, account))
+        if _adds_version(request, bucket):
+            reads.append(partial(self._engine.prefetch_versions, bucket, request.key))
         if operation in _ON_UPLOAD:
             name = upload_name(request.key, request.parameters.text("uploadId"))
             reads.append(partial(self._read, request, account, uploads_of(bucket.name), name))
@@ -108,6 +115,14 @@ class Prefetcher:
         request.prefetched = await self._engine.look_up(
             account, container, name, with_payload=request.method == "GET"
         )
+
+
+def _adds_version(request: Request, bucket: ContainerRecord) -> bool:
+    return (
+        request.operation.name in _NEW_VERSION
+        and VERSIONING in bucket.metadata
+        and "versionId" not in request.parameters
+    )
 
 
 async def _try(read: Call) -> None:

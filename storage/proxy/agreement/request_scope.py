@@ -11,6 +11,8 @@ from typing import Final
 
 import trio
 
+from storage.model.versions import Sight
+
 AGE_S_MAX: Final = 2.0
 """Older requests need current leases, so a client cannot evade a change by sending slowly."""
 
@@ -21,13 +23,15 @@ class RequestScope:
     Attributes:
         arrived: by trio's clock.
         has_read_records: whether it needed a record that no lease covers, such as an access key.
+        sight: the prefetched versions of the name that it will write, and that name's prefix.
     """
 
-    __slots__ = ("arrived", "has_read_records")
+    __slots__ = ("arrived", "has_read_records", "sight")
 
     def __init__(self) -> None:
         self.arrived = trio.current_time()
         self.has_read_records = False
+        self.sight: tuple[Sight, bytes] | None = None
 
 
 request_scope: Final[ContextVar[RequestScope | None]] = ContextVar("request_scope", default=None)
@@ -44,6 +48,17 @@ def advance_request_time() -> None:
     scope = request_scope.get()
     if scope is not None:
         scope.arrived = trio.current_time()
+        scope.sight = None
+
+
+def take_sight(prefix: bytes) -> Sight | None:
+    """Return the versions of a name if the current request has prefetched them, but only once."""
+    scope = request_scope.get()
+    if scope is None or scope.sight is None or scope.sight[1] != prefix:
+        return None
+    sight = scope.sight[0]
+    scope.sight = None
+    return sight if trio.current_time() - scope.arrived < AGE_S_MAX else None
 
 
 def note_record_read() -> None:

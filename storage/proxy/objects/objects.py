@@ -11,6 +11,7 @@ from storage.model.object import (
     ObjectRecord,
 )
 from storage.proxy.agreement.name import Name
+from storage.proxy.agreement.request_scope import request_scope
 from storage.proxy.engine import Lookup, OpenedPayload
 from storage.proxy.objects.stored import StoredPayloads
 from storage.proxy.payloads.reading import InlinePayload
@@ -92,6 +93,19 @@ class Objects:
         if record is None or not self._recorder.lives(record, container):
             return Lookup(container)
         return Lookup(container, record, self._open(record, where, whole) if with_payload else None)
+
+    async def prefetch_versions(self, container: ContainerRecord, name: str) -> None:
+        """See `Engine.prefetch_versions`."""
+        scope = request_scope.get()
+        if scope is None or container.is_moving or container.policy not in self._placement.policies:
+            return
+        where = self._writes.name(container, name)
+        try:
+            sight = await self._registers.peek_sight(where)
+        except (UnavailableError, MovedError):
+            return
+        if sight is not None:
+            scope.sight = (sight, where.prefix)
 
     async def settle(self, policy: int, name_hash: bytes) -> None:
         """Finish or take back what only a minority holds of a name; see `Registers`."""

@@ -32,6 +32,7 @@ from storage.model.versions import Sight, Standing
 from storage.proxy.agreement.ballots import Ballot, OutvotedError
 from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.key_locks import KeyLocks
+from storage.proxy.agreement.request_scope import take_sight
 from storage.proxy.engine import Condition, Versioning
 from storage.proxy.registers.agreement import Agreement, Attempts
 from storage.proxy.registers.registers import Registers
@@ -199,7 +200,11 @@ class Recorder:
         target, judge = write.target, write.judge
         sight, expected, has_looked = None, bytes(ZERO), True
         if write.keeps_versions or ballot is not None:
-            sight = await self.see(target, NULL_VERSION, ballot)
+            sight = take_sight(target.name.prefix)
+            if sight is None or ballot is not None or write.is_judged:
+                sight = await self.see(target, NULL_VERSION, ballot)
+            else:
+                self._clock.observe(sight.standing.floor)
             expected = _changed(sight.standing.head)
             if judge is not None:
                 judge(sight.standing.head)

@@ -142,6 +142,18 @@ class Registers:
             return None
         return answer
 
+    async def peek_sight(self, name: Name) -> Sight | None:
+        """Like `peek`, for the `sight` of the null version. Raises the errors of `current`."""
+        prefix = name.prefix
+        found = await self._voters.read(
+            name.voters, lambda one: one.read(reads.SIGHT, prefix, NULL_VERSION), lambda _: True
+        )
+        sights = list(found.values())
+        if not _see_alike(sights):
+            return None
+        _see_here(sights[0].standing.head)
+        return sights[0]
+
     async def _read_batch(
         self, payload_bytes: int, voters: Sequence[int], prefixes: list[bytes]
     ) -> list[tuple[Standing, bytes | None] | None]:

@@ -2,11 +2,15 @@
 
 import json
 from collections import Counter
+from functools import partial
 
 import pytest
 import trio
 
+from storage.proxy.agreement.request_scope import request_scope
+from storage.proxy.settings import EngineSettings
 from storage.s3.iam.model import Key, User
+from storage.simulation import network
 from tests.storage.s3.s3_harness import Client
 from tests.storage.simulation.sites import BUCKET, OWNER, run_sites
 
@@ -102,14 +106,78 @@ def test_requests_take_few_round_trips(caller):
     assert run_sites(work) == LIMITS
 
 
-def test_versioning_adds_a_read_to_each_write_of_an_object():
-    async def work(sites, links):
-        client, enabled = sites[0].owner, {"Status": "Enabled"}
-        await client.call("PutBucketVersioning", **BUCKET, VersioningConfiguration=enabled)
-        return await count(client, links, [0.02])
+async def set_versioning(site, status):
+    configuration = {"Status": status}
+    await site.owner.call("PutBucketVersioning", **BUCKET, VersioningConfiguration=configuration)
 
-    more = {"PutObject": 3, "DeleteObject": 3, "CompleteMultipartUpload": 7}
-    assert run_sites(work) == LIMITS | more
+
+@pytest.mark.sample(caller=[iam_user])
+@pytest.mark.parametrize("caller", [owner, iam_user])
+def test_versioning_adds_no_round_trip(caller):
+    async def work(sites, links):
+        await set_versioning(sites[0], "Enabled")
+        return await count(await caller(sites[0]), links)
+
+    assert run_sites(work) == LIMITS
+
+
+@pytest.mark.parametrize(("status", "sizes"), [("Enabled", [3, 2]), ("Suspended", [3])])
+def test_versions_that_changed_after_their_prefetch_are_listed_correctly(status, sizes):
+    async def work(sites, links):
+        here, there, _ = sites
+        await there.owner.call("PutObject", **BUCKET, Key="k", Body=b"1")
+        await set_versioning(there, status)
+        client = await stored_key(here)
+        await client.call("HeadObject", **BUCKET, Key="k")
+
+        async def put_late(*arguments, **options):
+            del here.store.put_object
+            assert request_scope.get().sight is not None
+            await there.owner.call("DeleteObject", **BUCKET, Key="k", VersionId="null")
+            await there.owner.call("PutObject", **BUCKET, Key="k", Body=b"22")
+            return await here.store.put_object(*arguments, **options)
+
+        here.store.put_object = put_late
+        await client.call("PutObject", **BUCKET, Key="k", Body=b"333")
+        return (await there.owner.call("ListObjectVersions", **BUCKET))["Versions"]
+
+    assert [one["Size"] for one in run_sites(work)] == sizes
+
+
+def test_round_trips_of_large_parts(monkeypatch):
+    monkeypatch.setattr(network, "WINDOW_BYTES", 2**30)  # so that only the protocol takes time
+
+    async def work(sites, links):
+        client = await stored_key(sites[0])
+        upload = await client.call("CreateMultipartUpload", **BUCKET, Key="k")
+
+        async def send(size_mib):
+            began, query = trio.current_time(), f"partNumber={size_mib}&uploadId="
+            body = bytes(size_mib * 2**20)
+            answer = await client.request("PUT", "/bucket/k", query + upload["UploadId"], body=body)
+            assert answer.status == 200
+            return trio.current_time() - began
+
+        sites[0].store.payloads.intakes._settings = EngineSettings()  # pieces of the real size
+        await links.change(0.02)
+        await send(2)  # opens the connections for large bodies
+        return {size_mib: round(await send(size_mib) / 0.02, 1) for size_mib in (1, 3, 5)}
+
+    assert run_sites(work) == {1: 4, 3: 5, 5: 6}
+
+
+def test_a_repeated_deletion_of_a_policy_is_acknowledged_only_once_it_applies():
+    async def work(sites, links):
+        guest = await anonymous(sites[0], "arn:aws:s3:::bucket")
+        assert (await guest.request("GET", "/bucket")).status == 200
+        delete = partial(sites[1].owner.call, "DeleteBucketPolicy", **BUCKET)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(delete)
+            await trio.sleep(0.02)
+            await delete()
+            assert (await guest.request("GET", "/bucket")).status == 403
+
+    run_sites(work)
 
 
 def test_concurrent_reads_take_one_round_trip():
