@@ -8,6 +8,7 @@ ENGINE_READ = re.compile(r"\.get_object\(|(engine|store)\.open\(|\bObjectContent
 READERS = {
     "storage/proxy/content/reading.py": "the one place",
     "storage/proxy/content/dynamic.py": "its segments",
+    "storage/proxy/store.py": "the engine itself; S3 passes its lookups to `content_of`",
     "storage/importer/survey.py": "compares links and manifests themselves",
     "storage/importer/catalog.py": "a system container",
     "storage/node/decisions.py": "a system container",
