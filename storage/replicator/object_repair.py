@@ -26,7 +26,7 @@ from storage.duties.copying import ask_for, copy_record, has_file, is_taken
 from storage.duties.duty import Duty
 from storage.duties.failures import isolate
 from storage.duties.span import ObjectReport, Span
-from storage.duties.worker_pool import work_off
+from storage.duties.worker_pool import work_off, workers_for
 from storage.model.errors import MovedError
 from storage.model.mutation import Authority
 from storage.model.object import object_prefix, outranks, record_digest
@@ -77,7 +77,7 @@ class ObjectRepair:
         self._duty = duty
         self._latencies = store.records.context.voters.latencies.payloads
         self._filling = Filling(local, duty)
-        self._large_files = trio.Semaphore(LARGE_FILES_AT_ONCE)
+        self._large_files = trio.CapacityLimiter(LARGE_FILES_AT_ONCE)
 
     async def bring(
         self,
@@ -104,7 +104,9 @@ class ObjectRepair:
         report = ObjectReport()
         spans = self._spans(peer, policy, ranges, is_settled, until, report)
         self._duty.progress.begin(len(ranges))
-        await work_off(spans, self._bring_span, SPANS_AT_ONCE)
+        round_trip_s = self._latencies.round_trip_s(peer.number, trio.current_time())
+        self._large_files.total_tokens = workers_for(LARGE_FILES_AT_ONCE, round_trip_s)
+        await work_off(spans, self._bring_span, workers_for(SPANS_AT_ONCE, round_trip_s))
         self._duty.progress.end()
         return report
 

@@ -15,7 +15,7 @@ from atoll.log import get_logger
 from atoll.world import wall_ms
 from storage.device.comparison import range_of
 from storage.duties.duty import Duty
-from storage.duties.worker_pool import work_off
+from storage.duties.worker_pool import work_off, workers_for
 from storage.model.collections import Collections
 from storage.model.container import ContainerRecord
 from storage.model.errors import StoreError
@@ -123,6 +123,7 @@ class RowRepair:
         self._replicas = replicas
         self._local = local
         self._duty = duty
+        self._latencies = store.records.context.voters.latencies.listings
         self._filling = Filling(local, duty)
 
     async def bring(
@@ -197,7 +198,9 @@ class RowRepair:
                 for at, (stop, theirs), (_, held) in zip(begins, ranges, mine, strict=False)
                 if theirs.digest != held.digest
             ]
-            await work_off(differing, partial(self._bring_range, rows), RANGES_AT_ONCE)
+            round_trip_s = self._latencies.round_trip_s(rows.peer.number, trio.current_time())
+            workers = workers_for(RANGES_AT_ONCE, round_trip_s)
+            await work_off(differing, partial(self._bring_range, rows), workers)
             start = begins[-1] or None
 
     async def _catches_up(self, rows: _Collection) -> bool:

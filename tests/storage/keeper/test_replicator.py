@@ -440,3 +440,27 @@ async def test_payloads_are_copied_from_the_faster_voter(autojump_clock, monkeyp
         assert (await replicator.run_once()).records_pulled == 12
         assert len(opened) == 4
         assert [await read_at(env, 2, str(name)) for name in range(12)] == [LARGE] * 12
+
+
+@pytest.mark.parametrize(("round_trip_s", "files"), [(0.001, 1), (0.02, 4)])
+async def test_more_large_files_are_copied_at_once_from_a_distant_peer(
+    autojump_clock, monkeypatch, round_trip_s, files
+):
+    async def copy_slowly(*_):
+        starts_s.append(trio.current_time())
+        await trio.sleep(1)
+        return True
+
+    starts_s = []
+    monkeypatch.setattr("storage.replicator.object_repair.LARGE_SIZE_BYTES", 0)
+    monkeypatch.setattr("storage.replicator.object_repair.copy_record", copy_slowly)
+    async with memory_store(devices=3, replicas=3) as env:
+        await env.store.create_container("AUTH_a", "c", {})
+        env.devices[2].replica.failed = "away"
+        for name in range(8):
+            await put(env, str(name), LARGE)
+        env.devices[2].replica.failed = None
+        pass_time(env, 60)
+        env.voters.latencies.payloads.round_trip_s = lambda *_: round_trip_s
+        await replicator_of(env, 2).run_once()
+        assert sum(at_s < starts_s[0] + 0.9 for at_s in starts_s) == files
