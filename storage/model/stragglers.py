@@ -17,11 +17,15 @@ PAUSE_S_MAX: Final = 16.0
 PAUSE_GROWTH: Final = 4.0
 PROBATION_SHARE: Final = 1 / 32
 """The share of its credit with which a straggler is tried again."""
+EXPIRY_S: Final = 60.0
+"""A device that was not late for this long has its full credit, however little was written."""
+FAILURE_EXPIRY_S: Final = 10.0
 
 
 class _Account:
     def __init__(self, credit_s: float) -> None:
         self.credit_s = credit_s
+        self.late_at_s = -math.inf
         self.pause_s = 0.0
         self.paused_until_s = -math.inf
 
@@ -41,10 +45,11 @@ class Stragglers:
         self.credit_s = credit_s
         self.writes = 0
         self._accounts: dict[int, _Account] = {}  # only those without their full credit
+        self._failed_at_s: dict[int, float] = {}
 
     def is_straggler(self, number: int, now_s: float) -> bool:
         """Return whether writes should do without a device if they can."""
-        account = self._accounts.get(number)
+        account = self._find(number, now_s)
         return account is not None and now_s < account.paused_until_s
 
     def was_straggler(self, number: int) -> bool:
@@ -62,9 +67,9 @@ class Stragglers:
     def record(self, number: int, quorum_s: float, lag_s: float, now_s: float) -> None:
         """Record that a device finished `lag_s` after the quorum; 0 if it was part of it."""
         gain_s = (quorum_s + MARGIN_S - lag_s) / max(1, self.writes)
-        if gain_s >= 0 and number not in self._accounts:
+        account = self._find(number, now_s) if gain_s >= 0 else self._note_late(number, now_s)
+        if account is None:
             return
-        account = self._account(number)
         account.credit_s += gain_s
         if account.credit_s < 0:
             self._suspend(number, now_s)
@@ -73,16 +78,24 @@ class Stragglers:
 
     def record_timeout(self, number: int, now_s: float) -> None:
         """Record that a write gave a device up. A single stall only costs it most of its credit."""
+        account = self._note_late(number, now_s)
         if not self.was_straggler(number):
-            account = self._account(number)
             account.credit_s = PROBATION_SHARE * self.credit_s
             account.pause_s = PAUSE_S_MIN / PAUSE_GROWTH
         elif not self.is_straggler(number, now_s):
             self._suspend(number, now_s)
 
+    def record_failure(self, number: int, now_s: float) -> None:
+        """Record that a device failed a write."""
+        self._failed_at_s[number] = now_s
+
+    def has_failed(self, number: int, now_s: float) -> bool:
+        """Return whether a device failed so recently that no quorum should depend on it."""
+        return now_s < self._failed_at_s.get(number, -math.inf) + FAILURE_EXPIRY_S
+
     def _suspend(self, number: int, now_s: float) -> None:
         """Make a device a straggler; for longer if it was one recently."""
-        account = self._account(number)
+        account = self._accounts[number]
         if now_s >= account.paused_until_s:
             account.pause_s = min(max(PAUSE_GROWTH * account.pause_s, PAUSE_S_MIN), PAUSE_S_MAX)
         account.paused_until_s = now_s + account.pause_s
@@ -92,7 +105,15 @@ class Stragglers:
         """Restore a device's full credit."""
         self._accounts.pop(number, None)
 
-    def _account(self, number: int) -> _Account:
-        if number not in self._accounts:
-            self._accounts[number] = _Account(self.credit_s)
-        return self._accounts[number]
+    def _find(self, number: int, now_s: float) -> _Account | None:
+        account = self._accounts.get(number)
+        if account is not None and now_s > account.late_at_s + EXPIRY_S:
+            self.reinstate(number)
+            return None
+        return account
+
+    def _note_late(self, number: int, now_s: float) -> _Account:
+        account = self._find(number, now_s) or _Account(self.credit_s)
+        account.late_at_s = now_s
+        self._accounts[number] = account
+        return account

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Mapping, Sequence
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cache, lru_cache
 from itertools import chain, repeat
 from typing import Any, NamedTuple, TypeAlias, TypeVar
@@ -229,6 +230,17 @@ class Placement:
         """
         return self._spread[policy].handoffs(name_hash)
 
+    def fault_tolerance(self, policy: int, numbers: Iterable[int]) -> int:
+        """Return the widest failure domain whose loss fragments on these devices always survive.
+
+        That is 3 for a region, 2 for a zone, 1 for a node, and otherwise 0.
+        """
+        devices = self._spread[policy].devices(numbers)
+        domains = [(one.region, one.zone, (one.node, one.port)) for one in devices]
+        spare = len(devices) - self._coded[policy].data_count
+        counts = [Counter([domain[:depth] for domain in domains]) for depth in (1, 2, 3)]
+        return sum(max(count.values(), default=0) <= spare for count in counts)
+
 
 def of_range(table: Sequence[T], number: int) -> T:
     """Return the entry of a range or subrange in one of the tables that `Placement` returns."""
@@ -391,6 +403,12 @@ class _Voters:
 
 class _Holders(_Voters):
     """The devices of fragments. Lost ones stay, because a position is a fragment's number."""
+
+    def devices(self, numbers: Iterable[int]) -> list[Device]:
+        """Return those of the devices that are still in the ring."""
+        known = self._ring.devices
+        found = [known[number] for number in numbers if number < len(known)]
+        return [device for device in found if device is not None]
 
     def _of_partition(self, partition: int) -> tuple[int, ...]:
         return tuple([device.id for device in self._ring.primaries(partition)])

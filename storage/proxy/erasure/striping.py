@@ -13,7 +13,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Collection, Iterator
 from contextlib import suppress
 from functools import partial
-from itertools import chain, islice
+from itertools import islice
 from typing import TypeVar
 
 import trio
@@ -77,6 +77,7 @@ class Striping:
         self._name = name
         self._write_id = write_id
         numbers = context.placement.fragments(name.policy, name.hash)
+        self._primaries = numbers
         self._devices = [context.voters.replicas[number] for number in numbers]
         self._spare: Iterator[Replica] = islice(
             _handoffs(context, name), HANDOFFS_PER_FRAGMENT * len(numbers)
@@ -84,7 +85,9 @@ class Striping:
         self._piece_bytes = piece_size_bytes(policy.data_count)
         self._segment_bytes = self._piece_bytes * policy.data_count
         self._stragglers = context.voters.latencies.uploads
-        self._uploads = SideBySide(policy.acknowledged_min, self._devices, self._stragglers)
+        self._uploads = SideBySide(
+            policy.acknowledged_min, self._devices, self._stragglers, self._is_dispersed
+        )
         self._offered: list[tuple[int, Replica]] = []
         self._pending: deque[memoryview] = deque()
         self._pending_bytes = 0
@@ -231,11 +234,29 @@ class Striping:
 
     def _replace_stragglers(self) -> None:
         """Assign the fragments of stragglers to handoffs, and keep them as the last spares."""
-        now_s, replaced = trio.current_time(), []
+        now_s = trio.current_time()
         for number, device in enumerate(self._devices):
-            if self._stragglers.is_straggler(device.number, now_s) and self._replace(number):
-                replaced.append(device)
-        self._spare = chain(self._spare, replaced)
+            if self._stragglers.is_straggler(device.number, now_s):
+                self._replace_straggler(number, now_s)
+
+    def _replace_straggler(self, number: int, now_s: float) -> None:
+        spare, straggler = list(self._spare), self._devices[number]
+        others = [device.number for device in self._devices if device is not straggler]
+        for handoff in spare:
+            is_slow = self._stragglers.is_straggler(handoff.number, now_s)
+            if not is_slow and self._is_dispersed([*others, handoff.number]):
+                _STOOD_IN.reached()
+                self._devices[number] = handoff
+                spare.remove(handoff)
+                spare.append(straggler)
+                break
+        self._spare = iter(spare)
+
+    def _is_dispersed(self, devices: list[int]) -> bool:
+        """Return whether fragments there survive the loss of as wide a domain as the primaries."""
+        placement, policy = self._context.placement, self._name.policy
+        wanted = placement.fault_tolerance(policy, self._primaries)
+        return placement.fault_tolerance(policy, devices) >= wanted
 
     def _replace(self, number: int) -> bool:
         """Assign a fragment to the next handoff; return whether there was one."""

@@ -34,15 +34,23 @@ class _Step:
 
     Args:
         devices: by the number of the upload.
+        suffices: whether these uploads can safely do without stragglers.
 
     Attributes:
         finished: when each upload finished the step.
         running: the uploads that have neither finished nor failed.
         reserves: those of them that have not started.
-        needs_reserves: set when an upload has failed.
+        needs_reserves: set when an upload has failed, or the others do not suffice.
     """
 
-    def __init__(self, devices: dict[int, int], needed: int, stragglers: Stragglers) -> None:
+    def __init__(
+        self,
+        devices: dict[int, int],
+        needed: int,
+        stragglers: Stragglers,
+        suffices: Callable[[Iterable[int]], bool],
+    ) -> None:
+        self._suffices = suffices
         self._devices = devices
         self._needed = needed
         self._stragglers = stragglers
@@ -57,11 +65,11 @@ class _Step:
         self.scope = trio.CancelScope()
 
     def hold_back_stragglers(self) -> None:
-        """Keep the stragglers in reserve, if the other devices are a quorum."""
+        """Keep the stragglers in reserve, if the other devices suffice."""
         for number, device in self._devices.items():
             if self._stragglers.is_straggler(device, self._began_s):
                 self.reserves.add(number)
-        if len(self._devices) - len(self.reserves) < self._needed:
+        if self.reserves and not self._suffices(self.running - self.reserves):
             self.reserves.clear()
 
     def finish(self, number: int) -> None:
@@ -101,14 +109,15 @@ class _Step:
             if self._draining:
                 self.scope.cancel()
         elif self._idle >= self._needed:
-            quorum_s, now_s, patience_s = (
-                self._quorum_at_s - self._began_s,
-                trio.current_time(),
-                0.0,
-            )
+            quorum_s, now_s = self._quorum_at_s - self._began_s, trio.current_time()
+            patience_s = 0.0
             for number in self.running - self.reserves:
                 device = self._devices[number]
                 patience_s = max(patience_s, self._stragglers.patience_s(device, quorum_s, now_s))
+            if patience_s < self._stragglers.credit_s and not self._suffices(self.finished):
+                patience_s = self._stragglers.credit_s
+                if self.running == self.reserves:
+                    self.needs_reserves.set()
             self.scope.deadline = self._quorum_at_s + patience_s
 
     def record(self) -> list[int]:
@@ -133,14 +142,25 @@ class SideBySide:
     Args:
         needed: how many uploads must succeed.
         devices: by the number of the upload. The caller may replace them by handoffs.
+        is_dispersed: whether devices, given by their ids, span enough failure domains. If not,
+            each step waits for stragglers as long as for a device with full credit.
 
     Attributes:
         going: the uploads that have not failed, by the number that each began with.
     """
 
-    __slots__ = ("_devices", "_failures", "_left_out", "_needed", "_stragglers", "going")
+    __slots__ = (
+        "_devices", "_failures", "_is_dispersed", "_left_out", "_needed", "_stragglers", "going",
+    )  # fmt: skip
 
-    def __init__(self, needed: int, devices: Sequence[Replica], stragglers: Stragglers) -> None:
+    def __init__(
+        self,
+        needed: int,
+        devices: Sequence[Replica],
+        stragglers: Stragglers,
+        is_dispersed: Callable[[list[int]], bool] | None = None,
+    ) -> None:
+        self._is_dispersed = is_dispersed
         self._needed = needed
         self._devices = devices
         self._stragglers = stragglers
@@ -174,7 +194,15 @@ class SideBySide:
 
     def _step(self, numbers: Iterable[int]) -> _Step:
         devices = {number: self._devices[number].number for number in numbers}
-        return _Step(devices, self._needed, self._stragglers)
+        return _Step(devices, self._needed, self._stragglers, self._suffices)
+
+    def _suffices(self, numbers: Iterable[int]) -> bool:
+        # A full or failing disk opens an upload like any other, and fails only its first write.
+        now_s, devices = trio.current_time(), [self._devices[one].number for one in numbers]
+        sound = [device for device in devices if not self._stragglers.has_failed(device, now_s)]
+        if len(sound) < self._needed:
+            return False
+        return self._is_dispersed is None or self._is_dispersed(sound)
 
     async def _run(self, step: _Step, work: Callable[[int], Awaitable[None]]) -> set[int]:
         numbers = sorted(step.running)
@@ -199,7 +227,10 @@ class SideBySide:
         if len(step.finished) < self._needed:
             for device in self._left_out:  # the client's retry will need them
                 self._stragglers.reinstate(device)
-            raise too_few(self._failures)
+            error = too_few(self._failures)
+            if len(step.finished) + len(self._left_out) >= self._needed:
+                raise UnavailableError(str(error)) from error  # not full: a retry can succeed
+            raise error
         return set(step.finished)
 
     async def _attempt(
@@ -216,6 +247,7 @@ class SideBySide:
                 await step.drain(self.going[number])
         except FAILURES as error:
             self._failures.append(error)
+            self._stragglers.record_failure(self._devices[number].number, trio.current_time())
             self._give_up(number)
             step.fail(number)
         else:

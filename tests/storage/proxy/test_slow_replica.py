@@ -11,6 +11,9 @@ from trio.testing import MockClock
 from storage.model.container import ContainerRecord
 from storage.model.errors import UnavailableError
 from storage.proxy.engine import Attributes
+from storage.replica.local_files import LocalUpload
+from storage.rpc.errors import NoRoomError
+from storage.rpc.remote_upload import disk_error
 from tests.storage.memory_store import BytesBody, MemoryStore, memory_store
 
 PLAIN = Attributes("text/plain", {}, {})
@@ -127,3 +130,23 @@ async def test_devices_that_are_all_slow_are_waited_for(
 
             setattr(device.replica, opening, open_slowly)
     assert await read(filled, "old") == DATA
+
+
+async def test_a_straggler_takes_part_while_another_disk_is_full(autojump_clock, monkeypatch):
+    async def write(upload, data):
+        if upload._payloads is memory.devices[1].payloads:
+            raise disk_error("write", "d1", NoRoomError("full"))
+        await usual(upload, data)
+
+    async def put():
+        memory.voters.latencies.uploads.record(0, 0.0, 10.0, trio.current_time())
+        await memory.store.put_object(await found(memory), "new", PLAIN, BytesBody(DATA))
+
+    usual = LocalUpload.write
+    monkeypatch.setattr(LocalUpload, "write", write)
+    async with memory_store(devices=3, replicas=3) as memory:
+        await memory.store.create_container("a", "c", {})
+        with pytest.raises(UnavailableError):  # which clients retry, unlike StoreFullError
+            await put()
+        await put()
+        assert await read(memory, "new") == DATA

@@ -44,3 +44,12 @@ def test_a_backlog_is_bounded_in_length_and_age():
     for key in range(COMMITS_MAX):
         backlog.remove(key)
     assert backlog.admits(group, AGE_S_MAX + 1, True)
+
+
+def test_an_old_stall_does_not_leave_a_device_on_probation():
+    stragglers = Stragglers(2.0)
+    stragglers.record_timeout(2, 0.0)
+    assert stragglers.patience_s(2, 0.01, 10.0) < 0.2
+    write(stragglers, [0.01, 0.01, 0.2], 100.0)
+    assert stragglers.patience_s(2, 0.01, 100.0) > 1.5
+    assert not stragglers.was_straggler(2)
