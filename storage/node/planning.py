@@ -18,6 +18,7 @@ from ring.table import Table, with_rows
 from storage.model.policies import Policies, Policy
 from storage.placement.device_classes import admits, class_of, shortage
 from storage.placement.lost_devices import awaits_devices, lost_among
+from storage.placement.node_file import rpc_address
 from storage.placement.rings import ACCOUNTS, Rings
 from storage.placement.rings_file import RingsFile, Stage
 
@@ -98,7 +99,8 @@ def plan_change(
             builder.evacuate(down, file.epoch, now_hours)
             if not down or _moves_live_data(rings, name, builder, down):
                 _want_copies(builder, name, rings.policies)
-                _rebalance(builder, before, file.epoch, now_hours)
+                moves = 1 if down else _count_moves(rings, name, builder)
+                _rebalance(builder, before, moves, file.epoch, now_hours)
         other[name] = builder.dump()
         after = builder.table
         came = (after != NO_DEVICE) & (after != with_rows(before, len(after)))
@@ -159,13 +161,29 @@ def _moves_live_data(rings: Rings, name: str, edited: Builder, dead: Collection[
     )
 
 
-def _rebalance(builder: Builder, before: Table, seed: int, now_hours: float) -> None:
+def _count_moves(rings: Rings, name: str, edited: Builder) -> int:
+    """Return how many replicas of a partition may move: one for each node that is joining.
+
+    Otherwise a first node with several disks would keep a majority when two others join at once.
+    """
+    coded = {policy.ring_name for policy in rings.policies.all if policy.is_erasure}
+    if rings.file.stage is not Stage.FILLING or name in coded:
+        return 1
+    before, after = (
+        {rpc_address(one) for one in devices if one and one.weight}
+        for devices in (rings.by_name[name].devices, edited.devices)
+    )
+    return max(1, min(len(after - before), math.ceil(edited.replicas)))
+
+
+def _rebalance(builder: Builder, before: Table, moves: int, seed: int, now_hours: float) -> None:
     """Rebalance the partitions that have not changed yet."""
     # The minimum number of hours between two moves of a partition protects clusters that do not
     # wait for the first move to end. Here the rings do wait.
     unchanged = np.logical_and.reduce(builder.table == before, axis=0)
     builder.rebalance(seed, now_hours, ignore_min_part_hours=True, only=unchanged)
-    for _ in range(math.ceil(builder.replicas) - len(builder.table)):  # each adds one copy
+    missing = math.ceil(builder.replicas) - len(builder.table)
+    for _ in range(max(missing, moves - 1)):  # each adds or moves one copy
         builder.rebalance(seed, now_hours, ignore_min_part_hours=True, only=unchanged)
 
 

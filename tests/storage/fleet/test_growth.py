@@ -1,17 +1,23 @@
 """`atoll cluster init` converts a standalone folder, refuses what it would ignore, and resumes."""
 
 import os
+from dataclasses import replace
+from functools import partial
 
 import pytest
 from click.testing import CliRunner
 
 from atoll.world import real_world
+from ring.builder import Builder
 from storage.fleet.founding_cli import init
 from storage.node import growth
+from storage.node.planning import plan_change
 from storage.node.running import read_config
 from storage.placement.node_file import read_node
-from storage.placement.rings import read_rings
+from storage.placement.rings import open_rings, read_rings
+from storage.placement.weights import OVERLOAD
 from storage.processes.bootstrap import prepare
+from tests.storage.fleet.fleet_samples import CLUSTER_ID, NOW_HOURS, add, first_rings
 
 
 @pytest.mark.process
@@ -40,3 +46,22 @@ def test_a_standalone_folder_becomes_the_first_node(tmp_path, monkeypatch):
     assert list(rings.placement().voters_of_all()) == list(before.placement().voters_of_all())
     assert rings.policies.default.copies == 3
     assert "there is a node already" in run()
+
+
+@pytest.mark.parametrize("disks", [1, 2, 3, 4])
+def test_nodes_that_join_in_one_change_each_get_a_replica(disks):
+    file, files = first_rings(disks).file, {}
+    for name, data in file.rings.items():
+        builder = Builder.load(data)
+        builder.set_overload(OVERLOAD)
+        for device in builder.devices:
+            builder.put_device(replace(device, zone=1, node="10.0.0.1"))
+        files[name] = builder.dump()
+    rings = open_rings(replace(file, rings=files), "test")
+    for device in (disks, disks + 1):
+        join = partial(add, device=device)
+        plan = plan_change(rings, CLUSTER_ID, join, NOW_HOURS, supersedes=True)
+        rings = open_rings(plan.file, "test")
+    for ring in rings.target.values():
+        for partition in range(ring.partitions):
+            assert len({device.node for device in ring.primaries(partition)}) == 3
