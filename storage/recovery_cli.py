@@ -21,6 +21,7 @@ from storage.fleet.node_cli import cluster_group
 if TYPE_CHECKING:  # imported when the command runs, so that `atoll --help` is fast
     from storage.fleet.recovery import Census
     from storage.node.running import Running
+    from storage.volume.model import Finding
 
 UNFINISHED = "recovery-unfinished"
 STEP_DEADLINE_S = 3600.0
@@ -120,10 +121,14 @@ async def _recover_volumes(running: Running) -> int:
     from storage.node.roster import change_roster
     from storage.volume.hosting.membership import forget_lost_nodes
 
-    node = running.node
+    node, failed = running.node, set[str]()
+
+    def report(finding: Finding) -> None:
+        click.echo(f"{finding.kind:9}volume {finding.volume}: {finding.message}")
+        if finding.kind == "failed":
+            failed.add(finding.volume)
+
     with node.epochs.request():
         await change_roster(node.store, lambda roster: roster.of(node.follower.rings.members))
-    findings = await forget_lost_nodes(running.world, node)
-    for finding in findings:
-        click.echo(f"{finding.kind:9}volume {finding.volume}: {finding.message}")
-    return len({finding.volume for finding in findings if finding.kind == "failed"})
+    await forget_lost_nodes(running.world, node, report)
+    return len(failed)

@@ -55,11 +55,18 @@ def has_majorities(rings: Rings, devices: set[int]) -> bool:
 
 def assess(rings: Rings, devices: set[int]) -> Iterator[Survival]:
     """Yield what is left of each ring on some devices."""
+    file = rings.file
+    if file.stage in (Stage.JOINING, Stage.FENCED, Stage.PROVING):
+        file = replace(file, joined=file.joined - 1)  # the newest voter may lack earlier writes
+    proven = {name: voters for name, _, voters in _voters_by_ring(replace(rings, file=file))}
     for name, policy, voters in _voters_by_ring(rings):
         states: Counter[str] = Counter()
         for partition, numbers in enumerate(voters):
             left = len(devices.intersection(numbers))
-            is_stale = len(numbers) - left >= majority(len(numbers))
+            is_stale = any(
+                len(set(group) - devices) >= majority(len(group))
+                for group in (numbers, proven[name][partition])
+            )
             if policy and policy.is_erasure:
                 fragments = sum(row[partition] in devices for row in rings.by_name[name].rows)
                 left = left if fragments >= policy.data_count else 0

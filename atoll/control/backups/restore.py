@@ -153,6 +153,8 @@ async def restore_survivor(site: Site, tell: Callable[[str], None]) -> None:
         tell("the services' tables are in the database of database.url, and stay as they are")
     elif site.world.disk.entries(site.data / FOLDER) or await site.repository().names():
         await restore(site, None, tell, salvages=True)
+    else:
+        tell("no services were recovered: neither this node nor the store has their tables")
 
 
 async def _replace_tables(

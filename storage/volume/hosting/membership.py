@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 
@@ -39,7 +40,7 @@ async def adopt_address(world: World, node: Node, catalog: Catalog) -> None:
     world.disk.unlink(marker)
 
 
-async def forget_lost_nodes(world: World, node: Node) -> list[Finding]:
+async def forget_lost_nodes(world: World, node: Node, report: Callable[[Finding], None]) -> None:
     """Remove former members from all registers, and salvage logs that depended on them.
 
     On cancel: a second call does the rest.
@@ -47,7 +48,7 @@ async def forget_lost_nodes(world: World, node: Node) -> list[Finding]:
     Raises:
         OperatorError: the store or the volumes' process does not answer.
     """
-    catalog, findings = Catalog(StoreObjects(node, VOLUMES), world.random), list[Finding]()
+    catalog = Catalog(StoreObjects(node, VOLUMES), world.random)
     members, devices = node.follower.rings.members, {NO_DEVICE, *node.follower.rings.devices}
 
     def is_lost(site: Site) -> bool:
@@ -57,10 +58,10 @@ async def forget_lost_nodes(world: World, node: Node) -> list[Finding]:
         """Return a device by which a salvage finds the volume, if it has to read the log."""
         if (old := await catalog.registers.get(key)) is None:
             raise DamagedError("no surviving device has its register")
+        if may_lack_flushes(old, is_lost):  # after the change, a second call could not tell
+            report(Finding("stale", key, "its last writes may be missing"))
         change = partial(without_lost_nodes, is_lost=is_lost)
         new = await catalog.change(old.ref, change, tuple(Phase))
-        if may_lack_flushes(old, is_lost):
-            findings.append(Finding("stale", key, "its last writes may be missing"))
         return {listing.copies[0].site.device for listing in new.unsealed[:1]}
 
     try:
@@ -69,11 +70,11 @@ async def forget_lost_nodes(world: World, node: Node) -> list[Finding]:
             try:
                 holders |= await forget(key)
             except (DamagedError, MissingError) as error:
-                findings.append(Finding("lost", key, str(error)))
+                report(Finding("lost", key, str(error)))
         for device in sorted(holders):
-            findings += await VolumeClient(world.network, node.folder.root).salvage(device)
+            for finding in await VolumeClient(world.network, node.folder.root).salvage(device):
+                report(finding)
     except ERRORS as error:
         raise OperatorError(
             f"the volumes are not recovered: {error}; repeat the command"
         ) from error
-    return findings

@@ -84,3 +84,10 @@ def test_an_older_survivor_is_refused():
     keeper["status"]["features"] = ["recovery"]
     with pytest.raises(OperatorError, match="device 0 of a surviving node is down"):
         plan_recovery(census, CLUSTER_ID)
+
+
+def test_a_new_voter_may_be_stale_until_it_is_proven():
+    for rings in steps(begin(first_rings(1), partial(add, device=1))):
+        is_proven = rings.file.stage in (Stage.EMPTYING, Stage.REST)
+        assert {row[1:] for row in assess(rings, {1})} == {(16, 0, 0) if is_proven else (0, 16, 0)}
+        assert {row[1:] for row in assess(rings, {0})} == {(16, 0, 0)}

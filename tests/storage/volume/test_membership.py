@@ -3,6 +3,7 @@
 import pytest
 import trio
 
+from atoll.errors import OperatorError
 from atoll.world.simulated import simulated_world
 from storage.model.reserved import VOLUMES
 from storage.simulation.cluster import Cluster, Shape
@@ -16,7 +17,7 @@ from storage.volume.catalog.membership import (
 )
 from storage.volume.catalog.register import Attachment, Copy, Listing, Register
 from storage.volume.cluster import LOST_NODE, Site
-from storage.volume.hosting.membership import adopt_address
+from storage.volume.hosting.membership import adopt_address, forget_lost_nodes
 from storage.volume.hosting.objects import StoreObjects
 
 
@@ -46,26 +47,43 @@ def test_only_a_surviving_writer_keeps_its_attachment(survivor, holder):
     assert without_lost_nodes(new, is_lost) is new
 
 
-@pytest.mark.slow
-def test_a_grown_node_first_serves_volumes_when_it_needs_its_peers():
+def simulate(story):
+    """Run a function of a machine, its worker and the registers, in a cluster of three."""
     random = simulated_world(1).random
     cluster = Cluster(Shape(3, 1, 3, 1), random, FaultInjector(random, 3, lambda *_: None))
     machine, worker = cluster.machines[0], cluster.workers[0]
-    machine.disk.replace(DATA.standalone_volumes, b"")
-
-    async def start(_store):
-        registers = Catalog(StoreObjects(worker.node, VOLUMES), random).registers
-        await registers.change("pool/disk", lambda _: written_on("local"))
-        async with machine.open_node(worker.process, 9) as node:
-            catalog = Catalog(StoreObjects(node, VOLUMES), random)
-            await adopt_address(worker.process.world, node, catalog)
-        return await registers.get("pool/disk")
 
     async def main():
         async with trio.open_nursery() as nursery:
             nursery.start_soon(cluster.run)
             await trio.sleep(3)
-            assert (await worker.call(start)).owner == machine.host.address
+            registers = Catalog(StoreObjects(worker.node, VOLUMES), random).registers
+            await worker.call(lambda _store: story(machine, worker, registers))
             nursery.cancel_scope.cancel()
 
     run_seeded(1, main)
+
+
+@pytest.mark.slow
+def test_a_grown_node_first_serves_volumes_when_it_needs_its_peers():
+    async def start(machine, worker, registers):
+        world = worker.process.world
+        machine.disk.replace(DATA.standalone_volumes, b"")
+        await registers.change("pool/disk", lambda _: written_on("local"))
+        async with machine.open_node(worker.process, 9) as node:
+            await adopt_address(world, node, Catalog(StoreObjects(node, VOLUMES), world.random))
+        assert (await registers.get("pool/disk")).owner == machine.host.address
+
+    simulate(start)
+
+
+@pytest.mark.slow
+def test_a_recovery_that_fails_has_named_the_stale_volumes():
+    async def recover(_machine, worker, registers):
+        await registers.change("pool/disk", lambda _: written_on(*"abc"))
+        with pytest.raises(OperatorError, match="repeat the command"):  # no volume process runs
+            await forget_lost_nodes(worker.process.world, worker.node, findings.append)
+
+    findings = []
+    simulate(recover)
+    assert [(finding.kind, finding.volume) for finding in findings] == [("stale", "pool/disk")]
