@@ -193,7 +193,8 @@ def replace(
     async def work(running: Running) -> None:
         replacement = Replacement(running, device, index_folder)
         if preview:
-            _show({"device": device}, await replacement.preview(), as_json)
+            folder = str(running.node.folder.device(device))
+            _show({"device": device, "folder": folder}, await replacement.preview(), as_json)
             return
         if accept_loss:
             await replacement.accept_loss()

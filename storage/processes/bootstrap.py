@@ -66,7 +66,7 @@ def prepare(config: Config, data: Path, world: World) -> Bootstrap:
     numbers = sorted(number for number, one in rings.devices.items() if identity.owns(one))
     screen = start_screen(config, folder, world, listen=config[ServerSettings].listen)
     cluster = read_cluster(world.disk, data)
-    moved = locate_devices(world, folder, cluster.cluster_id) if cluster else []
+    moved = locate_devices(world, folder, cluster.cluster_id, numbers) if cluster else []
     notes = (*moved, *redundancy_notes(rings))
     return Bootstrap(_instances(config, numbers, identity), screen, notes)
 

@@ -22,7 +22,7 @@ def mount(folder, numbers, foreign=()):
             cluster = "theirs" if point in foreign else "ours"
             fields = f'"cluster_id": "{cluster}", "device_id": "", "number": {number}'
             (path / "device.json").write_text(f'{{{fields}, "map_size_bytes": 1}}')
-    return locate_devices(WORLD, folder, "ours")
+    return locate_devices(WORLD, folder, "ours", (0, 1, 5))
 
 
 def test_any_order_after_any_other(tmp_path):
@@ -43,3 +43,17 @@ def test_copies_and_foreign_disks_are_not_adopted(tmp_path):
     folder.mounts.write_text('{"devices": {"0": 1}}')
     with pytest.raises(RefusedError, match="delete it"):
         folder.device(0)
+
+
+def test_the_disk_of_a_removed_device_displaces_none(tmp_path):
+    folder = StorageFolder(tmp_path)
+    assert mount(folder, (0, 7)) == []
+    assert folder.device(1).name == "d1"
+
+
+def test_a_replaced_disk_is_not_adopted_while_its_successor_is_unreadable(tmp_path):
+    folder = StorageFolder(tmp_path)
+    mount(folder, (0, 1, 0))
+    (folder.device(0) / "device.json").write_text("damaged")
+    assert locate_devices(WORLD, folder, "ours", (0, 1)) == []
+    assert folder.device(0).name == "d0"
