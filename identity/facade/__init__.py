@@ -235,13 +235,16 @@ class Identity(KeySources):
         user_id, project_id, trust_id, credential_id = delegation
         delegation_id = trust_id or credential_id
 
-        def run(tx: Transaction) -> AccessKey:
+        def find(tx: Transaction) -> AccessKey | None:
             for key in access_keys.keys_of(tx, user_id):
                 if (key.delegation_id, key.project_id) == (delegation_id, project_id):
                     return key
-            return access_keys.create_key(tx, user_id, project_id, delegation_id)
+            return None
 
-        key = await self.write(run)
+        def run(tx: Transaction) -> AccessKey:
+            return find(tx) or access_keys.create_key(tx, user_id, project_id, delegation_id)
+
+        key = await self.read(find) or await self.write(run)  # a write needs the store
         await self.publish()  # another request or process may have created it just now
         return key
 

@@ -68,6 +68,7 @@ async def delete_project(identity: Identity, id_: str) -> None:
         await identity.sagas.run(DELETE_PROJECT.name, {"id": id_, "project_ids": project_ids})
     if patience.cancelled_caught and await identity.read(PROJECTS.find, id_) is not None:
         raise UnavailableError(f"Project {id_} is still being deleted; the deletion continues.")
+    await identity.save()  # a repeated step finds the project gone, and saves nothing
 
 
 def _projects_of(tx: Transaction, id_: str) -> list[str]:

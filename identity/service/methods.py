@@ -200,7 +200,7 @@ async def by_sign_in_code(identity: Authenticator, data: Mapping[str, Any], _add
     if not isinstance(code, str):
         raise expected("code", "sign_in_code")
     if codes is not None and (signed := codes.verify(code)):
-        is_valid = await identity.write(tokens.use_once, *signed)
+        is_valid = await identity.write_locally(tokens.use_once, *signed)
     else:
         is_valid = codes is not None and codes.redeem(code)
     if not is_valid:
@@ -228,7 +228,7 @@ async def by_id_token(identity: Authenticator, data: Mapping[str, Any], _address
         raise NotFoundError("identity provider", data["identity_provider"][:_KEY_LENGTH_MAX])
     token, settings = await provider.verify(data["token"]), provider.settings
     token.check_audience((settings.client_id, *settings.audiences))
-    user_id = await identity.write(federation.sign_in, provider.name, settings, token)
+    user_id = await identity.write_locally(federation.sign_in, provider.name, settings, token)
     if user_id is None:
         message = "Your account has no access to this cloud. Ask the cloud's operator."
         raise UnknownCallerError("no rule matches the token's claims", message)
