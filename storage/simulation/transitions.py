@@ -93,7 +93,9 @@ class Transitions:
             return
         self._cluster.let_pass(PARTS_GRACE_S + HOUR_S)  # a clock may have been an hour ahead
         difference: object = None
-        for _ in range(SWEEPS_MAX):
+        for sweep in range(SWEEPS_MAX):
+            if sweep == SWEEPS_MAX // 2:  # a row that was repaired meanwhile has a new grace period
+                self._cluster.let_pass(PARTS_GRACE_S)
             await trio.sleep(1)
             try:
                 difference = await self._cluster.workers[0].call(self._sweep)
