@@ -77,6 +77,10 @@ def adopt(ours: Cluster, fetched: Cluster) -> Cluster:
     """
     if not _starts_with(fetched, _used(ours)) or not _has_master_keys(fetched, ours):
         raise OperatorError("this node has keys that the token's node lacks; use another's token")
+    # A node that was restored from an old backup has encrypted with a version that others retired.
+    secrets, index = [*fetched.encryption_secrets], current_version(ours) - 1
+    secrets[index] = ours.encryption_secrets[index]
+    fetched = replace(fetched, encryption_secrets=tuple(secrets))
     return adopt_settings(fetched, ClusterSettings.of(ours))
 
 

@@ -110,7 +110,10 @@ def test_a_node_never_gives_up_a_secret_that_it_has_used():
 
 def test_fetched_keys_replace_only_master_keys_that_never_encrypted():
     mine, other = (2, "aa" * 32), (2, "bb" * 32)
-    newer = retire_secrets(activate_secret(RETIRED, other), 2)
+    newer = activate_secret(RETIRED, other)
+    erased = retire_secrets(newer, 2)
+    assert adopt(newer, erased) == erased
+    assert adopt(FIRST, erased) == newer  # restored from an old backup, it encrypted with version 1
     for fetched in (RETIRED, newer):
         assert adopt(add_secret(FIRST, mine), fetched) == fetched
         with pytest.raises(OperatorError, match="lacks"):
