@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections import defaultdict
 from contextlib import suppress
-from dataclasses import replace
 from enum import StrEnum
 from itertools import islice
 from typing import Any, Final
@@ -39,8 +38,7 @@ from storage.s3.encryption.node_keys import node_keyring
 from storage.s3.encryption.seal import Mode, seal_of
 from storage.volume import backups
 from storage.volume.catalog.catalog import Catalog
-from storage.volume.catalog.register import Register
-from storage.volume.errors import VolumeError
+from storage.volume.errors import ERRORS
 from storage.volume.hosting.objects import StoreObjects
 from storage.volume.increments.encryption import PURPOSE
 from storage.volume.keys import DataKeys, version_of
@@ -117,17 +115,9 @@ class KeyScan:
             self.counts[CLUSTER_KEY if version else UNENCRYPTED, version, VOLUME_KEYS] += 1
             if version and self._action is not Action.COUNT:
                 try:
-                    await registers.change(name, self._rewrap_register)
-                except VolumeError as error:
+                    await registers.change(name, lambda now: now and self._data_keys.renewed(now))
+                except ERRORS as error:
                     self.error = f"volume {name}: {error}"
-
-    def _rewrap_register(self, register: Register | None) -> Register | None:
-        if register and register.encryption and self._is_old(register.encryption.wrapped_key):
-            return replace(register, encryption=self._data_keys.rewrap(register))
-        return register
-
-    def _is_old(self, wrapped: str) -> bool:
-        return version_of(wrapped) < self._keyring.newest_version(Mode.CLUSTER, "")
 
     async def _visit(self, key: bytes, record: ObjectRecord, nursery: trio.Nursery) -> None:
         policy = int.from_bytes(key[:POLICY_SIZE_BYTES])
@@ -147,7 +137,7 @@ class KeyScan:
                 self.counts[name, version, OBJECTS] += share
                 if rewraps:
                     nursery.start_soon(self._rewrap, container, record)
-        is_list = record.is_null and backups.is_list(record.container, record.name)
+        is_list = backups.is_list(record.container, record.name)
         if is_list and (container := await self._container_of(record)):
             await self._visit_backup(container, record.name, share, rewraps=rewraps)
 
@@ -176,7 +166,7 @@ class KeyScan:
         record = await store.objects.find(container, name)
         if record is None or record.size_bytes > LIST_BYTES_MAX or record.manifest_size_bytes:
             return
-        if (seal := seal_of(record.system)) and seal.mode is not Mode.CLUSTER:
+        if (seal := seal_of(record.system)) and seal.mode is Mode.CUSTOMER:
             return
         with suppress(ObjectMissingError, PreconditionFailedError):  # it was deleted or replaced
             data = await read_payload(store, container, record)
@@ -184,7 +174,7 @@ class KeyScan:
             if not self._data_keys.is_own(wrapped, PURPOSE):
                 return
             self.counts[CLUSTER_KEY, version_of(wrapped), BACKUPS] += share
-            if rewraps and self._is_old(wrapped):
+            if rewraps and self._data_keys.is_outdated(wrapped):
                 secret = self._data_keys.unwrap(wrapped, PURPOSE, name)
                 data = backups.list_with_key(data, self._data_keys.wrap(secret, PURPOSE))
                 attributes = Attributes(record.content_type, record.metadata, {})
@@ -207,7 +197,7 @@ async def scan_page(running: Running, device: int | None, start: str, action: st
             await scan.scan_volumes()
         while device is not None and cursor is not None and trio.current_time() < deadline:
             cursor = await scan.scan_batch(device, cursor)
-    except VolumeError as error:
+    except ERRORS as error:
         raise OperatorError(str(error)) from error
     rows = [(*key, count) for key, count in scan.counts.items()]
     return rows, scan.error, None if cursor is None else cursor.hex()

@@ -3,6 +3,9 @@
 A count of zero can be trusted for three reasons. All nodes encrypt with the newest version, and a
 fence has ended the requests that began earlier. Every device was read. And the rings stayed the
 same meanwhile, so no record moved from an unread device to one that was already read.
+
+The fence does not wait for services, agents and commands. So whoever stores a wrapped key checks
+after the commit that its version is still current, and otherwise rewraps it before acknowledging.
 """
 
 from __future__ import annotations
@@ -33,6 +36,7 @@ from storage.node.running import Running
 from storage.placement.node_file import rpc_address
 from storage.placement.rings_file import Stage
 from storage.s3.encryption.keyring import CLUSTER_KEY, read_key_file
+from storage.s3.encryption.node_keys import node_keyring
 from storage.s3.settings import S3Settings
 
 CURRENT, OLD, PENDING, MISSING = "current", "old", "pending", "missing"
@@ -140,6 +144,7 @@ class Rotation:
         """Use the running node's settings, because a flag may name the key file."""
         await running.node.features.activate(ADMINISTRATION)
         config = Config((await ask_own(running, "config"))["settings"])
+        running.node.store.keys = node_keyring(running.world, running.data, config)
         return cls(replace(running, config=config), progress)
 
     async def next_version(self) -> int:

@@ -288,7 +288,9 @@ class Backups:
         version = ENCRYPTED_VERSION if key else INDEX_VERSION if self._uses_patches else VERSION
         content = _digests(index, size_bytes) if version == VERSION else index.encode()
         fields = version, size_bytes, made_s, content, *([key.rewrapped()] if key else [])
-        await self._put(_LISTS + name, msgpack.packb(fields))
+        await self._put(_LISTS + name, data := msgpack.packb(fields))
+        while key and self._keys.is_outdated(key_in_list(data)):  # a rotation may have missed it
+            await self._put(_LISTS + name, data := list_with_key(data, key.rewrapped()))
         try:
             await renew()
         except OperatorError:

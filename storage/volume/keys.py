@@ -59,6 +59,10 @@ class DataKeys:
         except UnavailableError as error:
             raise MissingKeyError(str(error)) from error
 
+    def is_outdated(self, wrapped: str) -> bool:
+        """Return whether a key is wrapped by an older master key than the newest."""
+        return version_of(wrapped) < Keyring(self._secrets()).newest_version(Mode.CLUSTER, "")
+
     def is_own(self, wrapped: str, purpose: str) -> bool:
         """Return whether one of the cluster's present keys opens a wrapped key."""
         try:
@@ -94,6 +98,12 @@ class DataKeys:
             return None
         key = self.unwrap(old.wrapped_key, old.purpose, register.name)
         return replace(old, wrapped_key=self.wrap(key, old.purpose))
+
+    def renewed(self, register: Register) -> Register:
+        """Return a register under the newest master key; the same one if it needs no change."""
+        if register.encryption and self.is_outdated(register.encryption.wrapped_key):
+            return replace(register, encryption=self.rewrap(register))
+        return register
 
     def cipher(self, register: Register) -> VolumeCipher | None:
         """Return a new cipher for a volume and its snapshots; None if it is plain."""

@@ -229,8 +229,10 @@ class Volumes:
             await self.catalog.join(new, first)
             if secure:
                 await secure()
-            ready = partial(replace, phase=Phase.READY)
-            return await self.catalog.change(new.ref, ready, (Phase.MAKING,))
+            renewed = self.readers.keys.renewed  # a rotation may have missed the new register
+            return await self.catalog.change(
+                new.ref, lambda now: replace(renewed(now), phase=Phase.READY), (Phase.MAKING,)
+            )
         except VolumeError:
             await self.remove(new.ref)
             raise

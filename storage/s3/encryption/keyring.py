@@ -170,6 +170,13 @@ class Keyring:
         except S3Error as error:
             raise SealedError(f"the key {self.name_of(seal)} is missing or disabled") from error
 
+    def is_outdated(self, record: ObjectRecord) -> bool:
+        """Return whether an object's data key is under an older version of its master key."""
+        seal = seal_of(record.system)
+        if seal is None or seal.mode is Mode.CUSTOMER or not seal.wrapped_key:
+            return False
+        return (seal.key_version or _FIRST_VERSION) < self.newest_of(self.name_of(seal))
+
     def name_of(self, seal: Seal) -> str:
         """Return the id of a seal's key in the key file, or `CLUSTER_KEY`."""
         return CLUSTER_KEY if self._is_derived(seal.mode, seal.kms_key) else bare_id(seal.kms_key)
@@ -231,6 +238,15 @@ def bare_id(kms_key: str) -> str:
 
 def _unavailable(error: OperatorError) -> UnavailableError:
     return UnavailableError(f"the master key is unavailable: {error}")
+
+
+def open_keyring(secrets: Sequence[str], path: Path | None, world: World) -> Keyring:
+    """Return the keys of fixed secrets in hex, and of a key file; raises as `read_key_file`.
+
+    They do not follow a rotation, so a node's processes use `node_keys.node_keyring`.
+    """
+    kms = None if path is None else read_key_file(path, world)
+    return Keyring([bytes.fromhex(secret) for secret in secrets], kms)
 
 
 def read_key_file(path: Path, world: World) -> dict[str, MasterKey]:

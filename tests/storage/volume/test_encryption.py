@@ -3,6 +3,7 @@
 import random
 from array import array
 from dataclasses import replace
+from itertools import count
 
 import pytest
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
@@ -140,6 +141,43 @@ async def test_a_rewrapped_key_needs_no_older_master_key(autojump_clock):
         node.volumes.features = FixedFeatures([VOLUME_ENCRYPTION])
         with pytest.raises(VolumeError, match="atoll upgrade finish"):
             await node.volumes.create(C, SIZE_BYTES, is_encrypted=True)
+
+
+def rotate_after_wrapping(monkeypatch, node, secrets, calls=1):
+    """Change the master keys just after a key was wrapped, before it is stored."""
+    keys, counter = node.volumes.readers.keys, count(1)
+
+    def wrap(*arguments):
+        wrapped = DataKeys.wrap(keys, *arguments)
+        if next(counter) == calls:
+            node.machine.secrets = secrets
+        return wrapped
+
+    monkeypatch.setattr(keys, "wrap", wrap)
+
+
+async def test_a_new_volume_never_keeps_a_master_key_that_a_count_missed(
+    autojump_clock, monkeypatch
+):
+    async with nodes() as (node,):
+        rotate_after_wrapping(monkeypatch, node, [SECRET, bytes(32)])
+        await node.volumes.create(B, SIZE_BYTES, is_encrypted=True)
+        node.machine.secrets[0] = b""
+        await node.write(B, 0, 101)
+        rotate_after_wrapping(monkeypatch, node, [b"", b"", SECRET])
+        with pytest.raises(MissingKeyError):
+            await node.volumes.create(C, SIZE_BYTES, is_encrypted=True)
+        await node.volumes.create(C, SIZE_BYTES, is_encrypted=True)
+
+
+async def test_a_backup_outlives_a_rotation_during_its_commit(monkeypatch):
+    async with backing_up(monkeypatch) as (node, backups):
+        backups._keys = node.volumes.readers.keys
+        rotate_after_wrapping(monkeypatch, node, [b"", bytes(32)], calls=2)
+        async with client(node, await node.attach()) as export:
+            await backups.make("b", export, SIZE_BYTES, volume="v", is_encrypted=True)
+        assert node.machine.secrets[0] == b""
+        assert (await backups.get("b")).key.unwrap()
 
 
 async def test_backups_are_encrypted_and_incremental(monkeypatch):

@@ -12,6 +12,7 @@ from storage.proxy.engine import Attributes, BytesBody, Versioning
 from storage.proxy.system_containers import ensure_container
 from storage.s3.encryption.keyring import Keyring
 from storage.s3.encryption.node_keys import install_keys
+from storage.s3.encryption.payload import EncryptedBody
 from storage.s3.encryption.seal import seal_of
 from storage.services.account import StoredAccount
 from tests.storage.s3.s3_harness import memory_store
@@ -91,3 +92,17 @@ async def test_a_services_upload_outlives_the_version_that_it_began_with(rig):
     assert stored.etag == hashlib.md5(b"firstsecond", usedforsecurity=False).hexdigest()
     assert seal_of((await rig.store.object(rig.container, "a")).system).key_version == 2
     assert await rig.read("a") == b"firstsecond"
+
+
+@pytest.mark.parametrize("versioned", [Versioning.OFF, Versioning.ENABLED])
+async def test_a_commit_that_a_count_has_missed_is_rewrapped(rig, monkeypatch, versioned):
+    def trailer(body):
+        """Retire the key after the seal is final."""
+        result = final(body)
+        rig.secrets[:] = b"", NEW
+        return result
+
+    final = EncryptedBody.trailer
+    monkeypatch.setattr(EncryptedBody, "trailer", trailer)
+    await rig.put("a", b"data", versioned=versioned)
+    assert await rig.read("a") == b"data"
