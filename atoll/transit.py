@@ -28,6 +28,7 @@ from atoll.world.own_address import is_loopback
 
 TIMEOUT_S: Final = 5.0
 RETRY_S: Final = 2.0
+RENEW_S: Final = 300.0
 
 log = get_logger()
 
@@ -83,13 +84,17 @@ class Transit:
         self._world = world
         self._data = data
         self._secrets: dict[str, str] = {}
-        self.problem = ""
+        self.problem = self._renewal_problem = ""
 
     async def run(self, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Keep the node's secrets unwrapped, until cancelled. It has started after one attempt."""
         await self.unwrap_all()
         task_status.started()
+        renewal = trio.current_time()
         while self._settings.url:
+            if trio.current_time() >= renewal:
+                renewal = trio.current_time() + RENEW_S
+                await self._renew_token()
             await rest(RETRY_S)
             await self.unwrap_all()
 
@@ -132,14 +137,27 @@ class Transit:
                 log.warning("cannot unwrap a master key; will retry", reason=problem)
         self.problem = problem
 
+    async def _renew_token(self) -> None:
+        """Keep the token valid for the next start, which may be months away."""
+        problem = ""
+        try:
+            await self._post("/v1/auth/token/renew-self", {}, "lease_duration")
+        except OperatorError as error:
+            if (problem := str(error)) != self._renewal_problem:
+                log.warning("cannot renew the transit token", reason=problem)
+        self._renewal_problem = problem
+
     async def _call(self, action: str, field: str, value: str, result: str) -> str:
+        target = f"/v1/{self._settings.mount}/{action}/{self._settings.key_name}"
+        return await self._post(target, {field: value}, result)
+
+    async def _post(self, target: str, fields: dict[str, str], result: str) -> str:
         from atoll.aws.s3_client import trusting
         from atoll.http.client import HttpClient, HttpFailedError  # most supervisors never need it
 
         settings, world = self._settings, self._world
         if settings.token_file is None:
             raise OperatorError("the key is wrapped by OpenBao or Vault, but transit.url is unset")
-        target = f"/v1/{settings.mount}/{action}/{settings.key_name}"
         try:
             token = read_small_file(settings.token_file).strip()
             if not re.fullmatch(r"[!-~]+", token):
@@ -147,10 +165,10 @@ class Transit:
             tls = trusting(read_small_file(settings.ca_file)) if settings.ca_file else None
             client = HttpClient(world, settings.url, TIMEOUT_S, tls, proxies=world.proxies)
             async with aclosing(client):
-                body = json.dumps({field: value}).encode()
+                body = json.dumps(fields).encode()
                 response = await client.request("POST", target, [("X-Vault-Token", token)], body)
             match json.loads(response.body) if response.body.startswith(b"{") else None:
-                case {"data": {**data}} if result in data:
+                case {"auth": {**data}} | {"data": {**data}} if result in data:
                     return str(data[result])
                 case {"errors": [error, *_]}:
                     reason = " ".join(str(error).split())[:200]

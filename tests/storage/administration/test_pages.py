@@ -15,6 +15,7 @@ import pytest
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
+from storage.volume.backups import CONTAINER, is_list
 from tests.cloud.running_cloud import RunningCloud, wait_for
 from tests.cloud.volume_commands import files_with, qemu_io
 from tests.cluster.machines import MachineShell, three_machines
@@ -129,6 +130,24 @@ def test_cluster_settings(tmp_path):
         assert warning in run(shell, "atoll health", 1)
 
 
+def test_a_fatal_setting_is_undone_and_a_new_node_inherits_the_rest(tmp_path):
+    shell = Shell(tmp_path / "home", ATOLL_DATA=tmp_path / "one")
+    up = "atoll up --detach --services storage --set server.workers=1"
+    name, two = "supervisor.ready_deadline_s", f"--data {tmp_path}/two"
+    try:
+        run(shell, f"atoll cluster init --address 127.0.0.1 --listen 127.0.0.1:8080 && {up}")
+        run(shell, f"atoll config set s3.buckets_max=7 {name}=0.1 && atoll down")
+        assert shell.run(up)[0]
+        run(shell, f"{up} --set {name}=300 && atoll config set --unset {name}")
+        token = max(run(shell, "atoll cluster token").split(), key=len)
+        run(shell, f"atoll node join {token} {two} --address 127.0.0.2 --listen 127.0.0.2:8080")
+        run(shell, f"{up} {two}")
+        row = run(shell, f"atoll config get s3.buckets_max {two}").split()[-3:]
+        assert row == ["7", "cluster", "7"]
+    finally:
+        shell.run(f"atoll down {two}; atoll down")
+
+
 def write_key_file(path, *versions):
     lines = (f'{number} = "{b64encode(bytes([number]) * 32).decode()}"\n' for number in versions)
     path.write_text("[keys.own.versions]\n" + "".join(lines))
@@ -190,6 +209,16 @@ def attach(shell, name):
     return json.loads(run(shell, f"atoll volume attach {name} --json"))["uri"]
 
 
+def copy_backup_list(s3):
+    """Turn the backup's list into a version under a KMS key, as its owner may."""
+    s3.put_bucket_versioning(Bucket=CONTAINER, VersioningConfiguration={"Status": "Enabled"})
+    entries = s3.list_objects_v2(Bucket=CONTAINER)["Contents"]
+    (key,) = (entry["Key"] for entry in entries if is_list(CONTAINER, entry["Key"]))
+    place = {"Bucket": CONTAINER, "Key": key}
+    s3.copy_object(**place, CopySource=place, ServerSideEncryption="aws:kms", SSEKMSKeyId="own")
+    s3.delete_object(**place, VersionId="null")
+
+
 def test_encryption_and_rotation(tmp_path):
     write_key_file(keys := tmp_path / "keys.toml", 1)
     flags = "--nodes 3 --services identity,image --policy 3 --policy cold=ec:2+1,class=STANDARD_IA"
@@ -212,6 +241,7 @@ def test_encryption_and_rotation(tmp_path):
         assert counts[0]["volumes"] >= 1  # the backup's clone may still exist
         assert (counts[0]["backups"], counts[-1]["objects"]) == (1, len(SIZES))
 
+        copy_backup_list(s3)
         with writing(s3):
             page.follow("Rotate", "Retire")
             write_key_file(keys, 1, 2)
@@ -276,6 +306,7 @@ def test_vault(tmp_path):
         ):
             assert not files_with(form, data)
 
+        assert "last_renewal" in run(shell, f"vault token lookup $(cat {token})")
         run(shell, f"vault token revoke $(cat {token})")
         before = state_of(s3, "all")
         assert "permission denied" in run(shell, "atoll encryption rotate", 2)
