@@ -22,7 +22,9 @@ CASES = {
     "2 of 4": (Shape(4, 1, 3, 1, coded=(2, 2)), 2),
     "3 of 5": (Shape(5, 1, 3, 1, coded=(2, 2)), 3),
     "too few fragments": (Shape(4, 1, 3, 1, coded=(3, 1)), 2),
+    "lost partitions": (Shape(6, 1, 3, 1), 1),
 }
+READABLE = {"too few fragments": ["c0", "c1"], "lost partitions": []}
 NAMES = [f"o{number}" for number in range(12)]
 
 
@@ -76,7 +78,7 @@ def test_survivors_serve_all_that_they_have(case):
     (shape, left), random = CASES[case], simulated_world(1).random
     cluster = Cluster(shape, random, FaultInjector(random, shape.devices_of_all, lambda *_: None))
     first, last, lost = cluster.workers[0], cluster.workers[left - 1], cluster.machines[left:]
-    readable = ["c0", "c1"] if case == "too few fragments" else shape.containers
+    readable = READABLE.get(case, shape.containers)
 
     async def story():
         await trio.sleep(5)
