@@ -16,7 +16,7 @@ import click
 from atoll.commands import confirm, data_option
 from atoll.console import progress
 from atoll.errors import OperatorError
-from storage.fleet.node_cli import cluster_group
+from storage.fleet.node_cli import cluster_group as cluster_group
 
 if TYPE_CHECKING:  # imported when the command runs, so that `atoll --help` is fast
     from storage.fleet.recovery import Census

@@ -71,7 +71,7 @@ class Starvation:
     def __init__(
         self, pids: Callable[[], Iterable[int]], deadline_s: float, *, descendants: bool = True
     ) -> None:
-        self._read = lambda: read_sample(pids(), descendants=descendants)
+        self._read: Callable[[], Sample] = lambda: read_sample(pids(), descendants=descendants)
         self._interval_s = deadline_s / SAMPLES_PER_DEADLINE
         self._last: tuple[float, Sample] | None = None
         self._total_s = 0.0

@@ -244,7 +244,8 @@ class Identity(KeySources):
         def run(tx: Transaction) -> AccessKey:
             return find(tx) or access_keys.create_key(tx, user_id, project_id, delegation_id)
 
-        key = await self.read(find) or await self.write(run)  # a write needs the store
+        found = await self.read(find)  # a write needs the store
+        key: AccessKey = await self.write(run) if found is None else found
         await self.publish()  # another request or process may have created it just now
         return key
 

@@ -28,9 +28,9 @@ async def test_a_commit_after_a_slow_one_does_not_block_the_loop(
         batches.append(batch)
         return [[ACCEPTED]] * len(batch)
 
-    async def run_apart(function, batch):
+    async def run_apart(timed, function, batch):
         in_threads.append(batch)
-        return function(batch)
+        return timed(function, batch)
 
     clock = SimpleNamespace(monotonic_s=lambda: commit_s * len(batches))
     slow = replace(world, clock=clock, threads=SimpleNamespace(run_apart=run_apart))
@@ -45,7 +45,7 @@ async def test_a_commit_after_a_slow_one_does_not_block_the_loop(
 
 
 async def test_all_clients_resume_after_the_queue_was_full(nursery, autojump_clock, monkeypatch):
-    async def run_apart(_apply, batch):
+    async def run_apart(_timed, _apply, batch):
         await trio.sleep(1)
         return [[ACCEPTED]] * len(batch)
 
