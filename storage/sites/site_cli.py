@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import math
 import sys
 from collections.abc import Awaitable, Callable
@@ -10,7 +11,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 import click
 
-from atoll.commands import data_option
+from atoll.commands import data_option, json_option
 from atoll.console import format_size, print_json, print_table, printable
 from atoll.errors import OperatorError
 from atoll.secret_input import read_secret, read_small_file
@@ -191,8 +192,12 @@ def verify(data: Path, repair: bool) -> None:
 
 @site_group.command()
 @data_option
-def recovered(data: Path) -> None:
-    """List what this site has set aside because its primary lacks it, and where it is now."""
+@json_option
+def recovered(data: Path, as_json: bool) -> None:
+    """List what this site has set aside because its primary lacks it, and where it is now.
+
+    With --json, each line is one object.
+    """
 
     async def perform(operations: Operations) -> None:
         record = await operations.record()
@@ -201,7 +206,8 @@ def recovered(data: Path) -> None:
         async for bucket, entry in operations.recovered():
             kind = "deleted" if entry.is_delete_marker else "written"
             path = f"{bucket.account}/{bucket.name}/{entry.name}"
-            click.echo(printable(f"{kind} {entry.version_id} {path}"))
+            view = {"change": kind, "version_id": entry.version_id, "path": path}
+            click.echo(json.dumps(view) if as_json else printable(" ".join(view.values())))
 
     _run(data, perform, timeout_s=math.inf)
 
@@ -209,7 +215,8 @@ def recovered(data: Path) -> None:
 @site_group.command()
 @data_option
 @click.option("--revoke", metavar="NAME", help="Stop accepting this user, key or project.")
-def credentials(data: Path, revoke: str | None) -> None:
+@json_option
+def credentials(data: Path, revoke: str | None, as_json: bool) -> None:
     """List the users of users.toml, the projects and the EC2 keys that came from other sites."""
     from storage.sites.credentials import read_credentials, update_credentials
 
@@ -225,7 +232,11 @@ def credentials(data: Path, revoke: str | None) -> None:
                 raise OperatorError("this site is a standby; revoke it at the primary")
             await update_credentials(operations.site, without)
         rows = [entry[:4] for entry in await read_credentials(operations.site)]
-        print_table(("FROM CLUSTER", "KIND", "NAME", "ACCOUNT"), rows)
+        if as_json:
+            keys = "cluster", "kind", "name", "account"
+            print_json([dict(zip(keys, row, strict=True)) for row in rows])
+        else:
+            print_table(("FROM CLUSTER", "KIND", "NAME", "ACCOUNT"), rows)
 
     _run(data, perform, "" if revoke is None else "revoke_site_credential")
 
