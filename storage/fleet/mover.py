@@ -138,7 +138,8 @@ class Mover:
         }
 
     async def _find_newer(self, epoch: int) -> RingsFile | None:
-        ahead = [one for one in self._node.peers.known.values() if one.epoch > epoch]
+        known = self._node.peers.known.values()
+        ahead = [one for one in known if one.epoch > epoch and one.peer.is_up]
         if ahead:
             reply = await ahead[0].peer.call(RINGS, (), REPORT_DEADLINE_S)
             return RingsFile.load(bytes(reply.data))
