@@ -4,14 +4,21 @@ import os
 import re
 import signal
 import subprocess
-from contextlib import suppress
+import time
+from contextlib import ExitStack, suppress
 from pathlib import Path
+from types import SimpleNamespace
 from urllib.error import HTTPError
 
 import pytest
 
+from benchmarks.disks.loop_devices import mounted, set_limits, throttle
+from benchmarks.wan.cluster import run_atoll
+from benchmarks.wan.network import Network
+from storage.sites.lag import LATE_S
 from tests.atoll.test_monitoring_files import RULES, TARGETS
 from tests.cloud.prometheus import needs_prometheus, watching
+from tests.cloud.running_cloud import wait_for
 from tests.cloud.swift_client import SwiftClient
 from tests.cloud.test_cloud_monitoring import fail_device
 from tests.cloud.test_cloud_payload_damage import flip_at
@@ -215,3 +222,54 @@ def test_alert_of_an_overdue_audit(cloud, tmp_path):
         assert "whose audit is overdue: 0" in cloud.atoll("health").stdout
         cloud.atoll("keeper", "resume")
         prometheus.wait_until_clear("AtollAuditOverdue")
+
+
+@needs_prometheus
+@pytest.mark.long
+@pytest.mark.sandbox
+def test_alert_of_a_slow_device(cloud, tmp_path):
+    slow = cloud.storage.device(2)
+    with mounted(tmp_path / "image", slow, 2**31), throttle([slow]) as group, ExitStack() as stack:
+        cloud.start(*THREE_COPIES)
+        stack.callback(cloud.stop)
+        client = stack.enter_context(SwiftClient(cloud))
+        prometheus = stack.enter_context(watching([cloud], tmp_path / "prometheus"))
+        client.put("/c")
+        (group / "cgroup.procs").write_text(str(cloud.pid("disk-2")))
+        set_limits(group, slow, iops=4)
+        stack.callback(set_limits, group, slow)
+        prometheus.wait_until_firing("AtollDeviceSlow", provoke=lambda: client.put("/c/o", b"x"))
+        named = prometheus.query("atoll_device_slow == 1")
+        assert {series["metric"]["device"] for series in named} == {"2"}
+
+
+@needs_prometheus
+@pytest.mark.long
+@pytest.mark.sandbox
+def test_alert_of_a_slow_link(tmp_path):
+    network = Network(3)
+    with run_atoll(tmp_path, network.hosts) as leader:
+        target = SimpleNamespace(host="127.0.0.1", port=leader.port)
+        with watching([target], tmp_path / "prometheus") as prometheus:
+            assert "AtollLinkSlow" not in prometheus.firing()
+            with network.impaired([2], round_trip_s=0.2):
+                prometheus.wait_until_firing("AtollLinkSlow")
+            prometheus.wait_until_clear("AtollLinkSlow")
+
+
+@needs_prometheus
+@pytest.mark.long
+def test_alert_of_a_standby_that_lost_its_primary(nodes, tmp_path):
+    primary, standby, _ = nodes
+    for site in (primary, standby):
+        site.start("--workers", "1")
+    (token := tmp_path / "token").write_text(primary.atoll("site", "token").stdout)
+    url = f"http://{primary.host}:{primary.port}"
+    followed = standby.atoll("site", "follow", url, "--token-file", str(token))
+    assert followed.returncode == 0, followed.stderr
+    wait_for(lambda: "complete up to" in standby.atoll("site", "status").stdout)
+    with watching([standby], tmp_path / "prometheus") as prometheus:
+        assert prometheus.firing() <= OF_THIS_MACHINE
+        primary.stop()
+        time.sleep(LATE_S)
+        prometheus.wait_until_firing("AtollReplicationLate")

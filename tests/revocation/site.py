@@ -17,11 +17,13 @@ import trio
 
 from atoll.aws.signer import Signer
 from atoll.cluster import read_cluster
+from atoll.cluster_secret import ClusterSecret
 from atoll.control.gateway import Gateway
 from atoll.http import serve
 from atoll.registry import SERVICES, load
 from atoll.world import real_world
 from storage.auth.audit import TRAIL, AuditTrail
+from storage.data_folder import StorageFolder
 from storage.placement.epochs import Epochs
 from storage.processes import doors
 from tests.atoll.oidc_provider import FakeProvider
@@ -126,9 +128,12 @@ async def site_in_process(data, names=tuple(SERVICES)):
         (context,), engine, apps = contexts, cloud.engine, []
         cluster = read_cluster(context.world.disk, data)
         own = SimpleNamespace(store=engine, clock=engine.clock, cluster=cluster, epochs=Epochs())
+        own.secret, own.folder = ClusterSecret(data, context.world), StorageFolder(data)
 
         def reload():
-            apps.append(doors._open(context, own, [cloud.workers], None, None)[0])
+            engine.world.disk.make_folder(data)  # the store's disk is in memory here
+            engine.world.disk.replace(users, users.read_bytes())
+            apps.append(doors._open(context, own, [cloud.workers], (), None, None)[0])
 
         async def store(scope, receive, send):
             await apps[-1]({**scope, TRAIL: trail}, receive, send)
