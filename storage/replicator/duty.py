@@ -101,12 +101,12 @@ class ReplicationDuty:
     async def _repair_device(self, number: int) -> None:
         """Repair damaged and missing payloads as soon as they are in the device's ledger."""
         while True:
-            mended = 0
+            repaired = 0
             if self._node.devices[number].replica.failed is None:
                 with isolate(f"the damaged copies of device {number}"):
-                    mended = (await self._repairs[number].run_once()).mended
-                    self._count("payloads_mended", mended)
-            if mended < DAMAGES_A_ROUND:
+                    repaired = (await self._repairs[number].run_once()).mended
+                    self._count("payloads_mended", repaired)
+            if repaired < DAMAGES_A_ROUND:
                 await rest(self._settings.keeper_interval_s)
 
     async def _replicate_devices(self) -> None:

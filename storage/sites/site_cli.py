@@ -139,7 +139,7 @@ def promote(data: Path, force: bool, keep_primary: bool, plan: bool) -> None:
             record = record if plan else await operations.promote(demotes=demotes)
             if not record.has_standby:
                 click.echo(_completeness(record))
-            outcome = "becomes read-only once it responds" if demotes else "is not told"
+            outcome = "becomes read-only once it responds" if demotes else "is not notified"
             click.echo(f"The other site {outcome}; keep clients away from it.")
         else:
             await operations.check_switch()
