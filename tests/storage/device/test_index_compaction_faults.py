@@ -102,6 +102,9 @@ def test_a_power_cut_loses_no_commit(disk, tmp_path, are_names_early):
         state = read_image(tmp_path / "image"), workload.commits
         if state != checked:
             checked = state
+            # Another test's new mount namespace may keep the last copy mounted, and mounting the
+            # same inode again would then show that file system.
+            (tmp_path / "copy").unlink(missing_ok=True)
             (tmp_path / "copy").write_bytes(state[0])
             with (
                 mount(tmp_path / "copy", tmp_path / "restarted") as folder,
