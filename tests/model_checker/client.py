@@ -47,15 +47,29 @@ class Client:
 
     Args:
         nodes: returns the running nodes.
+        revoked_s: returns the monotonic time before which Swift's tokens may have been revoked.
     """
 
-    def __init__(self, nodes: Callable[[], Sequence[RunningCloud]], keys: dict[str, str]) -> None:
+    def __init__(
+        self,
+        nodes: Callable[[], Sequence[RunningCloud]],
+        keys: dict[str, str],
+        revoked_s: Callable[[], float] = lambda: 0,
+    ) -> None:
+        self._revoked_s = revoked_s
         self._nodes = nodes
         self._keys = keys
         self._random = random.Random(0)
         self._connections: dict[RunningCloud, SwiftClient] = {}
-        self._login = log_in(nodes()[0], keys["ST_USER"], keys["ST_KEY"])
+        self._log_in(nodes()[0])
         self.account = self._login.path.rpartition("/")[2]
+
+    def _log_in(self, node: RunningCloud) -> None:
+        now_s = time.monotonic()
+        self._login, self._login_s = (
+            log_in(node, self._keys["ST_USER"], self._keys["ST_KEY"]),
+            now_s,
+        )
 
     def close(self) -> None:
         for connection in self._connections.values():
@@ -86,8 +100,11 @@ class Client:
 
     def swift(self, method, path, query=None, headers=None, body=b"", statuses=SUCCESS) -> Answer:
         target = self._login.path + _target(path, query)
-        headers = {"X-Auth-Token": self._login.token, **(headers or {})}
-        return self._request(method, target, lambda _: headers, body, statuses)
+
+        def authenticate(_: RunningCloud) -> dict[str, str]:
+            return {"X-Auth-Token": self._login.token, **(headers or {})}
+
+        return self._request(method, target, authenticate, body, statuses)
 
     def s3_pages(self, bucket: str, query: dict[str, str]) -> Iterator[ElementTree.Element]:
         """Yield the pages of a listing of objects or versions."""
@@ -110,6 +127,9 @@ class Client:
             connection = self._connections.setdefault(node, SwiftClient(node, Login("", "")))
             try:
                 response = connection.request(method, target, body, headers_for(node))
+                if response.status == 401 and self._login_s < self._revoked_s():
+                    self._log_in(node)
+                    response = connection.request(method, target, body, headers_for(node))
             except Broken as error:
                 raise Unavailable(f"{method} {target}: {error}") from error
             if response.status not in statuses:

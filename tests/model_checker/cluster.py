@@ -90,6 +90,7 @@ class Cluster(ExitStack):
     Attributes:
         moves: the new policy of each bucket that was ordered to move.
         notified: the ids of the versions whose creation reached the webhook.
+        revoked_s: the monotonic time at which the last rotation of the cluster's keys ended.
     """
 
     def __init__(self, folder: Path, *, is_forked: bool = True) -> None:
@@ -101,6 +102,7 @@ class Cluster(ExitStack):
         self.nodes: list[Node] = []
         self.moves: dict[str, str] = {}
         self.notified: set[str] = set()
+        self.revoked_s = 0.0
 
     def start(
         self, node_count: int, settings: dict | None = None, program=ATOLL, prefix=()
@@ -161,7 +163,8 @@ class Cluster(ExitStack):
         return [node for node in self.nodes if node.is_up]
 
     def client(self) -> Client:
-        return self.enter_context(closing(Client(self.running, self.site.credentials())))
+        client = Client(self.running, self.site.credentials(), lambda: self.revoked_s)
+        return self.enter_context(closing(client))
 
     def remote_client(self) -> Client:
         return self.enter_context(closing(Client(lambda: [self.remote], self.remote.credentials())))

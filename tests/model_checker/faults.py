@@ -1,5 +1,6 @@
 """What happens to the cluster while clients use it."""
 
+import math
 import os
 import random
 import signal
@@ -65,6 +66,14 @@ def rotate_master_key(cluster: Cluster) -> None:
     for step in ("rotate", "retire"):
         done = cluster.running()[0].atoll("encryption", step, patience_s=DEADLINE_S)
         assert done.returncode == 0, done.stdout + done.stderr
+
+
+def rotate_cluster_keys(cluster: Cluster) -> None:
+    """Replace the cluster's secret, which needs all nodes. Swift's clients must log in again."""
+    cluster.revoked_s = math.inf
+    done = cluster.running()[0].atoll("cluster", "rotate-keys", "--yes", patience_s=DEADLINE_S)
+    assert done.returncode == 0, done.stdout + done.stderr
+    cluster.revoked_s = time.monotonic()
 
 
 def no_fault(_cluster: Cluster) -> None:

@@ -10,6 +10,7 @@ from tests.model_checker.cluster import Cluster
 from tests.model_checker.faults import (
     kill_node,
     no_fault,
+    rotate_cluster_keys,
     rotate_master_key,
     schedule,
     slow_down_node,
@@ -53,7 +54,7 @@ def test_default_encryption_and_key_rotation(tmp_path):
     with Cluster(tmp_path) as cluster:
         cluster.start(3, {"storage.object_encryption": True})
         outage = [partial(kill_node, 1), no_fault, Cluster.start_nodes]
-        faults = [no_fault, rotate_master_key, *outage, rotate_master_key]
+        faults = [no_fault, rotate_master_key, rotate_cluster_keys, *outage, rotate_master_key]
         Run(cluster, FIRST_SEED, batch=12).check(faults)
 
 
