@@ -250,6 +250,8 @@ ROOT = Path(__file__).parents[1]
 STAMP = ROOT / "atoll" / "compiled.stamp"
 INTERPRETED = "ATOLL_INTERPRETED"
 """An environment variable: if it is set and not empty, the sources are interpreted."""
+UNOPTIMIZED = "\nunoptimized"
+"""Ends the stamp of the build of `make test`, so that the next optimized build replaces it."""
 
 
 def source_of(module: str) -> Path:
@@ -273,6 +275,16 @@ def is_current() -> bool:
         return STAMP.read_text().partition("\n")[0] == stamp()  # the rest describes the build
     except FileNotFoundError:
         return False
+
+
+def build_kind(is_compiled: bool) -> str:
+    """Return "optimized", "unoptimized", "missing" or "disabled", given the result of `choose`."""
+    if not is_compiled:
+        return "disabled" if os.environ.get(INTERPRETED) else "missing"
+    try:
+        return "unoptimized" if STAMP.read_text().endswith(UNOPTIMIZED) else "optimized"
+    except FileNotFoundError:  # a compilation has just started
+        return "missing"
 
 
 class _SourceFinder:

@@ -14,15 +14,13 @@ from setuptools.command.build_ext import build_ext
 
 sys.path.insert(0, str(Path(__file__).parents[1]))
 
-from atoll.compiled import MODULES, ROOT, STAMP, is_current, source_of, stamp
+from atoll.compiled import MODULES, ROOT, STAMP, UNOPTIMIZED, is_current, source_of, stamp
 
 OPTIMIZATION = "1"
 """Takes a third of the time of "3" and makes no slower a program; measured on GETs of 4 KiB."""
 
 UNOPTIMIZED_FLAGS = ["-O0", "-w", "-pipe"]
 """For `make test`: the same C code compiles in half the time."""
-UNOPTIMIZED = "\nunoptimized"
-"""Ends the stamp of such a build, so that the next optimized build replaces it."""
 
 CHECKS = ["--follow-imports=silent", "--ignore-missing-imports"]
 """The environment in which pip builds lacks what only other modules need."""

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import trio
 
-from atoll import linux
+from atoll import BUILD_KIND, linux
 from atoll.config import Config, LogSettings, MetricsSettings, ServerSettings, SupervisorSettings
 from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError
@@ -347,6 +347,7 @@ class Supervisor:
         return {
             "screen": self._bootstrap.screen,
             "notes": list(self._bootstrap.problems),
+            "build": BUILD_KIND,
             "settings": json.loads(self._config.dump()),
             "missing": order.missing_roles(self._instances, self._lives),
         }

@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import shlex
 import ssl
 from collections.abc import Sequence
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
 from atoll.certificates import trust_in
+from atoll.compiled import INTERPRETED, ROOT
 from atoll.config import Config, ServerSettings
 from atoll.data_folder import DataFolder
+from atoll.host.requirements import IS_CHECKOUT
 from atoll.http.client import HttpClient, HttpFailedError
 from atoll.registry import SIGN_IN_LINK, load, load_registry
 from atoll.roles import ScreenLine
@@ -32,12 +36,14 @@ class Screen:
         notes: limits and problems.
         config: the cloud's settings; None if it runs a version that does not report them.
         missing: the needed roles that are not ready; the others serve meanwhile.
+        build_note: says how to get the faster build; empty if the cloud runs it.
     """
 
     lines: Sequence[ScreenLine | str]
     notes: Sequence[str]
     config: Config | None
     missing: Sequence[str] = ()
+    build_note: str = ""
 
 
 async def fetch_screen(world: World, folder: DataFolder, registry: str) -> Screen:
@@ -52,7 +58,26 @@ async def fetch_screen(world: World, folder: DataFolder, registry: str) -> Scree
         config = Config(answer["settings"], where="the running cloud", sections=sections)
     except KeyError:
         config = None
-    return Screen(parse_lines(answer), answer.get("notes", ()), config, answer.get("missing", ()))
+    notes, missing = answer.get("notes", ()), answer.get("missing", ())
+    return Screen(parse_lines(answer), notes, config, missing, build_note(answer.get("build", "")))
+
+
+def build_note(kind: str) -> str:
+    """Return how to get the build that the benchmarks describe, given a `build_kind`."""
+    if IS_CHECKOUT:
+        folder = "" if Path.cwd() == ROOT else f" -C {shlex.quote(str(ROOT))}"
+        command = f"run `make{folder} compile`"
+    else:
+        command = "run `pipx install --force .` in a checkout"
+    remedies = {
+        "unoptimized": ("unoptimized", command),
+        "missing": ("interpreted", command),
+        "disabled": ("interpreted", f"unset {INTERPRETED}"),
+    }
+    if kind not in remedies:
+        return ""
+    name, remedy = remedies[kind]
+    return f"This is the slower, {name} build. For full speed, {remedy}, and restart."
 
 
 def parse_lines(answer: Answer) -> list[ScreenLine | str]:
@@ -132,7 +157,7 @@ def render(
         else:
             text = link if link and line.is_dashboard else shell.fill(line.text)
         printed.append(f"{line.label:{LABEL_WIDTH}} {text}")
-    return printed + [f"# {note}" for note in screen.notes]
+    return printed + [f"# {note}" for note in (screen.build_note, *screen.notes) if note]
 
 
 def link_for(world: World, folder: DataFolder, screen: Screen) -> str:

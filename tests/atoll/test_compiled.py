@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from atoll import compiled
+from atoll.up import screen
 
 MODULE = "sample_package.sample"
 
@@ -79,3 +80,18 @@ def test_the_environment_can_ask_for_the_sources(
 def test_every_module_has_a_source() -> None:
     assert [name for name in compiled.MODULES if not compiled.source_of(name).exists()] == []
     assert list(compiled.MODULES) == sorted(set(compiled.MODULES))
+
+
+def test_the_start_screen_names_the_way_to_the_faster_build(root, monkeypatch) -> None:
+    def note():
+        return screen.build_note(compiled.build_kind(compiled.choose()))
+
+    monkeypatch.chdir(screen.ROOT)
+    assert "slower, interpreted build. For full speed, run `make compile`" in note()
+    compiled.STAMP.write_text(compiled.stamp() + compiled.UNOPTIMIZED)
+    monkeypatch.setattr(screen, "IS_CHECKOUT", False)
+    assert "slower, unoptimized build. For full speed, run `pipx install" in note()
+    compiled.STAMP.write_text(compiled.stamp())
+    assert not note()
+    monkeypatch.setenv(compiled.INTERPRETED, "1")
+    assert "unset ATOLL_INTERPRETED" in note()
