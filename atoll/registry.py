@@ -63,6 +63,9 @@ HOST_REQUIREMENTS: Sequence[str] = (
 DATA_CONDITIONS = "storage.preflight:conditions"
 """What `atoll doctor` checks in a data folder: ``def conditions(disk, data)``."""
 
+CHECKLIST = "storage.checklist:examine"
+"""Checks a running cloud for `atoll doctor`: ``def examine(data) -> list[Finding]``."""
+
 SIGN_IN_LINK = "dashboard.bootstrap:sign_in_link"
 """Creates a single-use link to the dashboard: ``def link(url, data, world) -> str``."""
 
@@ -212,7 +215,7 @@ CONFIG_SECTIONS: Mapping[str, str] = MappingProxyType(
 COMMANDS: Mapping[str, tuple[str, str]] = MappingProxyType(
     {
         "setup": ("atoll.host.cli:setup", "Prepare this host for networks and servers."),
-        "doctor": ("atoll.host.cli:doctor", "Check this host, and suggest fixes."),
+        "doctor": ("atoll.host.cli:doctor", "Check this host and its cloud, and suggest fixes."),
         "up": ("atoll.up.cli:up", "Start a cloud and supervise it."),
         "down": ("atoll.commands:down", "Finish active requests, and stop the cloud."),
         "dashboard": ("atoll.up.cli:dashboard", "Print a link that signs in to the dashboard."),

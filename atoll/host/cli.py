@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shlex
 import sys
+from contextlib import suppress
 from dataclasses import asdict, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, NoReturn
@@ -13,7 +14,7 @@ import click
 
 from atoll.commands import confirm, json_option
 from atoll.data_folder import DEFAULT_FOLDER
-from atoll.errors import OperatorError
+from atoll.errors import NotRunningError, OperatorError
 
 if TYPE_CHECKING:
     from atoll.host.changes import Host
@@ -74,27 +75,39 @@ def _repeat_as_root(flags: list[str]) -> NoReturn:
     type=click.Path(readable=False, path_type=Path),
     default=DEFAULT_FOLDER,
     envvar="ATOLL_DATA",
-    help="Data folder whose index disks and names are checked, if this user can read it.",
+    help="Data folder to check, if this user can read it.",
+)
+@click.option(
+    "--production",
+    is_flag=True,
+    help="Check only the production checklist, and exit with 1 on any warning.",
 )
 @json_option
-def doctor(data: Path, as_json: bool) -> None:
+def doctor(data: Path, as_json: bool, production: bool = False) -> None:
     """Check that this host can run a whole cloud, and name the remedy for each problem.
 
     Exits with 1 if a check ends in an error. The object store needs only the disks of its indexes.
+    If a cloud is running, each item of the production checklist that it misses is a warning.
     """
     from atoll.console import print_json, print_table
     from atoll.host.diagnosis import diagnose
-    from atoll.registry import DATA_CONDITIONS, load
+    from atoll.registry import CHECKLIST, DATA_CONDITIONS, load
 
-    host = this_host()
-    requirements = [*host.requirements, *load(DATA_CONDITIONS)(host.disk, data)]
-    findings = diagnose(replace(host, requirements=requirements))
+    if production:
+        findings = load(CHECKLIST)(data)
+    else:
+        host = this_host()
+        requirements = [*host.requirements, *load(DATA_CONDITIONS)(host.disk, data)]
+        findings = diagnose(replace(host, requirements=requirements))
+        with suppress(NotRunningError, PermissionError):
+            findings += load(CHECKLIST)(data)
     if as_json:
         print_json([asdict(finding) for finding in findings])
     else:
         rows = [(finding.status, finding.check, finding.detail) for finding in findings]
         print_table(("STATUS", "CHECK", "DETAIL"), rows)
-    if any(finding.status == "error" for finding in findings):
+    failures = ("error", "warning") if production else ("error",)
+    if any(finding.status in failures for finding in findings):
         raise click.exceptions.Exit(EXIT_NOT_READY)
 
 

@@ -67,6 +67,7 @@ ROOMS = {
         "csi",
         "durability_cli",
         "health_cli",
+        "checklist",
         "status_cli",
         "salvage_cli",
         "recovery_cli",
