@@ -278,11 +278,13 @@ DOCS = Path(__file__).parents[2].joinpath("docs/design/ring.md").read_text(encod
 
 
 def test_every_verb_and_option_is_in_the_docs() -> None:
+    reference = Path(__file__).parents[2].joinpath("docs/reference/cli.md").read_text("utf-8")
     for verb, command in ring_group.commands.items():
-        assert f"atoll ring {verb}" in DOCS
+        section = reference.partition(f"### atoll ring {verb}\n")[2].partition("\n#")[0]
+        assert section
         for parameter in command.params:
             if isinstance(parameter, click.Option):
-                assert parameter.opts[0] in DOCS, (verb, parameter.opts)
+                assert parameter.opts[0] in section, (verb, parameter.opts)
 
 
 def test_the_walk_through_of_the_docs_is_true(
