@@ -130,8 +130,9 @@ class HttpClient:
         if length is None and not isinstance(body, bytes):
             body = _chunked(body)
         async with self._lock:
+            reading = _Reading(has_body=method != "HEAD", size_max=self._size_max)
             try:
-                return await self._exchange(head, body, on_piece, has_body=method != "HEAD")
+                return await self._exchange(head, body, on_piece, reading)
             except BaseException as failure:
                 kind = HttpUnreachableError if self._stream is None else HttpFailedError
                 await self.aclose()
@@ -143,15 +144,16 @@ class HttpClient:
                     reason = str(error) or type(error).__name__
                     raise kind(f"{self.host}: {reason}") from error
                 raise error from error.__cause__
+            finally:
+                reading.body.clear()  # its parser forms a cycle with it, and collections are rare
 
     async def _exchange(
-        self, head: bytes, body: Body, on_piece: OnPiece | None, *, has_body: bool
+        self, head: bytes, body: Body, on_piece: OnPiece | None, reading: _Reading
     ) -> HttpAnswer:
         if trio.current_time() - self._used_s > IDLE_S_MAX:
             await self.aclose()
         if self._proxy and self._parts.scheme == "http":
             head = self._for_proxy(head)
-        reading = _Reading(has_body=has_body, size_max=self._size_max)
         with trio.fail_after(self._timeout_s) as patience:
             stream = self._stream or await self._connect()
             sent = trio.Event()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import tracemalloc
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import TypeAlias
@@ -161,3 +162,18 @@ async def test_a_body_of_unknown_size_is_sent_in_chunks(
     assert b"Content-Length" not in head
     assert told == b"5\r\none, \r\nf\r\n" + b"two" * 5 + b"\r\n0\r\n\r\n"
     await client.aclose()
+
+
+@pytest.mark.parametrize("missing", [0, 1])
+async def test_a_body_is_freed_without_the_garbage_collector(answer: Answer, missing: int) -> None:
+    body = bytes(1_000_000)
+    head = b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n" % (len(body) + missing)
+    tracemalloc.start()
+    try:
+        with suppress(HttpFailedError):
+            await answer(head, body)
+        snapshot = tracemalloc.take_snapshot()
+    finally:
+        tracemalloc.stop()
+    kept = snapshot.filter_traces([tracemalloc.Filter(True, "*/atoll/http/client.py")])
+    assert sum(trace.size for trace in kept.traces) < len(body) / 10
