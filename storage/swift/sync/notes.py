@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator
+from contextlib import suppress
 from typing import NamedTuple
 
+from storage.model.errors import ObjectMissingError
 from storage.model.listing import Query
 from storage.model.reserved import SYNCHRONIZED, SYSTEM_ACCOUNT
 from storage.proxy.engine import Attributes, BytesBody, Engine
@@ -48,7 +50,8 @@ async def note(
 async def settle(engine: Engine, done: Note) -> None:
     """Remove a note."""
     notes = await ensure_container(engine, SYSTEM_ACCOUNT, SYNCHRONIZED)
-    await engine.delete_object(notes, _place(done.account, done.container, done.object))
+    with suppress(ObjectMissingError):  # another node's keeper was faster
+        await engine.delete_object(notes, _place(done.account, done.container, done.object))
 
 
 async def waiting(engine: Engine) -> AsyncGenerator[Note, None]:

@@ -13,6 +13,7 @@ from atoll.world import Stream
 from storage.model.errors import ObjectMissingError
 from storage.proxy.content.reading import verbatim
 from storage.s3.events.delivery import Delivery
+from storage.swift.sync import notes
 from storage.swift.sync.existing import send_existing
 from storage.swift.sync.realms import Realms, RealmsFileError, sign
 from storage.swift.sync.sending import Synchronizer
@@ -356,3 +357,12 @@ async def test_an_object_whose_payload_moves_is_sent_again(pair, monkeypatch, au
     monkeypatch.setattr("storage.swift.sync.sending.verbatim", fail_once)
     await pair.settle()
     assert (await pair.two("GET", "d", "a")).body == b"1"
+
+
+async def test_two_keepers_may_settle_the_same_note(pair: Pair) -> None:
+    store = pair.swift.memory.store
+    waiting = [note async for note in notes.waiting(store)]
+    assert waiting
+    for note in 2 * waiting:
+        await notes.settle(store, note)
+    assert not [note async for note in notes.waiting(store)]
