@@ -16,7 +16,7 @@ from atoll.log import get_logger, request_id
 from atoll.world import World
 from storage.auth.keys import Keys, NoSessions, Sessions, TokenKeys
 from storage.model.container import ContainerRecord
-from storage.model.errors import OUTAGES, StoreError
+from storage.model.errors import OUTAGES, StoreError, StoreFullError
 from storage.model.event import Occasion, occasion
 from storage.placement.epochs import Epochs
 from storage.proxy.agreement.request_scope import RequestScope, request_scope
@@ -271,8 +271,10 @@ class S3App:
         s3_error = error
         if isinstance(s3_error, StoreError):
             s3_error = of_store_error(s3_error, request.bucket, request.key)
-        if isinstance(error, OUTAGES):
-            log.error("request failed", method=request.method, status=503, reason=str(error))
+        if isinstance(error, (*OUTAGES, StoreFullError)):
+            log.error(
+                "request failed", method=request.method, status=s3_error.status, reason=str(error)
+            )
         elif s3_error.status >= 500 and s3_error.status != 501 and s3_error.code != "SlowDown":
             log.error("request failed", error, method=request.method, status=s3_error.status)
         return self._refusal(s3_error, request)

@@ -14,7 +14,7 @@ from atoll.log import get_logger, request_id
 from atoll.world import World
 from storage.auth.authenticator import Authenticator, Use
 from storage.auth.suspensions import NO_SUSPENSIONS, Suspensions
-from storage.model.errors import OUTAGES, StoreError
+from storage.model.errors import OUTAGES, StoreError, StoreFullError
 from storage.model.event import Occasion, occasion
 from storage.proxy.engine import Engine
 from storage.ratelimit.limits import RateLimits
@@ -398,8 +398,10 @@ def _explain(
         response = SwiftError(503, str(error)).response
     else:
         response = of_store_error(error)
-        if isinstance(error, OUTAGES):
-            log.error("request failed", method=request.method, status=503, reason=str(error))
+        if isinstance(error, (*OUTAGES, StoreFullError)):
+            log.error(
+                "request failed", method=request.method, status=response.status, reason=str(error)
+            )
         elif response.status >= 500:
             log.error("request failed", error, method=request.method, status=response.status)
     if response.status == 401 and not any(

@@ -99,12 +99,13 @@ async def test_operator_finds_the_cause_with_the_request_id(
 ) -> None:
     error = UnavailableError("no quorum")
     error.__cause__ = OSError("disk 7 is gone")
-    for fault in (error, RuntimeError("a bug")):
+    for fault in (error, StoreFullError("full"), RuntimeError("a bug")):
         answer = await faulty(swift, put_object=raising(fault))("PUT", "c", "o")
         logged = capfd.readouterr().err
         assert answer.status >= 500
         assert answer["x-trans-id"] in logged
         assert str(fault) in logged
+        assert ("Traceback" in logged) == (answer.status == 500)
     assert "disk 7 is gone" not in logged
     await faulty(swift, put_object=raising(ContainerMissingError("c")))("PUT", "c", "o")
     assert capfd.readouterr().err == "", "a client's mistake is none of the operator's business"
