@@ -61,7 +61,8 @@ class ReconstructionReport:
         made: fragments that were rebuilt.
         dropped: writes that no record refers to, whose fragments were removed.
         unsettled: writes for which it is not known yet whether they are valid.
-        misplaced: those of them whose fragments are not where the rings place them.
+        misplaced: those of them that a voter may know, and whose fragments are not where the rings
+            place them. A record that arrives later names the devices of its fragments itself.
     """
 
     payloads: int = 0
@@ -79,7 +80,7 @@ class ReconstructionReport:
         self.short += finding in (Finding.SHORT, Finding.LOST)
         self.lost += finding is Finding.LOST
         self.dropped += finding is Finding.DROPPED
-        self.unsettled += finding is Finding.UNSETTLED
+        self.unsettled += finding in (Finding.UNSETTLED, Finding.UNREFERENCED)
 
 
 class Reconstructor:

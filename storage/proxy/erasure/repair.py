@@ -70,6 +70,8 @@ class Finding(Enum):
     """No record names the write, so its fragments were removed."""
     UNSETTLED = "unsettled"
     """It is not known yet whether the write counts."""
+    UNREFERENCED = "unreferenced"
+    """No voter has a record of the write, but it is too young for its fragments to be removed."""
 
 
 class Repairs:
@@ -146,9 +148,9 @@ class Repairs:
             self._may_outrank(debt, record) for records in found.values() for record in records
         )
         is_past = successors >= needed and not may_resend and not may_return
-        is_unknown = not holders and len(found) == len(voters) and has_ended
-        if not is_past and not is_unknown:
-            return Finding.UNSETTLED
+        is_unknown = not holders and len(found) == len(voters)
+        if not is_past and not (is_unknown and has_ended):
+            return Finding.UNREFERENCED if is_unknown else Finding.UNSETTLED
         await self._drop(debt, policy)
         return Finding.DROPPED
 

@@ -226,14 +226,17 @@ async def test_what_a_device_missed_while_it_was_away_is_dropped_by_its_sweep() 
         assert not store.archives(old.write_id)
 
 
-async def test_a_sweep_tells_what_lies_elsewhere_and_cannot_be_judged_yet() -> None:
+async def test_a_ring_change_waits_only_for_fragments_that_a_record_may_name() -> None:
     async with coded(devices=9) as store:
         pull(store, store.devices("o")[5])
-        await store.put("o", some_bytes(100_000, 1))  # a handoff stands in
+        old = await store.put("o", some_bytes(100_000, 1))  # a handoff stands in
         bring_back(store)
         await store.put("o", some_bytes(100_000, 2))
         report = await Keeper(store).sweep()
-        assert (report.unsettled, report.misplaced) == (6, 1)
+        assert (report.unsettled, report.misplaced) == (6, 0)
+        assert len(store.archives(old.write_id)) == 6
+        pull(store, store.devices("o")[0])
+        assert (await Keeper(store).sweep()).misplaced == 1
 
 
 async def test_fragments_of_a_record_that_a_silent_voter_may_hold_stay() -> None:
