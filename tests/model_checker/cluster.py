@@ -93,6 +93,9 @@ class Cluster(ExitStack):
         revoked_s: the monotonic time at which the last rotation of the cluster's keys ended.
     """
 
+    base_settings = COMMON_SETTINGS | SETTINGS
+    current_flags = SMALL_PACKS  # which earlier releases do not know
+
     def __init__(self, folder: Path, *, is_forked: bool = True) -> None:
         super().__init__()
         self._world = real_world()
@@ -109,12 +112,7 @@ class Cluster(ExitStack):
     ) -> None:
         """Create and start the nodes; `program` may be that of an earlier release."""
         root = self.site.folder.root
-        root.mkdir(mode=0o700)
-        webhook = self.enter_context(serve_webhook(self.notified))
-        settings = (settings or {}) | {f's3.notification_targets."{WEBHOOK_ARN}"': webhook}
-        _write_settings(
-            self.site.folder, COMMON_SETTINGS | SETTINGS | settings | self._start_remote()
-        )
+        self.configure(settings)
         # On an address of its own, no other test can take the ports of a node that is down.
         host = IPv4Address("127.64.0.0") + os.getpid()
         layout = {
@@ -135,6 +133,13 @@ class Cluster(ExitStack):
             self.callback(self.nodes[-1].end)
         self.start_nodes()
 
+    def configure(self, settings: dict | None = None) -> None:
+        """Write the nodes' settings, and start the servers that they refer to."""
+        self.site.folder.root.mkdir(mode=0o700, exist_ok=True)
+        webhook = self.enter_context(serve_webhook(self.notified))
+        settings = (settings or {}) | {f's3.notification_targets."{WEBHOOK_ARN}"': webhook}
+        _write_settings(self.site.folder, self.base_settings | settings | self._start_remote())
+
     def _start_remote(self) -> dict[str, object]:
         """Start the second site, and return the settings that refer to it."""
         realms = self.site.folder.root.with_name("realms.conf")
@@ -154,7 +159,7 @@ class Cluster(ExitStack):
         """Start all nodes that are down."""
         stopped = [node for node in self.nodes if not node.is_up]
         for node in stopped:
-            node.launch(*node.flags, *(SMALL_PACKS if node.program is ATOLL else ()))
+            node.launch(*node.flags, *(self.current_flags if node.program is ATOLL else ()))
         for node in stopped:
             assert node.comes_up(), node.errors[-4000:]
             node.is_up = True

@@ -54,10 +54,10 @@ class Run:
         """Raise Violation unless the cluster behaves like the model."""
         try:
             for fault in faults:
-                _report(fault)
+                report(fault)
                 self.work_during(fault)
             self._work_until_settled()
-            self._verify()
+            self.verify()
         finally:
             verification.check_logs(self._cluster)  # a traceback explains most other failures
 
@@ -65,7 +65,7 @@ class Run:
         """Let each client do some operations, by default a batch."""
         count = self._batch if count is None else count
         with ThreadPoolExecutor(len(self.buckets)) as pool:
-            clients = [pool.submit(_operate, bucket, count) for bucket in self.buckets]
+            clients = [pool.submit(operate, bucket, count) for bucket in self.buckets]
             fault(self._cluster)
             for client in clients:
                 client.result()
@@ -75,7 +75,7 @@ class Run:
         cluster = self._cluster
         for _ in range(STEPS_MAX):
             epoch = cluster.epoch()
-            _report(f"epoch {epoch}, {cluster.rings().file.stage.name}")
+            report(f"epoch {epoch}, {cluster.rings().file.stage.name}")
             self.work_during(no_fault, self._batch // 6)
             if retry(partial(self._is_last_step, epoch)):
                 return
@@ -96,12 +96,13 @@ class Run:
             raise Unavailable(f"moves are unfinished: {orders}")
         return True
 
-    def _verify(self) -> None:
+    def verify(self) -> None:
+        """Check all buckets and their features. No client may work meanwhile."""
         counts = sum((bucket.counts for bucket in self.buckets), Counter())
-        _report(dict(counts))
+        report(dict(counts))
         expect("most operations succeed", 2 * counts["unavailable"] < counts.total(), True)
         for bucket in self.buckets:
-            _report(f"verifying {bucket.name}")
+            report(f"verifying {bucket.name}")
             if "import" in bucket.features:
                 imports.finish(self._cluster, bucket)
             verification.check_contents(bucket)
@@ -116,15 +117,15 @@ class Run:
             devices.check(self._cluster)
 
 
-def _operate(bucket: Bucket, count: int) -> None:
-    for operation in bucket.random.choices(list(OPERATIONS), list(OPERATIONS.values()), k=count):
+def operate(bucket: Bucket, count: int, weights: dict = OPERATIONS) -> None:
+    for operation in bucket.random.choices(list(weights), list(weights.values()), k=count):
         name, key = operation.__name__, bucket.random.choice(list(bucket.model.histories))
         bucket.trace[key].append(f"{time.strftime('%M:%S')} {name}")
         try:
             operation(bucket, key)
             bucket.counts[name] += 1
         except Unavailable as error:
-            _report(f"{name}: {error}")
+            report(f"{name}: {error}")
             bucket.counts["unavailable"] += 1
             time.sleep(RETRY_S)  # or a short outage would consume the whole batch
         except Violation as error:
@@ -136,6 +137,6 @@ async def _open_orders(store) -> list:
     return [order async for order in open_orders(store)]
 
 
-def _report(event: object) -> None:
+def report(event: object) -> None:
     """Add a line to the timeline that pytest shows after a failure."""
     print(time.strftime("%X"), event)  # noqa: T201

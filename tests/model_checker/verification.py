@@ -126,13 +126,15 @@ def check_expiration(bucket: Bucket, _remote: Client) -> None:
     for key in bucket.model.expiring:
         retry(partial(bucket.s3, "HEAD", key, statuses=[404]), Violation)
         del bucket.model.uncertain[key]
+    bucket.model.expiring.clear()
     retry(partial(reads.list_versions, bucket, ""), Violation)
 
 
 def check_inventory(bucket: Bucket, _remote: Client) -> None:
     """An inventory has every version, with the size of its data."""
-    bucket.add_inventory("final")
-    files = retry(partial(_reports, bucket, f"{bucket.name}/final/data/"))
+    name = f"final-{bucket.counts.total()}"  # each is written only once a day
+    bucket.add_inventory(name)
+    files = retry(partial(_reports, bucket, f"{bucket.name}/{name}/data/"))
     rows = csv.reader(gzip.decompress(files[0]).decode().splitlines())
     sizes = {row[2]: row[-1] for row in rows}
     for key, version in bucket.model.versions():
