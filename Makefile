@@ -5,6 +5,7 @@
 #   make install PYTHON=/opt/python3.13        a Python of your choice
 #   make check ARGS=compute                    the quick tests of a package
 #   make test-long JOBS=2                      two files at once
+#   make soak ARGS="--seed 2 --minutes 30"     another schedule and duration
 #   make test SANDBOX=COMMAND                  run the tests inside it, once all is installed (test-long too)
 
 BUILD_INPUTS := pyproject.toml setup.py constraints.txt tools/install.sh tools/uv.sh \
@@ -15,7 +16,7 @@ BIN := .venv/bin
 # Some machines forbid it; a cloud's processes would then all compile the same sources at each start.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help setup up down status compile wheel image install check test run-tests coverage test-long lint docs site bench clean
+.PHONY: help setup up down status compile wheel image install check test run-tests coverage test-long soak lint docs site bench clean
 
 help:
 	@echo "make up       build what is missing, start a cloud, print how to use it"
@@ -30,6 +31,7 @@ help:
 	@echo "make run-tests  the same tests, without the checks and without compiling"
 	@echo "make coverage branch coverage of these tests, in build/coverage"
 	@echo "make test-long  clusters under faults, real guests, tempest and OpenTofu; takes hours, resumes"
+	@echo "make soak     five nodes with all features under faults, for an hour; needs root"
 	@echo "make lint     run the checks alone"
 	@echo "make docs     write the generated pages of docs/"
 	@echo "make site     the manual as a site with search, in build/site"
@@ -75,6 +77,11 @@ coverage: .venv-clients/installed build/tiny.qcow2
 
 test-long: .venv/compiled .venv-clients/installed build/tiny.qcow2
 	@$(BIN)/python tools/long.py $(ARGS)
+
+soak: .venv/compiled .venv-clients/installed build/tiny.qcow2
+	@tools/long/released.sh
+	@tools/long/soak.sh
+	$(BIN)/python -m tests.soak $(ARGS)
 
 lint: .venv/installed-check
 	$(BIN)/ruff check

@@ -1,0 +1,49 @@
+"""Decides whether a measurement keeps growing. No I/O."""
+
+from collections.abc import Sequence
+from itertools import pairwise
+from typing import NamedTuple
+
+WINDOWS = 5
+SAMPLES_MIN = 4
+FULL_SPAN_S = 1800
+"""A shorter series must grow by more, in proportion: caches, logs and grace periods fill first."""
+
+
+class Tolerance(NamedTuple):
+    """Growth up to an amount, or up to a ratio of the earlier value, is harmless.
+
+    Attributes:
+        span_s_min: a shorter series is not judged, because it mostly shows the order of the events.
+    """
+
+    unit: str
+    amount: float
+    ratio: float
+    span_s_min: float = 0
+
+
+TOLERANCES = {
+    "memory": Tolerance("MiB", 48, 0.2),
+    "descriptors": Tolerance("open", 30, 0.2),
+    "space": Tolerance("% full", 3, 0, FULL_SPAN_S),
+    "latency": Tolerance("ms", 5, 1, FULL_SPAN_S),
+}
+
+
+def find_growth(samples: Sequence[tuple[float, float]], tolerance: Tolerance) -> list[float]:
+    """Return the levels of a series of times and values if it keeps growing, or else nothing.
+
+    The level of each fifth is its 10th percentile, which ignores bursts and other load on the
+    machine. The first fifth is the warm-up. Each later one must contribute, so that a step, or a
+    cache that fills up, is no growth.
+    """
+    size = len(samples) // WINDOWS
+    if size < SAMPLES_MIN:
+        return []
+    values = [value for _, value in samples[-size * WINDOWS :]]
+    levels = [sorted(values[n * size : (n + 1) * size])[size // 10] for n in range(1, WINDOWS)]
+    total, span_s = levels[-1] - levels[0], samples[-1][0] - samples[0][0]
+    limit = max(tolerance.amount * max(1, FULL_SPAN_S / span_s), tolerance.ratio * levels[0])
+    is_steady = all(later - earlier > total / 8 for earlier, later in pairwise(levels))
+    return levels if total > limit and is_steady and span_s >= tolerance.span_s_min else []

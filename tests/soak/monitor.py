@@ -1,0 +1,102 @@
+"""Measures the sites and reads their logs; raises Violation for growth or a traceback."""
+
+import json
+import re
+import time
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+
+import psutil
+
+from atoll.supervisor.lock import holder
+from tests.cloud.running_cloud import ATOLL, RunningCloud
+from tests.model_checker.model import Violation
+from tests.model_checker.run import report
+from tests.soak.growth import TOLERANCES, WINDOWS, find_growth
+from tests.soak.sites import Primary
+
+
+class Monitor:
+    """The record of a run. Times are seconds since its start.
+
+    Attributes:
+        series: times and values, by kind and name. Each life of a process has its own.
+        phases: the start and name of each.
+        logged: how often the current release logged each event.
+        pulled: the folder of the disk that is being replaced, if any.
+        is_steady: whether the disks are filled, and no event distorts their usage.
+    """
+
+    def __init__(self) -> None:
+        self.series = {kind: defaultdict(list) for kind in (*TOLERANCES, "disks", "health")}
+        self.phases: list[tuple[float, str]] = []
+        self.logged: Counter[str] = Counter()
+        self.is_steady = False
+        self.pulled = ""
+        self._start_s = time.monotonic()
+        self._offsets: Counter[RunningCloud] = Counter()
+
+    def now_s(self) -> float:
+        return time.monotonic() - self._start_s
+
+    @contextmanager
+    def phase(self, name: str) -> Iterator[None]:
+        self.is_steady = False
+        self.phases.append((self.now_s(), name))
+        report(f"== {name}, at {self.now_s():.0f} s")
+        yield
+        self.is_steady = True
+
+    def record(self, kind: str, name: str, value: float) -> None:
+        samples, tolerance = self.series[kind][name], TOLERANCES.get(kind)
+        samples.append((self.now_s(), value))
+        if (
+            tolerance
+            and len(samples) % WINDOWS == 0
+            and (levels := find_growth(samples, tolerance))
+        ):
+            values = ", ".join(f"{level:.1f}" for level in levels)
+            raise Violation(f"{kind} of {name} kept growing: {values} {tolerance.unit}")
+
+    def timed(self, name: str, action: Callable, *arguments: object) -> None:
+        start_s = self.now_s()
+        action(*arguments)
+        self.record("latency", name, 1000 * (self.now_s() - start_s))
+
+    def measure_disks(self, cluster: Primary) -> None:
+        for device, (used, capacity) in cluster.usage().items():
+            self.record("disks", f"device {device}", 100 * used / capacity)
+        if self.is_steady:
+            self.record("space", "all disks", cluster.percent_full())
+
+    def measure_processes(self, node: RunningCloud) -> None:
+        locks = {path.stem: path for path in node.folder.role_locks.glob("*.lock")}
+        for role, lock in (locks | {"supervisor": node.folder.lock}).items():
+            if pid := holder(lock):
+                with suppress(psutil.NoSuchProcess):
+                    process, name = (
+                        psutil.Process(pid),
+                        f"{role} on {node.folder.root.name} ({pid})",
+                    )
+                    memory = process.memory_info()
+                    self.record("memory", name, (memory.rss - memory.shared) / 2**20)
+                    self.record("descriptors", name, process.num_fds())
+
+    def read_log(self, node: RunningCloud) -> None:
+        """Check the new lines. A released version cannot be fixed, so it may log tracebacks."""
+        path = node.folder.root.with_suffix(".stderr")
+        with path.open("rb") as file:
+            file.seek(self._offsets[node])
+            lines = [line for line in file if line.endswith(b"\n")]
+        self._offsets[node] += sum(map(len, lines))
+        for line in lines if node.program is ATOLL else ():
+            event = json.loads(line) if line.startswith(b"{") else {"exception": line.decode()}
+            if "exception" in event and not self._is_injected(event["exception"]):
+                raise Violation(f"{path.name} has a traceback:\n{event['exception']}")
+            self.logged[event.get("event")] += 1
+
+    def _is_injected(self, exception: str) -> bool:
+        """The disk process ends with the error of its disk."""
+        pattern = rf"(DiskError|IndexFailedError): .*({re.escape(self.pulled)}|Input/output error)"
+        return bool(self.pulled and re.search(pattern, exception.rstrip("+- \n").split("\n")[-1]))

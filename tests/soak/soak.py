@@ -1,0 +1,195 @@
+"""The sites and clients of a run: their start, the upgrade, and the checks between events."""
+
+import json
+import random
+import time
+from contextlib import closing
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+from tests.cloud.running_cloud import ATOLL
+from tests.model_checker import devices, verification, writes
+from tests.model_checker.buckets import SEGMENTS, SLOW_FEATURES, Bucket
+from tests.model_checker.client import DEADLINE_S, Client, retry
+from tests.model_checker.cluster import Node
+from tests.model_checker.model import Unavailable, Violation, expect
+from tests.model_checker.run import OPERATIONS, Run, operate, report
+from tests.model_checker.test_conversion import finish
+from tests.model_checker.test_sites import catch_up, follow
+from tests.soak import health
+from tests.soak.ballast import Ballast, Blob, list_objects
+from tests.soak.monitor import Monitor
+from tests.soak.pruning import prune_unreferenced, prune_versions
+from tests.soak.sites import DAY_S, PATIENCE_S, Primary, Standby, command
+from tests.soak.tasks import Tasks
+from tests.soak.volumes import VOLUME_SIZE, Guest
+
+PERCENT_FULL_MIN, PERCENT_FULL_MAX = 70, 85
+HEALTH_DEADLINE_S = 240
+OFFSITE = "offsite"
+
+
+class Soak:
+    """Call `start`, `upgrade` and `add_features` in this order.
+
+    Attributes:
+        random: makes the choices of the schedule.
+        survivor: is never killed, so that its processes grow old.
+    """
+
+    def __init__(
+        self, cluster: Primary, tasks: Tasks, monitor: Monitor, folder: Path, seed: int
+    ) -> None:
+        self.cluster, self.tasks, self.monitor = cluster, tasks, monitor
+        self.random = random.Random(seed)
+        self.standby = Standby(folder / "standby")
+        self.guests: list[Guest] = []
+        self._folder, self._seed = folder, seed
+        # 0.3.0 returns the wrong data for these objects through S3.
+        self._weights = OPERATIONS | {writes.swift_put_composite: 0}
+        self._has_compacted = False
+
+    def start(self) -> None:
+        """Fill a cluster of the previous release, and start the clients."""
+        cluster = self.cluster
+        cluster.start_previous_release()
+        self.survivor = self.random.choice(cluster.nodes)
+        self.tasks.start("monitor", self.observe, 2)
+        # 0.3.0 loses replicated changes in an outage, and cannot copy some transitioned objects.
+        command(cluster.site, "keeper", "pause", "messenger", "lifecycle")
+        self._client = cluster.client()
+        self._ballast = Ballast(cluster.client(), random.Random(f"{self._seed} ballast"))
+        self._run = Run(cluster, self._seed, batch=0)
+        for bucket in self._run.buckets:
+            self.tasks.start(f"client bucket {bucket.name}", partial(self._operate, bucket), 0.5)
+        self._add_guest(self.survivor, "plain")
+        while cluster.percent_full() < PERCENT_FULL_MIN + 1:
+            self._ballast.add()
+        self._ballast_per_disk_bytes = self._ballast.size_bytes // len(cluster.disks)
+        self.tasks.start("client ballast", self._ballast.step, 1)
+        retry(partial(self._client.s3, "PUT", "probe", statuses=(200, 409)))
+        probe = partial(self._probe, cluster.client(), Blob("probe/object", 20_000))
+        self.tasks.start("client probe", probe, 1)
+
+    def upgrade(self) -> None:
+        """Restart node after node, without waiting for repair: majorities must suffice."""
+        for node in self.random.sample(self.cluster.nodes, len(self.cluster.nodes)):
+            report(f"upgrading {node.folder.root.name}")
+            node.is_up = False
+            expect("the exit status of 0.3.0", node.stop(), 0)
+            with self.tasks.paused("monitor"):
+                self.monitor.read_log(node)
+                node.program = ATOLL
+            self.cluster.start_nodes()
+        self._weights = OPERATIONS
+        command(self.cluster.site, "keeper", "resume")
+        self.expect_health(health.UPGRADING)
+        finish(self.cluster)
+
+    def add_features(self) -> None:
+        """Start the standby, an encrypted volume with off-site backups, and periodic reports."""
+        cluster, remote = self.cluster, self.cluster.remote_client()
+        cluster.callback(self.standby.end)
+        self.standby.start(*Standby.FLAGS)
+        follow(self.standby, cluster)
+        with self.tasks.paused("client bucket"):
+            for bucket in self._run.buckets:
+                bucket.features |= SLOW_FEATURES[bucket.name] - {"import"}
+                bucket.create(remote)
+        self._add_guest(self.victim(), "encrypted", "--encrypted")
+        remote.s3("PUT", OFFSITE)
+        keys, secret = cluster.remote.credentials(), self._folder / "secret"
+        secret.write_text(keys["AWS_SECRET_ACCESS_KEY"])
+        url = f"http://{cluster.remote.host}:{cluster.remote.port}/{OFFSITE}"
+        access = "--access-key", keys["AWS_ACCESS_KEY_ID"], "--secret-file", secret
+        offsite = partial(command, self.survivor, "volume", "offsite")
+        offsite("add-target", OFFSITE, url, *access, "--new-key-file", self._folder / "key")
+        offsite("schedule", "encrypted", OFFSITE, "--every", f"{DAY_S}s", "--last", 7)
+
+    def extend_ballast(self) -> None:
+        """Add a fixed amount for each new disk: filling to a level would hide leaked space."""
+        with self.tasks.paused("client ballast"):
+            while self._ballast.size_bytes < self._ballast_per_disk_bytes * len(self.cluster.disks):
+                self._ballast.add()
+
+    def victim(self) -> Node:
+        node = self.random.choice([one for one in self.cluster.nodes if one is not self.survivor])
+        report(f"chose {node.folder.root.name}, with devices {self.cluster.devices_of(node)}")
+        return node
+
+    def observe(self) -> None:
+        self.monitor.measure_disks(self.cluster)
+        for node in (*self.cluster.nodes, self.cluster.remote, self.standby):
+            if node.starts:
+                self.monitor.read_log(node)
+                if node is not self.cluster.remote:  # that one keeps every version
+                    self.monitor.measure_processes(node)
+
+    def expect_health(self, state: health.State) -> None:
+        """Wait until `atoll health` reports this state, and nothing else."""
+
+        def poll() -> None:
+            done = self.survivor.atoll("health", "--json", patience_s=DEADLINE_S)
+            expect("errors of atoll health", done.stderr, "")
+            result = json.loads(done.stdout)
+            self.monitor.record("health", "verdict", done.returncode)
+            report(f"health: {result['verdict']} {[one['message'] for one in result['reasons']]}")
+            actual = state.with_little_space() if self.cluster.tight_devices() else state
+            if problems := health.contradictions(actual, result):
+                time.sleep(2)  # the command competes with the repair for the CPU
+                raise Unavailable("; ".join(problems))
+
+        retry(poll, deadline_s=HEALTH_DEADLINE_S)
+
+    def verify(self) -> None:
+        """Pause the clients, and read everything at both sites."""
+        with self.tasks.paused("client"):
+            self._run.verify()
+            report("verifying the ballast, the volumes and all copies")
+            self._ballast.check(self._client)
+            for guest in self.guests:
+                guest.check()
+            retry(partial(devices.check_fsck, self.cluster))
+            self._verify_standby()
+            self._check_coverage()
+            prune_unreferenced(self._client, self._run.buckets)
+
+    def _verify_standby(self) -> None:
+        report("verifying the standby")
+        retry(partial(catch_up, self.standby), Violation, PATIENCE_S)
+        retry(partial(command, self.standby, "site", "verify"), Violation)
+        with closing(Client(self.standby.running, self.cluster.site.credentials())) as client:
+            for bucket in self._run.buckets:
+                verification.check_contents(replace(bucket, client=client))
+            self._ballast.check(client)
+
+    def _check_coverage(self) -> None:
+        """The run must not pass because a feature was idle."""
+        statuses = devices.disk_statuses(self.cluster)
+        self._has_compacted |= any(
+            one["compacted_bytes"] + one["packs_deleted"] for one in statuses
+        )
+        expect("a pack was compacted", self._has_compacted, True)
+        expect("a listing was split", self.monitor.logged["shards replaced"] > 0, True)
+        classes = list_objects(self._client, SEGMENTS).values()
+        expect("an object was transitioned", "GLACIER" in classes, True)
+        if not PERCENT_FULL_MIN <= (percent := self.cluster.percent_full()) <= PERCENT_FULL_MAX:
+            raise Violation(f"the disks are {percent:.1f} % full")
+
+    def _add_guest(self, node: Node, name: str, *flags: str) -> None:
+        command(node, "volume", "create", name, "--size", VOLUME_SIZE, *flags)
+        guest = self.cluster.enter_context(closing(Guest(node, name)))
+        self.guests.append(guest)
+        chance = random.Random(f"{self._seed} volume {name}")
+        step = partial(self.monitor.timed, f"{name} volume", guest.step, chance)
+        self.tasks.start(f"client volume {name}", step, 0.25)
+
+    def _operate(self, bucket: Bucket) -> None:
+        operate(bucket, 1, self._weights)
+        prune_versions(bucket)
+
+    def _probe(self, client: Client, blob: Blob) -> None:
+        self.monitor.timed("PUT", blob.write, client)
+        self.monitor.timed("GET", blob.check, client)
+        self.monitor.timed("listing", client.s3, "GET", SEGMENTS, {"max-keys": "5"})

@@ -1,0 +1,89 @@
+"""The soak's verdicts fail what they should, and nothing else."""
+
+import math
+import random
+
+import pytest
+
+from tests.model_checker.model import Violation
+from tests.soak import health
+from tests.soak.growth import TOLERANCES, find_growth
+
+NODE_DOWN = {"node_down": "node two is silent", "device_down": "device 1 is down (silent)"}
+
+
+def first_alarm_s(kind, value_at):
+    """Check an hour's series once a minute while it grows, as a run does."""
+    chance = random.Random(0)
+    samples = [(at_s, value_at(at_s) * chance.uniform(1, 1.02)) for at_s in range(0, 3600, 5)]
+    ends = range(0, len(samples), 12)
+    return next((5 * end for end in ends if find_growth(samples[:end], TOLERANCES[kind])), None)
+
+
+@pytest.mark.parametrize(
+    ("kind", "value_at", "deadline_s"),
+    [
+        ("memory", lambda s: 60 + s / 30, 3000),
+        ("memory", lambda s: 60 + s / 30 + s % 100, 3000),
+        ("descriptors", lambda s: 80 + s // 40, 2400),
+        ("descriptors", lambda s: 80 + 10 * s, 120),
+        ("space", lambda s: 72 + s / 500, 3000),
+        ("latency", lambda s: 10 + s / 100, 3000),
+    ],
+    ids=["memory", "memory under bursts", "descriptors", "fast leak", "space", "latency"],
+)
+def test_growth_is_found(kind, value_at, deadline_s):
+    assert first_alarm_s(kind, value_at) <= deadline_s
+
+
+@pytest.mark.parametrize(
+    ("kind", "value_at"),
+    [
+        ("memory", lambda s: 120 - 80 * math.exp(-s / 300)),
+        ("memory", lambda s: 60 + 200 * (s > 1500)),
+        ("descriptors", lambda s: 80 + s // 600),
+        ("space", lambda s: 72 + min(s, 900) / 150),
+        ("space", lambda s: 72 + s % 600 / 60),
+        ("latency", lambda s: 10 + s * (s % 20 > 0)),
+        ("latency", lambda s: 10 + 90 * (s > 2000)),
+    ],
+    ids=["cache", "step", "drift", "grace period", "compaction", "bursts", "busy machine"],
+)
+def test_no_false_alarm(kind, value_at):
+    assert first_alarm_s(kind, value_at) is None
+
+
+def contradictions(state, verdict, reasons):
+    listed = [{"check": check, "message": message} for check, message in reasons.items()]
+    return health.contradictions(state, {"verdict": verdict, "reasons": listed})
+
+
+@pytest.mark.parametrize(
+    ("state", "verdict", "reasons", "count"),
+    [
+        (health.HEALTHY, "ok", {}, 0),
+        (health.HEALTHY, "warning", {"device_slow": "device 3 is slow"}, 0),
+        (health.HEALTHY, "warning", {"copies_missing": "1"}, 1),
+        (health.HEALTHY, "warning", NODE_DOWN, 2),
+        (health.node_down("two", 1), "critical", NODE_DOWN | {"last_copy": "7"}, 0),
+        (health.node_down("two", 1), "ok", {}, 2),
+        (health.device_down(1), "warning", NODE_DOWN, 1),
+        (health.device_down(1), "warning", {"device_down": "device 10 is down"}, 2),
+        (health.device_slow(1), "warning", {"device_slow": "device 3 is slow"}, 1),
+    ],
+)
+def test_health_must_name_the_injected_fault_and_no_other(state, verdict, reasons, count):
+    assert len(contradictions(state, verdict, reasons)) == count
+
+
+@pytest.mark.parametrize(
+    ("state", "verdict", "reasons"),
+    [
+        (health.node_down("two", 1), "critical", NODE_DOWN | {"objects_lost": "1"}),
+        (health.node_down("two", 1), "ok", NODE_DOWN),
+        (health.device_full(1), "warning", {"device_full": "device 1 is full"}),
+    ],
+)
+def test_a_loss_or_a_wrong_severity_fails_at_once(state, verdict, reasons):
+    with pytest.raises(Violation):
+        contradictions(state, verdict, reasons)
