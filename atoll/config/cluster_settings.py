@@ -96,14 +96,25 @@ def inherit(config: Config, disk: Disk, data: Path) -> Inheritance:
         shared = ClusterSettings.of(read_cluster(disk, data)).values
     except RefusedError as error:
         return Inheritance(config, frozenset(), (str(error),))
-    values = {name: value for name, value in shared.items() if name not in own}
-    try:
-        return Inheritance(apply_shared(config, values), frozenset(values))
-    except ConfigError:
-        problems = []
+    return apply_usable(config, {name: value for name, value in shared.items() if name not in own})
+
+
+def apply_usable(config: Config, values: Mapping[str, Any]) -> Inheritance:
+    """Add those of the cluster's settings that this release can use."""
+    known, problems = {}, {}
     for name, value in values.items():
         try:
-            config = apply_shared(config, {name: value})
+            config.replace(WHERE, {name: value})
+            known[name] = value
         except ConfigError as error:
-            problems.append(f"{name} is ignored: {error}")
-    return Inheritance(config, frozenset(config.explicit().keys() - own), tuple(problems))
+            problems[name] = error
+    try:
+        config = apply_shared(config, known)  # together, because some need each other
+    except ConfigError:
+        for name, value in known.items():
+            try:
+                config = apply_shared(config, {name: value})
+            except ConfigError as error:
+                problems[name] = error
+    messages = (f"{name} is ignored: {problems[name]}" for name in values if name in problems)
+    return Inheritance(config, frozenset(values.keys() - problems.keys()), tuple(messages))

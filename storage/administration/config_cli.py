@@ -72,30 +72,26 @@ def set_command(
 
     A value is TOML, or a bare word. If one is invalid, nothing changes.
     """
-    from atoll.config import Config
     from atoll.up.flags import parse_assignment
     from storage.administration.settings import change_settings
     from storage.node.running import run_on_cloud
 
     assigned = dict(parse_assignment(one, "config set") for one in assignments)
-    removed = {setting for name in unset for setting in Config().expand(name)}
-    if not assigned and not removed:
+    if not assigned and not unset:
         raise OperatorError("give SECTION.SETTING=VALUE, or --unset SECTION.SETTING")
-    if len(assigned) < len(assignments) or removed & assigned.keys():
+    if len(assigned) < len(assignments):
         raise OperatorError("a setting is given twice")
     user = os.environ.get("SUDO_USER") or os.environ.get("USER") or f"uid{os.getuid()}"
 
     async def change(running: Running) -> None:
         author = f"{user}@{running.node.identity.name or os.uname().nodename}"
-        new, changes = await change_settings(
-            running.node, assigned, removed, author, preview=preview
-        )
+        new, changes = await change_settings(running.node, assigned, unset, author, preview=preview)
         for one in changes:
             click.echo(printable(f"{one.setting}: {one.old} -> {one.new}"))
         is_stored = changes and not preview
         click.echo(f"Stored revision {new.revision}." if is_stored else "Nothing was changed.")
         planned = {one.setting for one in changes} if preview else set()
-        await _explain(running, {*assigned, *removed}, planned)
+        await _explain(running, {*assigned, *unset, *(one.setting for one in changes)}, planned)
 
     run_on_cloud(data, change, DEADLINE_S)
 

@@ -12,7 +12,12 @@ from typing import Any, Final, NamedTuple
 
 from atoll.cluster import read_cluster, update_cluster
 from atoll.config import Config
-from atoll.config.cluster_settings import ClusterSettings, adopt_settings, apply_shared
+from atoll.config.cluster_settings import (
+    ClusterSettings,
+    adopt_settings,
+    apply_shared,
+    apply_usable,
+)
 from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError
 from atoll.log import timestamp
@@ -76,23 +81,48 @@ async def change_settings(
     await node.store.features.activate(ADMINISTRATION)
     for _ in range(ATTEMPTS_MAX):
         old, history, write_id = await read_settings(node)
-        values = {name: value for name, value in old.values.items() if name not in unset}
-        new = ClusterSettings(old.revision + 1, {**values, **assigned})
-        before, after = apply_shared(Config(), old.values), apply_shared(Config(), new.values)
-        if len(json.dumps(new)) > SIZE_BYTES_MAX:
-            raise OperatorError(f"the cluster's settings may have at most {SIZE_BYTES_MAX} bytes")
+        new, differences = edit_settings(old, assigned, unset)
         stamp = new.revision, timestamp(node.store.world.clock.wall_ns()), author
-        changes = [
-            Change(*stamp, name, display_value(before, name), display_value(after, name))
-            for name in sorted({*assigned, *unset})
-            if old.values.get(name) != new.values.get(name)
-        ]
+        changes = [Change(*stamp, *difference) for difference in differences]
         if preview or not changes:
             return old, changes
         content = {**new._asdict(), "history": [*history, *changes][-HISTORY_MAX:]}
         if await DOCUMENT.replace(node.store, content, write_id):
             return new, changes
     raise DOCUMENT.contended()
+
+
+def edit_settings(
+    old: ClusterSettings, assigned: Mapping[str, Any], unset: Collection[str]
+) -> tuple[ClusterSettings, list[tuple[str, str, str]]]:
+    """Return the next revision, and the name, old and new value of each changed setting.
+
+    A stored setting that this release cannot use stays, because other nodes may, until it is unset.
+
+    Raises:
+        OperatorError: the result would be invalid.
+    """
+    before = apply_usable(Config(), old.values)
+    ignored = old.values.keys() - before.names
+    removed = ignored.intersection(unset)
+    removed.update(name for word in unset if word not in ignored for name in Config().expand(word))
+    if removed & assigned.keys():
+        raise OperatorError("a setting is given twice")
+    kept = {name: value for name, value in old.values.items() if name not in removed}
+    usable = {name: value for name, value in kept.items() if name not in ignored}
+    after = apply_shared(Config(), {**usable, **assigned})
+    new = ClusterSettings(old.revision + 1, {**kept, **assigned})
+    if len(json.dumps(new)) > SIZE_BYTES_MAX:
+        raise OperatorError(f"the cluster's settings may have at most {SIZE_BYTES_MAX} bytes")
+    return new, [
+        (
+            name,
+            "ignored" if name in ignored else display_value(before.config, name),
+            "unset" if name in ignored & removed else display_value(after, name),
+        )
+        for name in sorted({*assigned, *removed})
+        if old.values.get(name) != new.values.get(name)
+    ]
 
 
 async def update_copy(node: Node) -> None:

@@ -8,6 +8,7 @@ from atoll.config.cluster_settings import ClusterSettings, adopt_settings, apply
 from atoll.errors import ConfigError
 from atoll.up.flags import display_value
 from atoll.world import real_world
+from storage.administration.settings import edit_settings
 from storage.fleet.agreement import disagreements, setting_fingerprints
 
 WORLD = real_world()
@@ -25,6 +26,18 @@ def test_a_node_overrides_the_cluster_and_ignores_what_it_cannot_use(tmp_path):
     assert config.explicit() == {"s3.buckets_max": 5, "log.level": "debug"}
     assert names == {"s3.buckets_max"}
     assert [problem.split()[0] for problem in problems] == ["supervisor.user", "s3.new"]
+
+
+@pytest.mark.parametrize("name", ["s3.new", "new.setting", "log.level"])
+def test_a_setting_of_another_release_blocks_no_change_and_can_be_unset(name):
+    old = ClusterSettings(1, {name: "new", "s3.buckets_max": 5})
+    new, changes = edit_settings(old, {"s3.buckets_max": 6}, ())
+    assert (new.values[name], changes) == ("new", [("s3.buckets_max", "5", "6")])
+    new, changes = edit_settings(new, {}, [name])
+    assert (new, changes) == ((3, {"s3.buckets_max": 6}), [(name, "ignored", "unset")])
+    for assigned, unset in (({name: "newer"}, ()), ({}, ["s3.typo"])):
+        with pytest.raises(ConfigError):
+            edit_settings(old, assigned, unset)
 
 
 def test_a_copy_never_returns_to_an_older_revision():
