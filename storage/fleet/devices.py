@@ -11,7 +11,7 @@ import trio
 
 from atoll.config import DeviceSettings, ServerSettings
 from atoll.data_folder import DataFolder
-from atoll.errors import OperatorError
+from atoll.errors import OperatorError, RefusedError
 from ring import Device, RingInputError
 from ring.builder import Builder
 from storage.data_folder import StorageFolder
@@ -383,8 +383,10 @@ class Replacement:
             raise OperatorError(f"device {number} belongs to the node at {rpc_address(device)}")
         path = StorageFolder(running.data).device(number)
         self._folder = DeviceFolder(running.world.disk, path)
-        description = self._folder.read()
-        self._is_begun = description is not None and self._folder.failure() is None
+        try:
+            self._is_begun = self._folder.read() is not None and self._folder.failure() is None
+        except RefusedError:  # the preview is needed while the dead disk is still mounted
+            self._is_begun = False
         if self._is_begun and self._folder.is_filled():
             raise OperatorError(
                 f"device {number} works; empty it by atoll device drain {number}, or add another "
@@ -399,6 +401,7 @@ class Replacement:
     async def carry_out(self, tell: Callable[[str], None]) -> None:
         """Format the new disk, unless that was done already, and wait until it has its vote."""
         if not self._is_begun:
+            self._folder.read()  # says what is wrong with a disk that cannot be read
             await self._running.world.threads.run(self._format)
         check_option(self._folder, self._index_parent)
         ask = ask_supervisor(self._running.world, DataFolder(self._running.data))

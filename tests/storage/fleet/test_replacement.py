@@ -7,6 +7,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
+import trio
 
 from atoll.config import DeviceSettings
 from atoll.errors import OperatorError
@@ -35,6 +36,10 @@ def test_it_goes_on_until_the_device_votes(tmp_path: Path) -> None:
     folder.set_filled()
     with pytest.raises(OperatorError, match="device 0 works"):
         Replacement(running, 0)
+    (folder.root / "device.json").write_text("unreadable")
+    replacement = Replacement(running, 0)  # for a preview
+    with pytest.raises(OperatorError, match="damaged"):
+        trio.run(replacement.carry_out, print)
 
 
 def test_a_device_is_filled_by_a_majority_where_there_is_one() -> None:
