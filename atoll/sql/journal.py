@@ -140,6 +140,15 @@ def find_incomplete_file(folder: Path, mark: Mark) -> str | None:
     return None
 
 
+def last_sequence(disk: Disk, folder: Path) -> int:
+    """Return the last entry that a folder has; 0 if it is unmarked or incomplete. Blocks."""
+    mark = read_mark(disk, folder)
+    if mark is None or find_incomplete_file(folder, mark):
+        return 0
+    positions = [mark.position, *(read_position(folder / name) for name in mark.files)]
+    return max(one.sequence for one in positions if one and one.history == mark.position.history)
+
+
 def remove_mark(disk: Disk, folder: Path) -> None:
     """Detach a folder from the log. Blocks."""
     if MARK_NAME in disk.entries(folder):

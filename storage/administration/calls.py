@@ -30,6 +30,7 @@ OPERATIONS: Final = {
     "restart": "storage.administration.settings:restart_node",
     "keys": "storage.administration.rotation:report_keys",
     "unwrap": "storage.administration.rotation:unwrap_secret",
+    "tables": "storage.administration.survivors:report_tables",
     "scan": "storage.administration.key_scan:scan_page",
 }
 """Name → ``async def operation(running, *arguments)``, imported on first use.

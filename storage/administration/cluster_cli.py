@@ -7,7 +7,7 @@ from pathlib import Path
 import click
 
 from atoll.commands import data_option
-from storage.recovery_cli import cluster_group
+from storage.administration.recovery_cli import cluster_group
 
 
 @cluster_group.command()

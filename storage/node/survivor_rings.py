@@ -20,10 +20,10 @@ from storage.model.collections import Collections
 from storage.model.policies import Policy
 from storage.placement.lost_devices import mark_lost
 from storage.placement.node_file import rpc_address
-from storage.placement.rings import ACCOUNTS, CONTAINERS, Rings
+from storage.placement.rings import ACCOUNTS, CONTAINERS, Rings, open_rings
 from storage.placement.rings_file import RingsFile, Stage
 from storage.placement.voters import OfRanges
-from storage.proxy.agreement.quorum import majority
+from storage.proxy.agreement.quorum import blocking, majority
 
 EPOCHS_SKIPPED = 1000
 """The store may hold decisions that the survivors never adopted. These must not count as newer."""
@@ -33,8 +33,8 @@ class Survival(NamedTuple):
     """How many partitions of a ring are in each state.
 
     Attributes:
-        complete: the survivors have every acknowledged write.
-        stale: they have a copy, but a write may have been acknowledged without them.
+        complete: every read after the recovery sees every acknowledged write.
+        stale: the survivors have a copy, but a read may miss such a write.
         lost: they have no copy, or too few fragments.
     """
 
@@ -53,18 +53,17 @@ def has_majorities(rings: Rings, devices: set[int]) -> bool:
     )
 
 
-def assess(rings: Rings, devices: set[int]) -> Iterator[Survival]:
-    """Yield what is left of each ring on some devices."""
-    file = rings.file
-    if file.stage in (Stage.JOINING, Stage.FENCED, Stage.PROVING):
-        file = replace(file, joined=file.joined - 1)  # the newest voter may lack earlier writes
-    proven = {name: voters for name, _, voters in _voters_by_ring(replace(rings, file=file))}
+def assess(rings: Rings, recovered: RingsFile, devices: set[int]) -> Iterator[Survival]:
+    """Yield what the recovered rings keep of each ring; `devices` are those that have data."""
+    after, proven = open_rings(recovered, "the recovered rings"), _proven_voters(rings)
+    future, lost = {name: voters for name, _, voters in _voters_by_ring(after)}, after.lost
     for name, policy, voters in _voters_by_ring(rings):
         states: Counter[str] = Counter()
         for partition, numbers in enumerate(voters):
-            left = len(devices.intersection(numbers))
+            left, new = len(devices.intersection(numbers)), set(future[name][partition])
+            unheard = len(new - lost) - majority(len(new))  # so many survivors may a read skip
             is_stale = any(
-                len(set(group) - devices) >= majority(len(group))
+                len(set(group) - (new & devices)) + unheard >= majority(len(group))
                 for group in (numbers, proven[name][partition])
             )
             if policy and policy.is_erasure:
@@ -135,6 +134,14 @@ def _voters_by_ring(rings: Rings) -> Iterator[tuple[str, Policy | None, OfRanges
         yield name, policy, ranges[:: len(ranges) // rings.by_name[name].partitions]
 
 
+def _proven_voters(rings: Rings) -> dict[str, OfRanges]:
+    """Return each ring's voters without the newest one, while that may lack earlier writes."""
+    file = rings.file
+    if file.stage in (Stage.JOINING, Stage.FENCED, Stage.PROVING):
+        file = replace(file, joined=file.joined - 1)
+    return {name: voters for name, _, voters in _voters_by_ring(replace(rings, file=file))}
+
+
 def _fragment_table(builder: Builder, devices: set[int], spare: list[int]) -> list[list[int]]:
     """Return each partition's devices. They keep their positions, which number the fragments."""
     table: list[list[int]] = builder.table.T.tolist()
@@ -149,21 +156,25 @@ def _replica_table(
 ) -> list[list[int]]:
     """Return each partition's survivors, followed by lost devices for the replicas to rebuild.
 
-    There are no more replicas than nodes (`domains`), unless they exist: they might not fit.
+    There are no more replicas than nodes (`domains`), because they might not fit, unless they exist
+    or a smaller majority could miss a write.
     """
     ring, table, most = rings.by_name[name], [], domains
+    proven = _proven_voters(rings)[name]
     for partition, numbers in enumerate(voters):
         listed = [
             device.id
             for source in (ring, rings.other.get(name, ring))
             for device in source.primaries(partition)
         ]
-        survivors = [number for number in numbers if number in devices]
+        is_enough = len(devices.intersection(proven[partition])) >= majority(len(proven[partition]))
+        group = proven[partition] if is_enough else numbers
+        survivors = [number for number in group if number in devices]
         # A device that a running change was filling or emptying may have a copy.
         survivors = survivors or [number for number in listed if number in devices][:1]
         survivors = survivors or [spare[partition % len(spare)]]
         lost = [number for number in dict.fromkeys(listed) if number not in devices]
         table.append(survivors + lost)
-        most = max(most, len(survivors))
+        most = max(most, len(survivors), 2 * min(len(survivors), blocking(len(group))) - 2)
     width = min(most, max(len(ring.rows), len(rings.target[name].rows)), *map(len, table))
     return [numbers[:width] for numbers in table]

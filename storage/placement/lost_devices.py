@@ -25,14 +25,15 @@ def mark_lost(device: Device) -> Device:
 
 
 def able_to_vote(voters: list[Device], primaries: Sequence[Device]) -> list[Device]:
-    """Return the voters of a partition; only the survivors if those are not a majority.
+    """Return the voters of a partition, of which the survivors are a majority.
 
-    Otherwise the lost ones still count, so that each new majority overlaps all earlier ones.
+    Lost ones still count as far as needed for each new majority to overlap all earlier ones.
     """
     survivors = [device for device in voters if not is_lost(device)]
     if 2 * len(survivors) > len(voters):
         return voters
-    return survivors or [device for device in primaries if not is_lost(device)][:1]
+    lost = [device for device in voters if is_lost(device)][: max(0, len(survivors) - 2)]
+    return survivors + lost or [device for device in primaries if not is_lost(device)][:1]
 
 
 def lost_among(devices: Sequence[Device | None]) -> set[int]:

@@ -143,8 +143,10 @@ def test_two_of_three_machines_are_lost(machines, has_servers):
     qemu_io(own := attach(three, name="own"), "write -P 9 0 1M")
     for machine in machines[:2]:
         machine.power_off()
-    report = page.follow("See what survives", "Recover")[-1]
-    assert "/disk: its last writes may be missing" in report
+    preview, report = page.follow("See what survives", "Recover")
+    assert "/own" not in preview
+    for output in (preview, report.partition("has a quorum again")[2]):
+        assert "/disk: its last writes may be missing" in output
     qemu_io(own, "read -P 9 0 1M", "write 1M 4k")  # a surviving writer keeps its attachment
     check(three, has_servers)
 
@@ -184,10 +186,12 @@ def test_a_node_returns_after_the_tombstones_have_expired(tmp_path):
     shells = {name: local_shell(tmp_path / name, settings) for name in ("two", "a", "b", "one")}
     one, two = shells["one"], shells["two"]
     token = must(two, "atoll cluster init --name two --address 127.0.0.1").split()[-1]
-    for number, (name, shell) in enumerate(shells.items(), 1):
-        if shell is not two:
-            must(shell, f"atoll node join {token} --name {name} --address 127.0.0.{number}")
-        must(shell, "atoll up --detach")
+    must(two, "atoll up --detach")
+    others = list(shells)[1:]
+    for number, name in enumerate(others, 2):  # before any starts, so that one change adds them
+        must(shells[name], f"atoll node join {token} --name {name} --address 127.0.0.{number}")
+    for name in others:
+        must(shells[name], "atoll up --detach")
 
     def fleet():
         return json.loads(two.run("sleep 2; atoll status --json")[1])["fleet"]

@@ -70,7 +70,6 @@ ROOMS = {
         "checklist",
         "status_cli",
         "salvage_cli",
-        "recovery_cli",
         "administration",
         "preflight",
         "processes",

@@ -1,6 +1,7 @@
 """The rings of a recovery keep every surviving copy visible, and lead back to full replicas."""
 
 from functools import partial
+from itertools import combinations
 
 import pytest
 
@@ -17,6 +18,10 @@ pytestmark = pytest.mark.slow
 
 def recovered(rings, survivors):
     return open_rings(survivor_rings(rings, set(map(address, survivors)), CLUSTER_ID), "test")
+
+
+def preview(rings, survivors, empty=frozenset()):
+    return list(assess(rings, recovered(rings, survivors).file, survivors - empty))
 
 
 def steps(rings):
@@ -70,10 +75,10 @@ def test_nodes_are_lost_at_any_step_of_a_change():
 
 
 def test_the_preview_tells_complete_from_stale_and_lost():
-    assert {row[1:] for row in assess(first_rings(2), {0})} == {(16, 0, 0)}
-    assert {row[1:] for row in assess(first_rings(3), {0})} == {(0, 16, 0)}
-    assert {row[1:] for row in assess(first_rings(4), {0})} == {(0, 12, 4)}
-    assert list(assess(first_rings(7), {0, 1, 2}))[-1] == ("policy cold", 0, 0, 16)
+    assert {row[1:] for row in preview(first_rings(2), {0})} == {(16, 0, 0)}
+    assert {row[1:] for row in preview(first_rings(3), {0})} == {(0, 16, 0)}
+    assert {row[1:] for row in preview(first_rings(4), {0})} == {(0, 12, 4)}
+    assert preview(first_rings(7), {0, 1, 2})[-1] == ("policy cold", 0, 0, 16)
 
 
 def test_an_older_survivor_is_refused():
@@ -89,5 +94,32 @@ def test_an_older_survivor_is_refused():
 def test_a_new_voter_may_be_stale_until_it_is_proven():
     for rings in steps(begin(first_rings(1), partial(add, device=1))):
         is_proven = rings.file.stage in (Stage.EMPTYING, Stage.REST)
-        assert {row[1:] for row in assess(rings, {1})} == {(16, 0, 0) if is_proven else (0, 16, 0)}
-        assert {row[1:] for row in assess(rings, {0})} == {(16, 0, 0)}
+        assert {row[1:] for row in preview(rings, {1})} == {(16, 0, 0) if is_proven else (0, 16, 0)}
+        assert {row[1:] for row in preview(rings, {0})} == {(16, 0, 0)}
+
+
+def check_overlap(before, survivors):
+    """Every new majority finds each acknowledged write that a survivor has."""
+    after = recovered(before[-1], survivors)
+    for rings in before:
+        tables = (one.placement().voters_of_objects(0) for one in (rings, after))
+        for old, new in set(zip(*tables, strict=True)):
+            for writers in map(survivors.intersection, combinations(old, len(old) // 2 + 1)):
+                for readers in combinations(survivors.intersection(new), len(new) // 2 + 1):
+                    assert not writers or writers.intersection(readers), (old, new)
+
+
+@pytest.mark.parametrize(("nodes", "copies", "left"), [(6, 5, 3), (6, 6, 3), (8, 7, 4), (6, 4, 3)])
+def test_no_read_misses_a_surviving_write(nodes, copies, left):
+    check_overlap([first_rings(nodes, copies)], set(range(left)))
+
+
+def test_an_unproven_voter_hides_no_write():
+    joining = next(steps(begin(first_rings(4), partial(add, device=4))))
+    check_overlap([first_rings(4), joining], {2, 3, 4})
+
+
+def test_a_disk_that_was_being_replaced_may_hide_writes():
+    whole, emptied = (preview(first_rings(5), {0, 1, 2}, empty)[0] for empty in (set(), {0}))
+    voters = first_rings(5).placement().voters_of_objects(0)[::256]
+    assert whole.complete > emptied.complete == sum({0, 1, 2} & {*one} == {1, 2} for one in voters)

@@ -21,6 +21,7 @@ CASES = {
     "1 of 3": (Shape(3, 1, 3, 1), 1),
     "2 of 4": (Shape(4, 1, 3, 1, coded=(2, 2)), 2),
     "3 of 5": (Shape(5, 1, 3, 1, coded=(2, 2)), 3),
+    "five replicas": (Shape(6, 1, 5, 1), 3),
     "too few fragments": (Shape(4, 1, 3, 1, coded=(3, 1)), 2),
     "lost partitions": (Shape(6, 1, 3, 1), 1),
 }

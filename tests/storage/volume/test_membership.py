@@ -5,6 +5,8 @@ import trio
 
 from atoll.errors import OperatorError
 from atoll.world.simulated import simulated_world
+from storage.administration.survivors import describe_volumes
+from storage.fleet.recovery import Census
 from storage.model.reserved import VOLUMES
 from storage.simulation.cluster import Cluster, Shape
 from storage.simulation.faults import DATA, FaultInjector
@@ -47,11 +49,13 @@ def test_only_a_surviving_writer_keeps_its_attachment(survivor, holder):
     assert without_lost_nodes(new, is_lost) is new
 
 
-def simulate(story):
+def simulate(story, peers=None):
     """Run a function of a machine, its worker and the registers, in a cluster of three."""
     random = simulated_world(1).random
     cluster = Cluster(Shape(3, 1, 3, 1), random, FaultInjector(random, 3, lambda *_: None))
     machine, worker = cluster.machines[0], cluster.workers[0]
+    if peers is not None:
+        peers += cluster.machines[1:]
 
     async def main():
         async with trio.open_nursery() as nursery:
@@ -87,3 +91,19 @@ def test_a_recovery_that_fails_has_named_the_stale_volumes():
     findings = []
     simulate(recover)
     assert [(finding.kind, finding.volume) for finding in findings] == [("stale", "pool/disk")]
+
+
+@pytest.mark.slow
+def test_the_preview_names_stale_volumes_without_a_quorum():
+    async def preview(machine, worker, registers):
+        here = machine.host.address
+        await registers.change("pool/far", lambda _: written_on("a", "b", here))
+        await registers.change("pool/near", lambda _: written_on(here, "a", "b"))
+        await trio.sleep(1)
+        for other in peers:
+            other.die()
+        lines = await describe_volumes(worker.node, Census(None, {here: {}}, False))
+        assert lines == ["volumes          2", "  pool/far: its last writes may be missing"]
+
+    peers = []
+    simulate(preview, peers)

@@ -21,6 +21,7 @@ from storage.fleet.node_cli import cluster_group as cluster_group
 if TYPE_CHECKING:  # imported when the command runs, so that `atoll --help` is fast
     from storage.fleet.recovery import Census
     from storage.node.running import Running
+    from storage.placement.rings_file import RingsFile
     from storage.volume.model import Finding
 
 UNFINISHED = "recovery-unfinished"
@@ -62,14 +63,19 @@ def recover(data: Path, preview: bool, yes: bool) -> None:
 
 async def _preview(data: Path, running: Running) -> set[str] | None:
     """Show what a recovery would do; return the nodes to give up, or None if none is needed."""
+    from storage.administration.survivors import describe_volumes, require_newest_tables
     from storage.fleet.recovery import plan_recovery, take_census
 
     if running.data != data or not running.node.identity.address:
         raise OperatorError(f"{data}: not a node of atoll cluster init or atoll node join")
     with progress("Looking for the other nodes"):
         census = await take_census(running)
-    if plan_recovery(census, running.node.cluster.cluster_id):
-        click.echo("\n".join(_describe(running, census)))
+    if file := plan_recovery(census, running.node.cluster.cluster_id):
+        click.echo("\n".join(_describe(running, census, file)))
+        if not census.is_interrupted:  # otherwise the survivors refuse each other
+            for line in await describe_volumes(running.node, census):
+                click.echo(line)
+            await require_newest_tables(running, census)
         return census.silent
     if census.is_interrupted or UNFINISHED in running.world.disk.entries(data):
         click.echo("an earlier recovery is unfinished; no further node is given up")
@@ -83,7 +89,7 @@ async def _preview(data: Path, running: Running) -> set[str] | None:
     return None
 
 
-def _describe(running: Running, census: Census) -> Iterator[str]:
+def _describe(running: Running, census: Census, file: RingsFile) -> Iterator[str]:
     from atoll.times import format_time
     from storage.fleet.devices import voting_devices
     from storage.model.timestamp import milliseconds
@@ -95,11 +101,11 @@ def _describe(running: Running, census: Census) -> Iterator[str]:
     yield f"lost nodes       {', '.join(map(name, sorted(census.silent)))}"
     if stamps := [device.highest for device in running.node.devices.values()]:
         yield f"last write here  {format_time(milliseconds(max(stamps)) // 1000)}"
-    rows = list(assess(census.rings, voting_devices(census.reports.values())))
+    rows = list(assess(census.rings, file, voting_devices(census.reports.values())))
     for title, *cells in (("partitions of", "complete", "may be stale", "lost"), *rows):
         yield f"{title:<20}" + "".join(f"{cell:>14}" for cell in cells)
     if any(row.stale for row in rows):
-        yield "Stale partitions lack the writes and deletions that only the lost nodes had."
+        yield "Stale partitions may lack writes and deletions, also those of volumes."
     if any(row.lost for row in rows):
         yield "Buckets, objects, volume data and keys in lost partitions are gone."
 
