@@ -2,7 +2,7 @@
 
     copies/<epoch>-<milliseconds>   the files of that moment, and the pieces of each
     pieces/<digest>                 256 KiB of a file, compressed and encrypted
-    latest/<file>                   a whole file that may be newer; see `write_through`
+    latest/<file>                   a file that may be newer; see `latest`
 
 The cluster's secret encrypts the pieces. SQLite changes files page by page. So a copy takes only
 about as much space as the pages that changed since the last one.
@@ -23,18 +23,17 @@ import trio
 from blake3 import blake3
 
 from atoll.cluster_secret import Secret, versions_of
+from atoll.control.backups.latest import LatestFiles
 from atoll.control.backups.retention import superfluous
 from atoll.control.location import HOMES
 from atoll.failures import NotFoundError
 from atoll.object_store import Account, ConditionError, StoredObject, once, read_whole
 from atoll.sealer import Sealer
 from atoll.world import File, World, wall_ms
-from atoll.zstd import zstd
 
 PIECE_SIZE_BYTES = 256 * 1024
 FORMAT_VERSION = 1
-COPIES, PIECES, LATEST = "copies", "pieces", "latest"
-_LATEST_MAGIC = b"ATOLLSQL\x01"
+COPIES, PIECES = "copies", "pieces"
 _PAGE = 1000
 _CONTEXT = "atoll 2026 copies of the services' tables"
 
@@ -85,6 +84,7 @@ class Repository:
         current = versions_of(secret).current  # a copy lists its pieces, so their names may change
         self._digest_key = blake3(current, derive_key_context=f"{_CONTEXT}, names").digest()
         self._copies: dict[str, Copy] = {}
+        self.latest = LatestFiles(account, self._sealer, world)
 
     async def names(self) -> list[str]:
         """Return the names of all copies, oldest first."""
@@ -183,37 +183,13 @@ class Repository:
             finally:
                 file.close()
 
-    async def latest_etag(self, name: str) -> str:
-        """Return the version of what `put_latest` stored; empty if there is nothing."""
-        with suppress(NotFoundError):
-            async with self._account.read(LATEST, name) as opened:
-                return opened.about.etag
-        return ""
-
-    async def put_latest(self, name: str, image: bytes, etag: str) -> None:
-        """Store a file as it was just now; raises ConditionError unless it replaces `etag`."""
-        metadata = {"time-ms": str(wall_ms(self._world.clock))}
-        packed = await self._world.threads.run(zstd.compress, image, 1)
-        await self._account.write(
-            LATEST,
-            name,
-            once(_LATEST_MAGIC + self._sealer.seal(packed, name.encode())),
-            metadata=metadata,
-            condition=lambda stored: (stored.etag if stored else "") == etag,
-        )
-
     async def bring_latest(self, copy: Copy, folder: Path) -> list[str]:
         """Replace those files of a copy that were stored again since; return their names."""
         names = []
         for name in copy.files:
-            with suppress(NotFoundError):
-                stored, data = await read_whole(self._account, LATEST, name)
-                if not data.startswith(_LATEST_MAGIC):
-                    raise ValueError(f"the latest {name} was stored by another version of Atoll")
-                if int(stored.metadata["time-ms"]) >= copy.time_ms:
-                    packed = self._sealer.open(data.removeprefix(_LATEST_MAGIC), name.encode())
-                    self._world.disk.replace(folder / name, zstd.decompress(packed))
-                    names.append(name)
+            if image := await self.latest.get(name, copy.time_ms):
+                self._world.disk.replace(folder / name, image)
+                names.append(name)
         return names
 
     async def forget_lost(self) -> None:

@@ -1,13 +1,13 @@
 """Stores a service's database before a change is acknowledged, on a node without a commit log.
 
-The periodic copies lag by up to a minute, which would bring back revoked access. So the whole file
-replaces one object, and a restore prefers that to an older copy.
+The periodic copies lag by up to a minute, which would bring back revoked access. So the file is
+stored on each change (`latest`), and a restore prefers that to an older copy.
 """
 
 from __future__ import annotations
 
 import sqlite3
-from contextlib import closing, suppress
+from contextlib import closing
 from functools import cached_property
 from pathlib import Path
 
@@ -20,7 +20,7 @@ from atoll.control.backups.repository import Repository
 from atoll.control.commit_log.lineage import read_lineage
 from atoll.control.location import SERVICE
 from atoll.failures import Failure, UnavailableError
-from atoll.object_store import ConditionError, ObjectStore
+from atoll.object_store import ObjectStore
 from atoll.sql import DatabaseSettings
 from atoll.sql.journal import MARK_NAME
 from atoll.sql.opening import FOLDER
@@ -88,16 +88,16 @@ class WriteThrough:
         return True
 
     async def _store_file(self, name: str) -> None:
-        while True:
-            # In this order, so that a later state from another process is never replaced.
-            etag = await self._repository.latest_etag(name)
-            image, digest = await self._world.threads.run(_serialize, self._folder / name)
-            if digest == self._digests.get(name):
-                return
-            with suppress(ConditionError):
-                await self._repository.put_latest(name, image, etag)
-                self._digests[name] = digest
-                return
+        digest = b""
+
+        def read() -> bytes | None:
+            nonlocal digest
+            image, digest = _serialize(self._folder / name)
+            return None if digest == stored else image
+
+        stored = self._digests.pop(name, None)  # after a failure, the store may have either state
+        await self._repository.latest.put(name, read)
+        self._digests[name] = digest
 
 
 def _serialize(file: Path) -> tuple[bytes, bytes]:
