@@ -110,6 +110,12 @@ def check_fleet(fleet: Mapping[str, Any], clock_drift_s_max: float) -> Iterator[
     if fleet.get("rings", {}).get("is_adding_replicas"):  # filled devices get their votes later
         message = "replicas are still being added, and do not yet protect against a node's failure"
         yield _warning("adding_replicas", message)
+    for entry in fleet.get("rings", {}).get("critical_nodes", ()):
+        message = (
+            "{ring} does not survive the loss of node {node}; data moves by itself if the other "
+            "nodes have their own zones, and {devices_needed} or more devices each"
+        )
+        yield _warning("dispersion", message.format_map(entry))
     if obstacle := fleet.get("weights_obstacle"):
         yield _warning("weights", obstacle)
 

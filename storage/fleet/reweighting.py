@@ -1,7 +1,8 @@
 """The keeper's duty for weights: they follow the sizes of devices, and a nearly full one gets less.
 
 It acts only while every device reports, and only on the node that leads ring changes. A running
-change is superseded if it would wait for ever for a device that is too small.
+change is superseded if it would wait for ever for a device that is too small. Further changes
+follow while they make partitions depend less on one node.
 """
 
 from __future__ import annotations
@@ -25,7 +26,8 @@ from storage.node.change import find_late, step_back
 from storage.node.decisions import Decisions
 from storage.node.node import Node
 from storage.node.report import Ask, announcements, ask_nodes, facts_of_all, spaces_of
-from storage.placement.rings import Rings
+from storage.placement.dispersion import count_excess
+from storage.placement.rings import Rings, open_rings
 from storage.placement.rings_file import Stage
 from storage.placement.weights import (
     OVERLOAD,
@@ -113,6 +115,7 @@ class Reweighting:
         self._ask = ask
         self._relief_interval_s = relief_interval_s
         self._retry_at = self._relieve_at = self._changed_at = -math.inf
+        self._dispersal = -1, False
         self.obstacle = ""
 
     async def run(self) -> None:
@@ -148,14 +151,27 @@ class Reweighting:
         resizes = is_skewed(devices, weights) and (is_stuck or stage in (Stage.REST, Stage.FILLING))
         relieves = self._relief_interval_s and any(one.is_nearly_full for one in spaces.values())
         is_late = find_late(rings, node.placement, facts_of_all(reports))
-        if not (resizes or relieves):
+        disperses = stage is Stage.REST and await self._can_disperse(rings)
+        if not (resizes or relieves or disperses):
             self.obstacle = ""
         elif now_s >= self._retry_at and not is_late:
             if resizes:
                 self.obstacle = await self._start(rings, weights, spaces)
+            elif not relieves:
+                self.obstacle = await self._start(rings, {}, spaces)
             elif now_s >= (self._changed_at + RETRY_S if is_stuck else self._relieve_at):
                 self.obstacle = await self._relieve(rings, devices, spaces)
             self._retry_at = now_s + RETRY_S * bool(self.obstacle)
+
+    async def _can_disperse(self, rings: Rings) -> bool:
+        """Return whether another change would make partitions depend less on one node."""
+        if self._dispersal[0] != rings.file.epoch:
+            before = after = await self._world.threads.run(count_excess, rings)
+            if before and not rings.is_unfinished:
+                planned = open_rings((await self._plan(rings, {})).file, "the planned rings")
+                after = await self._world.threads.run(count_excess, planned)
+            self._dispersal = rings.file.epoch, after < before
+        return self._dispersal[1]
 
     async def _relieve(
         self, rings: Rings, devices: Collection[Device], spaces: Mapping[int, DeviceSpace]
@@ -189,13 +205,16 @@ class Reweighting:
             if weight.value < before[number].weight:  # it receives less than it would otherwise
                 del incoming[number]
         if reason := find_overfull(incoming, spaces):
-            return f"weights are not adjusted, because {reason}"
+            subject = "weights are not adjusted" if weights else "data is not spread over the nodes"
+            return f"{subject}, because {reason}"
         back = step_back(rings.file)  # newcomers lose their vote first; the next round goes on
         with node.epochs.request():
             is_chosen = await Decisions(node.store).decide(back or plan.file)
         if is_chosen:
             install_rings(self._world, node, node.folder.rings, back or plan.file)
-        if is_chosen and not back:
+        if is_chosen and not weights:
+            log.warning("moving data so that it survives the loss of any node")
+        elif is_chosen and not back:
             values = {str(number): one.value for number, one in weights.items()}
             log.warning("adjusting weights to device capacity", weights=values)
             self._changed_at = self._world.clock.monotonic_s()

@@ -16,6 +16,7 @@ from storage.model.policies import Policies
 from storage.node.report import Report, keeper_status, roster_of, space_in
 from storage.node.roster import Roster
 from storage.placement.device_classes import class_of
+from storage.placement.dispersion import find_critical_nodes
 from storage.placement.node_file import rpc_address
 from storage.placement.rings import Rings
 
@@ -108,6 +109,10 @@ def _rings(rings: Rings, reports: Mapping[str, Report | None], roster: Roster) -
             name in rings.by_name and ring.replicas > rings.by_name[name].replicas
             for name, ring in rings.target.items()
         ),
+        "critical_nodes": [
+            {"ring": title, "node": roster.name(address), "devices_needed": devices}
+            for title, address, devices in find_critical_nodes(rings)
+        ],
         "waiting": " ".join(map(roster.name, waits[0].split())) if waits else "",
         "files": {
             name: {"version": ring.version, "lineage": ring.lineage, "checksum": ring.checksum}

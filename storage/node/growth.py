@@ -6,6 +6,7 @@ conversion can be repeated.
 
 from __future__ import annotations
 
+import math
 import os
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
@@ -61,6 +62,12 @@ class Growth:
         for old, new in zip(rings.policies.all, self._policies(rings).all, strict=True):
             change = f"from {old.copies} to {new.copies} copies as nodes join"
             yield f"policy    {old.name}: {f'stays {old.shape}' if old == new else change}"
+            if old.is_erasure and old.parity_count:
+                nodes = math.ceil(old.width / old.parity_count)
+                yield (
+                    f"          to survive a node's loss, it needs {nodes} nodes with "
+                    f"{old.parity_count} or more devices each"
+                )
 
     def apply(self, disk: Disk, folder: StorageFolder) -> None:
         """Convert the node.
