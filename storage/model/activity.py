@@ -67,7 +67,8 @@ class Activity:
         rows = self._current
         row = rows.get(name)
         if row is None:
-            name = name[:NAME_LENGTH_MAX]
+            # A path that is not UTF-8 has surrogates, which no message between nodes can carry.
+            name = name[:NAME_LENGTH_MAX].encode("utf-8", "replace").decode()
             row = rows.setdefault(name if len(rows) < NAMES_MAX else OTHERS, [0] * FIELDS)
         return row
 

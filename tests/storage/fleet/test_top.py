@@ -2,6 +2,7 @@
 
 import json
 
+import msgpack
 import pytest
 
 from atoll.supervisor.channel import MESSAGE_SIZE_BYTES_MAX
@@ -40,6 +41,13 @@ def test_reports_are_bounded_and_forget_old_requests():
     assert (rows[0]["name"], rows[1]["name"][:2]) == (OTHERS, "0😀")
     assert sum(row["requests_per_s"] for row in rows) == pytest.approx((NAMES_MAX + 4) / 5)
     assert summarize({"n": report(worker, now_s=10)}, "bucket") == []
+
+
+def test_a_path_that_is_not_utf_8_does_not_break_the_nodes_report():
+    worker, path = Traffic("a", 0), b"/v1/AUTH_a/c\xff".decode(errors="surrogateescape")
+    worker.count(412, 0, 0, 0.001, *describe_swift("GET", path))
+    received = msgpack.unpackb(msgpack.packb(report(worker)))
+    assert [row["name"] for row in summarize({"n": received}, "bucket")] == ["c?"]
 
 
 def test_swifts_operations_follow_from_the_path():
