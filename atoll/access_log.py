@@ -6,7 +6,6 @@ killed loses the lines of its last half second.
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import MutableMapping
 from functools import lru_cache
@@ -121,7 +120,8 @@ class AccessLog:
             self.flush()
 
     def _waited(self) -> str:
-        waits = json.dumps(longest_waits_ms(), separators=(",", ":"))
+        pairs = [f"{quoted(place)}:{ms}" for place, ms in longest_waits_ms().items()]
+        waits = "{" + ",".join(pairs) + "}"  # under overload, every request is slow
         return f',"waited_ms":{waits}' if self._as_json else f" waited_ms={waits}"
 
     def record_response(

@@ -97,6 +97,7 @@ class Derived(Generic[T]):
         self._secret = secret
         self._derive = derive
         self._values: dict[bytes, T] = {}
+        self._accepted: tuple[tuple[bytes, ...], list[T]] = (), []
 
     @property
     def current(self) -> T:
@@ -105,8 +106,11 @@ class Derived(Generic[T]):
 
     @property
     def accepted(self) -> list[T]:
-        """The values that verify credentials."""
-        return list(map(self._value, reversed(versions_of(self._secret).accepted)))
+        """The values that verify credentials. Every request needs them, so the list is shared."""
+        versions, cached = versions_of(self._secret).accepted, self._accepted
+        if versions != cached[0]:
+            cached = self._accepted = versions, list(map(self._value, reversed(versions)))
+        return cached[1]
 
     @property
     def known(self) -> list[T]:

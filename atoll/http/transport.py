@@ -17,6 +17,7 @@ import trio
 from atoll.http.burst import Burst
 from atoll.http.poller import Poller
 from atoll.http.response import Parts
+from atoll.waits import Waiting
 
 TURN_BYTES: Final = 1024 * 1024
 """How many bytes may be moved without waiting before other tasks get their turn."""
@@ -277,7 +278,8 @@ class SocketTransport:
             rest = memoryview(part)[sent:]
             sent = max(0, sent - len(part))
             while rest:
-                await trio.lowlevel.wait_writable(self._sock)
+                with Waiting("client"):
+                    await trio.lowlevel.wait_writable(self._sock)
                 with suppress(BlockingIOError):
                     moved = self._sock.send(rest)
                     self.moved_bytes += moved
@@ -316,7 +318,8 @@ class TlsTransport(SocketTransport):
                 whole = memoryview(part)
                 for start in range(0, len(whole), _TLS_PIECE_BYTES):
                     piece = whole[start : start + _TLS_PIECE_BYTES]
-                    await self._stream.send_all(piece)
+                    with Waiting("client"):
+                        await self._stream.send_all(piece)
                     self.moved_bytes += len(piece)
         except trio.BrokenResourceError as error:
             raise ConnectionResetError(f"TLS: {error.__cause__}") from error

@@ -182,8 +182,7 @@ class Wire:
         self._is_sending = True
         sent = False
         try:
-            with Waiting("client"):
-                await (self._transport.send_last if last else self._transport.send)(parts)
+            await (self._transport.send_last if last else self._transport.send)(parts)
             sent = True
         except OSError as error:
             raise ClientDisconnectedError("the client is gone") from error
