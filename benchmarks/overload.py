@@ -9,7 +9,8 @@ cores, which the nodes share with the load generator. The peak is measured first
 slows down under sustained writes lowers the ratio further.
 
 The quiet tenant is another account that writes and reads 4 KiB through all nodes in turn, one
-request at a time. It competes with the overload for the same two cores.
+request at a time. It competes with the overload for the same two cores, which a quarter of the
+peak rate already keeps busy. The peak is measured again for it.
 """
 
 from __future__ import annotations
@@ -63,7 +64,7 @@ def run(quick: bool) -> list[Row]:
                 result = overload(cloud, size_bytes, 5 if quick else 10)
                 rows += _rows(name, result)
                 if size_bytes < MIB:
-                    rows += quiet_rows(cloud, size_bytes, result.peak_per_s, 10 if quick else 20)
+                    rows += quiet_rows(cloud, size_bytes, 10 if quick else 20)
             finally:
                 cloud.stop()
     return rows
@@ -72,19 +73,24 @@ def run(quick: bool) -> list[Row]:
 def overload(cloud: Cloud, size_bytes: int, duration_s: float) -> Overload:
     """Find the peak rate of a running cloud of several nodes, and then overload it."""
     load = _uploads(cloud, size_bytes)
-    counts = (8, 32) if size_bytes >= MIB else (32, 128)
-    peak_per_s = max(load(count).run(math.inf, 2, duration_s / 2).served_per_s for count in counts)
+    peak_per_s = _peak_per_s(load, size_bytes, duration_s)
     return Overload(peak_per_s, load(CONNECTIONS_MAX).run(FACTOR * peak_per_s, 5, duration_s))
 
 
-def quiet_rows(cloud: Cloud, size_bytes: int, peak_per_s: float, duration_s: float) -> list[Row]:
+def _peak_per_s(load: Callable[[int], OpenLoop], size_bytes: int, duration_s: float) -> float:
+    counts = (8, 32) if size_bytes >= MIB else (32, 128)
+    return max(load(count).run(math.inf, 2, duration_s / 2).served_per_s for count in counts)
+
+
+def quiet_rows(cloud: Cloud, size_bytes: int, duration_s: float) -> list[Row]:
     """Time another account's requests alone, and then beside the overload."""
     tenant = QuietTenant.create(cloud, _ports(cloud))
     alone = tenant.latencies_s(3, duration_s)
+    load = _uploads(cloud, size_bytes)
+    peak_per_s = _peak_per_s(load, size_bytes, duration_s)
     with ProcessPoolExecutor(1) as pool:  # a thread would wait for the load generator's GIL
         beside = pool.submit(tenant.latencies_s, QUIET_WARM_UP_S, duration_s)
-        load = _uploads(cloud, size_bytes)(CONNECTIONS_MAX)
-        flood = load.run(FACTOR * peak_per_s, QUIET_WARM_UP_S, duration_s)
+        flood = load(CONNECTIONS_MAX).run(FACTOR * peak_per_s, QUIET_WARM_UP_S, duration_s)
     rows = []
     for method, latencies_s in beside.result().items():
         (median, tail), (usual, usual_tail) = map(_percentiles_ms, (latencies_s, alone[method]))
@@ -93,7 +99,12 @@ def quiet_rows(cloud: Cloud, size_bytes: int, peak_per_s: float, duration_s: flo
         rows.append(row(name, median, usual))
         rows.append(row("99th percentile, ms", tail, usual_tail, target=target, ok=ok))
     name = "the flooding tenant's requests/s served meanwhile against the peak"
-    return [*rows, row(name, flood.served_per_s, peak_per_s)]
+    return [*rows, _rate_row(name, flood, peak_per_s)]
+
+
+def _rate_row(name: str, outcome: Outcome, peak_per_s: float) -> Row:
+    target, ok = f"ratio >= {RATIO_MIN:g}", outcome.served_per_s >= RATIO_MIN * peak_per_s
+    return row(name, outcome.served_per_s, peak_per_s, target=target, ok=ok)
 
 
 def _percentiles_ms(latencies_s: list[float]) -> tuple[float, float]:
@@ -122,15 +133,9 @@ def _uploads(cloud: Cloud, size_bytes: int) -> Callable[[int], OpenLoop]:
 
 def _rows(name: str, result: Overload) -> list[Row]:
     peak_per_s, outcome = result
-    served_per_s = outcome.served_per_s
+    title = f"PUT {name}, requests/s served under overload against the peak"
     return [
-        row(
-            f"PUT {name}, requests/s served under overload against the peak",
-            served_per_s,
-            peak_per_s,
-            target=f"ratio >= {RATIO_MIN:g}",
-            ok=served_per_s >= RATIO_MIN * peak_per_s,
-        ),
+        _rate_row(title, outcome, peak_per_s),
         row("requests/s sent against the peak", outcome.sent / outcome.duration_s, peak_per_s),
         row("requests/s shed", outcome.statuses[SHED] / outcome.duration_s),
         row("median latency of served requests, s", statistics.median(outcome.latencies_s or [0])),

@@ -33,18 +33,22 @@ BURST_S_MAX: Final = 2.0
 TICK_S: Final = 0.05
 REFUSALS_PER_TICK: Final = 20
 """A refusal costs a good part of a small request, so unpaced ones would displace all real work."""
+LATE_S: Final = 0.003
+"""A tick that is this late shows that the process is short of CPU time."""
 QUIET_REFUSALS_PER_TICK: Final = 4
 """The pace beside a quiet tenant, whose requests would otherwise wait behind the refusals."""
 QUIET_BACKLOG_MAX: Final = 3072
-"""With more refusals pending, that tenant is better served by freeing connections."""
+"""With more refusals pending, freeing connections matters more than the cost."""
 LARGE_BODY_REFUSALS: Final = 2
-"""How many refusals that of a large body counts as, because it also costs the connection."""
+"""How many refusals that of a large body counts as, because it also costs the connection.
+After a late tick, every refusal counts as much."""
 STALLS_MAX: Final = 3
 """A fast client is found stalled now and then, for example just after `100 Continue`."""
 LEASE_TICKS: Final = 100
 LEASE_BYTES: Final = 4 * 1024 * 1024
 QUIET_S: Final = 5.0
-"""For how long after a request of any other tenant those that are shed are restricted."""
+"""For how long after another tenant's request those that are shed are restricted. Anonymous
+requests do not count, because anybody can send them."""
 
 
 class Client(Protocol):
@@ -154,7 +158,7 @@ class Admission:
             ticket.tenant = await self._identify(scope)
         shares, tenant = self._shares, ticket.tenant
         ticket.queued_at = trio.current_time()
-        if self._flooding_until and tenant not in self._flooding_until:
+        if self._flooding_until and tenant != NO_TENANT and tenant not in self._flooding_until:
             self._quiet_until = ticket.queued_at + QUIET_S
         if shares.is_open_to(tenant):
             self._grant(ticket)
@@ -200,11 +204,13 @@ class Admission:
             self._prompt_at = trio.current_time()
             window = self._window = Window(self._slots, self._prompt_at)
             while self._shares.queues or self._refused.queues:
-                await trio.sleep(TICK_S)
+                due_at = trio.current_time() + TICK_S
+                await trio.sleep_until(due_at)
                 now = trio.current_time()
                 self._restrict(window, now)
                 self._reclaim()
                 self._shed(now)
+                self._refuse(now, is_late=now - due_at >= LATE_S)
             self._window, self._flooding_until = None, {}
             self._shares.restrict((), self._slots)
             self._has_queue = trio.Event()
@@ -241,7 +247,7 @@ class Admission:
                 self.leave(ticket)
 
     def _shed(self, now: float) -> None:
-        """Refuse the requests that have waited for too long, unless this is only a burst."""
+        """Shed the requests that have waited for too long, unless this is only a burst."""
         overdue_at = now - DELAY_S_MAX
         late = [queue for queue in self._shares.queues.values() if queue[0].queued_at <= overdue_at]
         if not late:
@@ -254,11 +260,17 @@ class Admission:
                     overdue = queue[0]
                     self._shares.discard(overdue.tenant, overdue)
                     self._refused.push(overdue.tenant, overdue)
-        backlog = sum(len(queue) for queue in self._refused.queues.values())
-        is_gentle = now < self._quiet_until and backlog <= QUIET_BACKLOG_MAX
-        budget = QUIET_REFUSALS_PER_TICK if is_gentle else REFUSALS_PER_TICK
+
+    def _refuse(self, now: float, *, is_late: bool) -> None:
+        """Let the application refuse some of the requests that were shed."""
+        budget, cost = REFUSALS_PER_TICK, 1
+        if sum(len(queue) for queue in self._refused.queues.values()) <= QUIET_BACKLOG_MAX:
+            if now < self._quiet_until:
+                budget = QUIET_REFUSALS_PER_TICK
+            elif is_late:
+                cost = LARGE_BODY_REFUSALS
         while budget > 0 and (ticket := self._refused.pop()) is not None:
-            budget -= LARGE_BODY_REFUSALS if ticket.slots > 1 else 1
+            budget -= LARGE_BODY_REFUSALS if ticket.slots > 1 else cost
             _wake(ticket)
 
 

@@ -119,10 +119,10 @@ async def test_only_the_flooding_tenant_is_restricted(autojump_clock):
     disk, started = trio.Lock(), []
     async with model(slots=32) as server, trio.open_nursery() as nursery:
         nursery.start_soon(flood)
-        for _ in range(8):
+        for _ in range(10):
             await trio.sleep(1)
             await server.request(work, FastClient(), "quiet")
-        assert disk.statistics().tasks_waiting < 3
+        assert disk.statistics().tasks_waiting < 32 / 8
         sent_at = trio.current_time()
         for _ in range(10):
             nursery.start_soon(server.request, copy, FastClient(), "quiet")
@@ -130,6 +130,27 @@ async def test_only_the_flooding_tenant_is_restricted(autojump_clock):
         assert started == [sent_at] * 10
         assert disk.statistics().tasks_waiting >= 8, "the flood keeps an equal share"
         nursery.cancel_scope.cancel()
+
+
+async def test_anonymous_requests_do_not_slow_a_flood(autojump_clock):
+    async with model(slots=16) as server, trio.open_nursery() as nursery:
+        for number in range(1600):
+            tenant = "flood" if number % 160 else ""
+            nursery.start_soon(server.request, QUICK, FastClient(), tenant)
+            await trio.sleep(1 / 160)
+        assert len(server.served) == pytest.approx(800, abs=16)
+
+
+async def test_refusals_slow_down_while_the_process_is_short_of_cpu_time(autojump_clock):
+    async with model() as server:
+        for _ in range(200):
+            server.send(QUICK)
+        while not server.shed:
+            await trio.sleep(0.013)
+        assert len(server.shed) == 20
+        autojump_clock.jump(0.1)
+        await trio.sleep(0.01)
+        assert len(server.shed) == 30
 
 
 async def test_a_burst_is_not_shed(autojump_clock):
