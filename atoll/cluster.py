@@ -37,6 +37,7 @@ class Cluster:
         accepts_former: whether its predecessor is still accepted, late in a rotation.
         pending_secrets: how many of the last `encryption_secrets` do not encrypt yet.
         settings: this node's copy of `atoll.config.cluster_settings`, as JSON.
+        revoked_keys: the fingerprints of master keys under which devices accept no new write.
     """
 
     cluster_id: str
@@ -49,6 +50,7 @@ class Cluster:
     accepts_former: bool = False
     pending_secrets: int = 0
     settings: str = ""
+    revoked_keys: tuple[str, ...] = ()
 
     @property
     def is_rotating(self) -> bool:
@@ -154,8 +156,17 @@ def parse_cluster(fields: Mapping[str, Any]) -> Cluster:
     if accepts_former and (staged or not former):
         raise ValueError("accepts_former needs former_secrets, and no staged_secret")
     rotation = former, staged, bool(accepts_former)
+    revoked = tuple(map(str, fields.get("revoked_keys", ())))
     return Cluster(
-        cluster_id, hash_salt, token_secret, secrets, uses_tls, *rotation, pending, settings
+        cluster_id,
+        hash_salt,
+        token_secret,
+        secrets,
+        uses_tls,
+        *rotation,
+        pending,
+        settings,
+        revoked,
     )
 
 

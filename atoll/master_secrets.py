@@ -1,7 +1,8 @@
 """The versions of the secret from which the cluster's master keys derive.
 
-A version is first *pending*, and only decrypts. It encrypts once every node has it, and is finally
-*retired*, which erases it. No edit of `cluster.json` takes a step back, so all may be repeated.
+A version is first *pending*, and only decrypts. It encrypts once every node has it. When it has a
+successor it is *revoked*, so that devices refuse new writes under it, and finally *retired*, which
+erases it. No edit of `cluster.json` takes a step back, so all may be repeated.
 """
 
 from __future__ import annotations
@@ -48,6 +49,11 @@ def activate_secret(cluster: Cluster, value: Any) -> Cluster:
     return replace(cluster, pending_secrets=min(cluster.pending_secrets, later))
 
 
+def revoke_keys(cluster: Cluster, fingerprints: Any) -> Cluster:
+    """Add to the revoked keys, which also include those of the KMS key file."""
+    return replace(cluster, revoked_keys=tuple(sorted({*cluster.revoked_keys, *fingerprints})))
+
+
 def retire_secrets(cluster: Cluster, first_kept: Any) -> Cluster:
     """Erase all versions below one; raises OperatorError if one of them still encrypts."""
     if first_kept > current_version(cluster):
@@ -62,11 +68,13 @@ class MasterSecrets:
     Methods raise OperatorError if the file was never readable, or a secret cannot be unwrapped.
     """
 
-    def __init__(self, world: World, data: Path, reread_s: float = REREAD_S) -> None:
+    def __init__(
+        self, world: World, data: Path, reread_s: float = REREAD_S, known: Cluster | None = None
+    ) -> None:
         self._world = world
         self._data = data
         self._reread_s = reread_s
-        self._cluster: Cluster | None = None
+        self._cluster = known
         self._read_s = self._silent_s = -math.inf
         self._unwrapped: dict[str, str] = {}
 
@@ -77,6 +85,10 @@ class MasterSecrets:
     def current(self) -> int:
         """Return the version that encrypts new data."""
         return current_version(self.cluster())
+
+    def revoked(self) -> tuple[str, ...]:
+        """Return the fingerprints of the revoked keys."""
+        return self.cluster().revoked_keys
 
     def get(self, version: int) -> bytes:
         """Return a secret; empty if it is unknown or retired."""

@@ -41,12 +41,13 @@ from storage.volume.catalog.catalog import Catalog
 from storage.volume.errors import ERRORS
 from storage.volume.hosting.objects import StoreObjects
 from storage.volume.increments.encryption import PURPOSE
-from storage.volume.keys import DataKeys, version_of
+from storage.volume.keys import DataKeys, metadata_for, version_of
 
 UNENCRYPTED: Final = "(none)"
 OBJECTS, VOLUME_KEYS, BACKUPS = KINDS = "objects", "volumes", "backups"
 BATCH_ENTRIES: Final = 128
 PAGE_S: Final = 2.0
+COMMIT_S: Final = 30.0
 CONCURRENCY: Final = 8
 LIST_BYTES_MAX: Final = 16 * 2**20
 _VISIBLE: Final = 1  # see `storage.model.versions`
@@ -84,6 +85,8 @@ class KeyScan:
         device = self._node.local.by_number.get(number)
         if device is None or device.replica.failed is not None:
             raise OperatorError("it is down")
+        if not start:  # a commit that began before a key was revoked must end before the count
+            await device.replica.take([], COMMIT_S)
         try:
             with device.index.snapshot() as snapshot:
                 entries = list(islice(walk(snapshot, TABLE, start, b""), BATCH_ENTRIES))
@@ -176,8 +179,9 @@ class KeyScan:
             self.counts[CLUSTER_KEY, version_of(wrapped), BACKUPS] += share
             if rewraps and self._data_keys.is_outdated(wrapped):
                 secret = self._data_keys.unwrap(wrapped, PURPOSE, name)
-                data = backups.list_with_key(data, self._data_keys.wrap(secret, PURPOSE))
-                attributes = Attributes(record.content_type, record.metadata, {})
+                wrapped = self._data_keys.wrap(secret, PURPOSE)
+                data = backups.list_with_key(data, wrapped)
+                attributes = Attributes(record.content_type, record.metadata, metadata_for(wrapped))
                 condition = if_unchanged(record.write_id)
                 await store.put_object(
                     container, name, attributes, BytesBody(data), condition=condition

@@ -1,11 +1,11 @@
 """Rotates master keys while clients run; `atoll.master_secrets` has the states of a version.
 
-A count of zero can be trusted for three reasons. All nodes encrypt with the newest version, and a
-fence has ended the requests that began earlier. Every device was read. And the rings stayed the
-same meanwhile, so no record moved from an unread device to one that was already read.
+A count of zero can be trusted for three reasons. Devices refuse new writes under the old versions,
+however long a writer has stalled. Every device was read. And the rings stayed the same meanwhile,
+so no record moved from an unread device to one that was already read.
 
-The fence does not wait for services, agents and commands. So whoever stores a wrapped key checks
-after the commit that its version is still current, and otherwise rewraps it before acknowledging.
+A fence first lets clients' requests end, so that none of them is refused. A volume's key is not
+visible to devices; its creator checks the version after storing it, before the volume is ready.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from typing import Any, Final, NamedTuple
 
 import trio
 
-from atoll.cluster import WRAPPED, read_cluster
+from atoll.cluster import WRAPPED, read_cluster, require_cluster
 from atoll.config import Config
 from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError
@@ -174,7 +174,7 @@ class Rotation:
         keys = await self._keys(reloads=True)
         _refuse([*keys.problems, *keys.lagging])
         if not (was_moving := self._moving()):
-            await self._fence()
+            await self._revoke(keys.states)
         census = await self._scan(keys, Action.REWRAP_OWN)
         for attempt in range(PASSES_MAX):
             if not census.outdated():
@@ -185,17 +185,38 @@ class Rotation:
 
     async def retire(self, *, preview: bool) -> list[int]:
         """Erase the older versions of the cluster's key if nothing needs them; return them."""
-        census = await self.count(is_exact=not preview)
+        keys = await self._keys()
+        _refuse([*keys.problems, *keys.lagging, *self._moving()])
+        own = {key: state for key, state in keys.states.items() if key[0] == CLUSTER_KEY}
+        old = sorted(version for (_, version), state in own.items() if state == OLD)
+        if old and not preview:
+            await self._revoke(own)
+        census = await self._scan(keys, Action.COUNT)
         _refuse(census.gaps)
         if count := census.outdated(CLUSTER_KEY):
             raise OperatorError(
                 f"{count} data keys still need an old version; run: atoll encryption rewrap"
             )
-        states = {one.version or 0: one.state for one in census.usages if one.key == CLUSTER_KEY}
-        old = [version for version, state in states.items() if state == OLD]
         if old and not preview:
             await self._deliver("retire-master-secrets", max(old) + 1)
         return old
+
+    async def _revoke(self, states: Mapping[tuple[str, int], str]) -> None:
+        """Have all devices refuse new writes under the old versions, once older requests end."""
+        await self._fence()
+        running = self.running
+        keyring = node_keyring(running.world, running.data, running.config)
+        revoked = set(require_cluster(running.world.disk, running.data).revoked_keys)
+        for (key, version), state in states.items():
+            # Vault need not unwrap a version again whose number is listed.
+            if state == OLD and not (key == CLUSTER_KEY and str(version) in revoked):
+                revoked |= keyring.fingerprints(key, version)
+                revoked |= {str(version)} if key == CLUSTER_KEY else set()
+        for (key, version), state in states.items():
+            if state == CURRENT and key != CLUSTER_KEY:  # two KMS keys may share a secret
+                revoked -= keyring.fingerprints(key, version)
+        await self._deliver("revoke-master-keys", sorted(revoked))
+        await trio.sleep(REREAD_S)
 
     async def _keys(self, *, reloads: bool = False) -> _Keys:
         names = await node_names(self.running)

@@ -526,6 +526,7 @@ class Status(IntEnum):
     AHEAD = 13  # the timestamp is in the future: one of the two clocks is wrong
     OUTDATED = 14  # versioning or the shard map changed, and the writer did not know
     REPLACED = 15  # a reader stored it first, and it was replaced; `detail` is of what replaced it
+    REVOKED = 16  # the record needs a master key that a rotation has replaced
 
 
 class Outcome(NamedTuple):

@@ -19,7 +19,7 @@ from atoll.data_folder import DataFolder
 from atoll.envelope import Recipient, seal_for
 from atoll.errors import OperatorError
 from atoll.log import get_logger
-from atoll.master_secrets import activate_secret, add_secret, retire_secrets
+from atoll.master_secrets import activate_secret, add_secret, retire_secrets, revoke_keys
 from atoll.node_tls import renew_certificate
 from atoll.sealer import UnsealError
 from atoll.supervisor.answer import ask
@@ -45,6 +45,7 @@ EDITS: Mapping[str, Callable[[Cluster, Any], Cluster]] = {
     ROTATION: take_step,
     "add-master-secret": add_secret,
     "activate-master-secret": activate_secret,
+    "revoke-master-keys": revoke_keys,
     "retire-master-secrets": retire_secrets,
 }
 """By kind. Each is idempotent, and raises OperatorError to refuse."""

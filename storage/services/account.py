@@ -26,6 +26,7 @@ from storage.model.errors import (
     PreconditionFailedError,
 )
 from storage.model.listing import Query
+from storage.model.master_keys import CONTENT_KEY
 from storage.model.object import ObjectRecord
 from storage.model.timestamp import seconds
 from storage.placement.epochs import Epochs
@@ -108,7 +109,9 @@ class StoredAccount:
             engine = await self._engine()
             place = await engine.recent_container(self._name, container)
             place = place or await ensure_container(engine, self._name, container)
-        attributes = Attributes(content_type, metadata or {}, {})
+        visible = dict(metadata or {})  # clients must not copy what is meant for these devices
+        system = {CONTENT_KEY: visible.pop(CONTENT_KEY)} if CONTENT_KEY in visible else {}
+        attributes = Attributes(content_type, visible, system)
         body = ChunkBody(chunks, with_sha256=with_sha256)
         with translating(), self._epochs.request():  # engine and body bound their own waits
             check = _check(name, condition)

@@ -29,7 +29,7 @@ def resealed(
     try:
         seal = seal._replace(key_version=keyring.newest_version(seal.mode, seal.kms_key))
         if seal.wrapped_key:
-            seal = seal.wrap(keyring.master(seal), place, data_key)
+            seal = keyring.wrap(seal, place, data_key)
     except S3Error as error:
         raise SealedError(f"this site needs an enabled KMS key {seal.kms_key!r}") from error
     return seal.to_system()

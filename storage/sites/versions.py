@@ -12,6 +12,7 @@ from storage.importer.version_copy import VersionCopy
 from storage.model.container import ContainerRecord
 from storage.model.errors import UnavailableError
 from storage.model.lock import HOLD, MODE, UNTIL, forbids, is_held
+from storage.model.master_keys import CONTENT_KEY
 from storage.model.mutation import Authority
 from storage.model.object import LINEAGE, NULL_VERSION, OF_PAYLOAD, TIMES, ObjectRecord, dated
 from storage.model.reserved import parts_of
@@ -30,7 +31,7 @@ from storage.sites.protocol import SiteReader, State, state_of
 from storage.sites.site import Site
 
 PARTS_AT_ONCE: Final = 2
-_OF_WRITE: Final = frozenset((*OF_PAYLOAD, LINEAGE, TIMES))
+_OF_WRITE: Final = frozenset((*OF_PAYLOAD, CONTENT_KEY, LINEAGE, TIMES))
 _OF_SITE: Final = _OF_WRITE | {STORAGE_CLASS}
 """Each site applies the transitions of lifecycle rules by itself."""
 

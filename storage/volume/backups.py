@@ -43,7 +43,7 @@ from storage.volume.export import Extent
 from storage.volume.increments.chunks import ChunkWriter, read_chunk
 from storage.volume.increments.encryption import BackupKey, content_hash
 from storage.volume.increments.index import INDEX_VERSION, BackupIndex, Entry, Layer
-from storage.volume.keys import DataKeys
+from storage.volume.keys import DataKeys, metadata_for
 from storage.volume.model import NAME
 
 CONTAINER: Final = "volume-backups"
@@ -287,10 +287,9 @@ class Backups:
         made_s = int(wall_s(self._world.clock))
         version = ENCRYPTED_VERSION if key else INDEX_VERSION if self._uses_patches else VERSION
         content = _digests(index, size_bytes) if version == VERSION else index.encode()
-        fields = version, size_bytes, made_s, content, *([key.rewrapped()] if key else [])
-        await self._put(_LISTS + name, data := msgpack.packb(fields))
-        while key and self._keys.is_outdated(key_in_list(data)):  # a rotation may have missed it
-            await self._put(_LISTS + name, data := list_with_key(data, key.rewrapped()))
+        wrapped = key.rewrapped() if key else ""
+        fields = version, size_bytes, made_s, content, *([wrapped] if key else [])
+        await self._put(_LISTS + name, msgpack.packb(fields), metadata_for(wrapped))
         try:
             await renew()
         except OperatorError:
@@ -453,11 +452,11 @@ class Backups:
             await renew()
         return found
 
-    async def _put(self, name: str, data: bytes) -> None:
+    async def _put(self, name: str, data: bytes, metadata: Mapping[str, str] | None = None) -> None:
         async def chunks() -> AsyncIterator[bytes]:
             yield data
 
-        await self._account.write(CONTAINER, name, chunks())
+        await self._account.write(CONTAINER, name, chunks(), metadata=metadata)
 
     async def _get(self, name: str) -> bytes:
         """Return an object. An outage of the store is a Failure, and not a DamagedError."""

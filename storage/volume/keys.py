@@ -16,6 +16,7 @@ from atoll.master_secrets import MasterSecrets
 from atoll.world import Random, World
 from native.volume_cipher import KEY_BYTES, VolumeCipher
 from storage.model.errors import PayloadLostError, UnavailableError
+from storage.model.master_keys import CONTENT_KEY
 from storage.model.object import SEAL
 from storage.s3.encryption.keyring import Keyring
 from storage.s3.encryption.seal import Mode, Place, Seal, seal_of
@@ -117,6 +118,12 @@ def version_of(wrapped: str) -> int:
     """Return the version of the master key that wraps a key; 0 if it is malformed."""
     seal = _parse(wrapped)
     return seal.key_version or 1 if seal else 0
+
+
+def metadata_for(wrapped: str) -> dict[str, str]:
+    """Return the system metadata of an object whose content has a wrapped key."""
+    seal = _parse(wrapped)
+    return {CONTENT_KEY: seal.fingerprint} if seal else {}
 
 
 def _parse(wrapped: str) -> Seal | None:

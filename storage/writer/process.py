@@ -9,11 +9,12 @@ from mmap import PAGESIZE
 
 import trio
 
-from atoll.cluster import read_cluster
+from atoll.cluster import read_cluster, require_cluster
 from atoll.config import DeviceSettings
 from atoll.errors import RefusedError
 from atoll.feature_record import FeatureRecord, LocalRecord, extend_record
 from atoll.log import get_logger
+from atoll.master_secrets import MasterSecrets
 from atoll.roles import RoleContext
 from atoll.status import MEASURES
 from atoll.ticking import rest
@@ -111,6 +112,7 @@ def _first(errors: BaseExceptionGroup[IndexCorruptedError]) -> BaseException:
 def _open_writer(context: RoleContext, folder: DeviceFolder, index: Index) -> Writer:
     world, devices = context.world, context.config[DeviceSettings]
     settings = context.config[StorageSettings]
+    cluster = require_cluster(world.disk, context.data)
     reserve_bytes = devices.reserve_size_bytes
     appender = PackAppender(
         folder.payloads,
@@ -119,7 +121,7 @@ def _open_writer(context: RoleContext, folder: DeviceFolder, index: Index) -> Wr
         devices.inline_size_bytes_max // 8,
         partial(extend_record, world.disk, context.data, FeatureRecord.of([PACKS])),
     )
-    return Writer(
+    writer = Writer(
         index,
         folder.payloads,
         reclaim_age_s=settings.reclaim_age_s,
@@ -130,6 +132,8 @@ def _open_writer(context: RoleContext, folder: DeviceFolder, index: Index) -> Wr
         allow_shards=folder.allow_shards,
         appender=appender,
     )
+    writer.revoked_keys = MasterSecrets(world, context.data, known=cluster).revoked
+    return writer
 
 
 async def _serve(

@@ -34,6 +34,7 @@ from storage.model.container import read_container
 from storage.model.due import DueKind
 from storage.model.fragments import Fragment
 from storage.model.index import Index, IndexCorruptedError, IndexFailedError, IndexFullError
+from storage.model.master_keys import RevokedKeys, uses_revoked_key
 from storage.model.mutation import (
     ACCEPTED,
     AmendObject,
@@ -287,6 +288,7 @@ class Writer:
         commits: the number of transactions so far.
         removals: the number of batches that left garbage in packs.
         queuings: the number of batches that queued payloads for conversion.
+        revoked_keys: returns the fingerprints of the master keys that new writes must not use.
     """
 
     def __init__(
@@ -316,6 +318,7 @@ class Writer:
         self.commits = 0
         self.removals = 0
         self.queuings = 0
+        self.revoked_keys: RevokedKeys = tuple
         self.appender = appender or PackAppender(payloads)
         self.compaction = Compaction(index, payloads, self.appender, self.transact, self._make_room)
         spare_bytes = int(payloads.disk.total_bytes(payloads.root) * SHORT_OF_SPACE_RATIO)
@@ -502,6 +505,9 @@ class Writer:
                 raise _DeferredFailedError from error
 
     def _apply_group(self, txn: Transaction, number: int, group: list[Mutation]) -> list[Outcome]:
+        for mutation in group:
+            if isinstance(mutation, PutObject) and uses_revoked_key(mutation, self.revoked_keys):
+                return [Outcome(Status.REVOKED)] * len(group)
         try:
             decisions = [_SERVERS[type(one)](txn, one) for one in group]
         except DamagedError:

@@ -77,6 +77,7 @@ def together(tallies: Iterable[Tally]) -> Verdict:
 # majority would refuse it again. Lack of room comes next, then damage.
 _PRECEDENCE = (
     Status.GONE,
+    Status.REVOKED,
     Status.NOT_EMPTY,
     Status.MISSING,
     Status.LOCKED,

@@ -13,7 +13,6 @@ from storage.model.object import (
     LINEAGE,
     PAYLOAD,
     RECORD_VERSION,
-    SEAL,
     STORED_SIZE,
     TIER,
     TIMES,
@@ -103,14 +102,6 @@ class Puts:
         """
         if self._encryption.is_default and new.composite is None and new.size_bytes != 0:
             new = await self._encrypted(new)
-        record = await self._put(new, write_id, is_transition)
-        if SEAL in new.attributes.system:
-            await self._encryption.renew_seal(new.container, record, new.body)
-        return record
-
-    async def _put(
-        self, new: NewObject, write_id: Timestamp | None, is_transition: bool
-    ) -> ObjectRecord:
         # Connect: find the devices, and refuse what must fail before the client sends its body.
         container = await self._home(new) if new.container.is_moving else new.container
         target = self._writes.target(container, new.name)

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from typing import NoReturn
 
 from atoll.features import FeatureGate, FeatureUnavailableError
 from storage.model.container import ContainerRecord
 from storage.model.errors import UnavailableError
 from storage.model.features import ADMINISTRATION
-from storage.model.object import SEAL, ObjectRecord
+from storage.model.object import SEAL
 from storage.model.reserved import holds_user_data, is_reserved
 from storage.proxy.engine import Attributes, Body
 
@@ -17,12 +17,6 @@ Upload = tuple[Attributes, Body, int | None, str | None]
 """A new object's attributes, body, and announced size and ETag."""
 Encrypt = Callable[[ContainerRecord, str, Attributes, Body, int | None, str | None], Upload]
 """Returns the encrypted form of an upload to a container and name."""
-RenewSeal = Callable[[ContainerRecord, ObjectRecord, Body], Awaitable[None]]
-"""Rewraps the key of an object that was just stored, if the master key has rotated meanwhile."""
-
-
-async def _keep_seal(*_: object) -> None:
-    """Without a node's keys, nothing rotates."""
 
 
 def _refuse(*_: object) -> NoReturn:
@@ -40,7 +34,6 @@ class StoreEncryption:
         self._features = features
         self.is_default = False
         self.encrypt: Encrypt = _refuse
-        self.renew_seal: RenewSeal = _keep_seal
 
     async def is_needed(self, container: ContainerRecord, attributes: Attributes) -> bool:
         """Return whether the default applies to an object; raises UnavailableError."""

@@ -335,6 +335,8 @@ class Writes:
             return LostRaceError(target.object_name)
         if refusal is Status.OUTDATED:
             return UnavailableError("its container was changed meanwhile")
+        if refusal is Status.REVOKED:
+            return UnavailableError("its master key was replaced by a newer version")
         if refusal in _JUDGED:
             self._clock.observe(votes.newest_detail() or ZERO)
             _LOST_RACE.reached()

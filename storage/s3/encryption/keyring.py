@@ -46,6 +46,7 @@ Seals without a version use it, because they are older than the second version.
 """
 _CLUSTER_CONTEXT = "atoll 2026 SSE-S3 master key"
 _DEFAULT_CONTEXT = "atoll 2026 SSE-KMS default master key"
+_FINGERPRINT_CONTEXT = "atoll 2026 fingerprint of a master key"
 
 
 class KeyFileError(OperatorError):
@@ -150,7 +151,9 @@ class Keyring:
     def wrap(self, seal: Seal, place: Place, data_key: bytes) -> Seal:
         """Return a seal with a data key under the newest version; raises as `master`."""
         seal = self._renewed(seal)
-        return seal.wrap(self.master(seal), place, data_key)
+        master = self.master(seal)
+        seal = seal._replace(fingerprint=_fingerprint(master, seal.key_version))
+        return seal.wrap(master, place, data_key)
 
     def rewrap(self, record: ObjectRecord) -> str | None:
         """Return an object's seal under the newest version, or None if it needs no other.
@@ -170,12 +173,21 @@ class Keyring:
         except S3Error as error:
             raise SealedError(f"the key {self.name_of(seal)} is missing or disabled") from error
 
-    def is_outdated(self, record: ObjectRecord) -> bool:
-        """Return whether an object's data key is under an older version of its master key."""
-        seal = seal_of(record.system)
-        if seal is None or seal.mode is Mode.CUSTOMER or not seal.wrapped_key:
-            return False
-        return (seal.key_version or _FIRST_VERSION) < self.newest_of(self.name_of(seal))
+    def fingerprints(self, name: str, version: int) -> set[str]:
+        """Return those that seals under a version can have; raises OperatorError.
+
+        Args:
+            name: a result of `name_of`.
+        """
+        if name != CLUSTER_KEY:
+            master = self._kms[name].versions.get(version) if name in self._kms else None
+            return {_fingerprint(master, version)} if master else set()
+        secret = self._secrets.get(version)
+        return {
+            _fingerprint(blake3(secret, derive_key_context=context).digest(), version)
+            for context in (_CLUSTER_CONTEXT, _DEFAULT_CONTEXT)
+            if secret
+        }
 
     def name_of(self, seal: Seal) -> str:
         """Return the id of a seal's key in the key file, or `CLUSTER_KEY`."""
@@ -234,6 +246,12 @@ def bare_id(kms_key: str) -> str:
     """Return the id of a key that may be given as an ARN or an alias."""
     name = kms_key.rpartition(":")[2] if kms_key.startswith("arn:") else kms_key
     return name.removeprefix("key/").removeprefix("alias/")
+
+
+def _fingerprint(master: bytes, version: int) -> str:
+    return blake3(b"%d %b" % (version, master), derive_key_context=_FINGERPRINT_CONTEXT).hexdigest(
+        6
+    )
 
 
 def _unavailable(error: OperatorError) -> UnavailableError:

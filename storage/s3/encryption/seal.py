@@ -15,6 +15,7 @@ from enum import StrEnum
 from typing import Any, NamedTuple
 
 from storage.model.errors import PayloadLostError
+from storage.model.master_keys import FINGERPRINT
 from storage.model.object import SEAL, ObjectRecord
 from storage.model.reserved import is_reserved, parts_of
 from storage.proxy.multipart.parts import upload_of
@@ -66,6 +67,7 @@ class Seal(NamedTuple):
         check: check value by which a customer's key is recognized.
         wrapped_key: the encrypted data key; empty if the parts have their own.
         bucket: the bucket that the data key is bound to, if the object was moved out of it.
+        fingerprint: of the master key, unless that is a customer's; releases up to 0.3.0 omit it.
     """
 
     mode: Mode
@@ -77,6 +79,7 @@ class Seal(NamedTuple):
     check: bytes = b""
     wrapped_key: bytes = b""
     bucket: str = ""
+    fingerprint: str = ""
 
     def to_system(self) -> dict[str, str]:
         """Return the system metadata that stores the seal."""
@@ -91,6 +94,7 @@ class Seal(NamedTuple):
             "check": b64encode(self.check).decode("ascii"),
             "key": b64encode(self.wrapped_key).decode("ascii"),
             "bucket": self.bucket,
+            FINGERPRINT: self.fingerprint,
         }
         kept = {name: value for name, value in fields.items() if value}
         return {SEAL: json.dumps(kept, separators=(",", ":"))}
@@ -160,6 +164,7 @@ def seal_of(system: Mapping[str, str]) -> Seal | None:
         b64decode(fields.get("check", "")),
         b64decode(fields.get("key", "")),
         fields.get("bucket", ""),
+        fields.get(FINGERPRINT, ""),
     )
 
 

@@ -43,7 +43,9 @@ class _Container:
             raise NotFoundError("object", name)
         yield OpenObject(self.objects[name][0], once(self.objects[name][1]))
 
-    async def write(self, _: str, name: str, chunks: AsyncIterable[bytes]) -> None:
+    async def write(
+        self, _: str, name: str, chunks: AsyncIterable[bytes], metadata: object
+    ) -> None:
         data, now_s = b"".join([chunk async for chunk in chunks]), trio.current_time()
         about = StoredObject(
             name=name, size_bytes=len(data), etag="", content_type=BINARY, modified_s=now_s

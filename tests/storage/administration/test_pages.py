@@ -12,9 +12,15 @@ from itertools import count
 
 import boto3
 import pytest
+import trio
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
+from storage.model.errors import UnavailableError
+from storage.node.running import run_on_cloud
+from storage.proxy.engine import Attributes, BytesBody
+from storage.proxy.registers.recorder import Recorder
+from storage.proxy.system_containers import ensure_container
 from storage.volume.backups import CONTAINER, is_list
 from tests.cloud.running_cloud import RunningCloud, wait_for
 from tests.cloud.volume_commands import files_with, qemu_io
@@ -217,6 +223,29 @@ def copy_backup_list(s3):
     place = {"Bucket": CONTAINER, "Key": key}
     s3.copy_object(**place, CopySource=place, ServerSideEncryption="aws:kms", SSEKMSKeyId="own")
     s3.delete_object(**place, VersionId="null")
+
+
+def test_a_command_that_stalls_through_a_retirement_stores_nothing(tmp_path, monkeypatch):
+    async def stall(recorder, *arguments, **options):
+        monkeypatch.undo()
+        commands = "atoll encryption rotate && atoll encryption retire"
+        assert "Erased version 1" in await trio.to_thread.run_sync(run, shell, commands)
+        return await recorder.store(*arguments, **options)
+
+    async def write(running):
+        store = running.node.store
+        container = await ensure_container(store, "AUTH_demo", "c")
+        monkeypatch.setattr(Recorder, "store", stall)
+        with pytest.raises(UnavailableError, match="master key was replaced"):
+            await store.put_object(container, "a", Attributes("", {}, {}), BytesBody(b"data"))
+        assert await store.object(container, "a") is None
+
+    shell = Shell(tmp_path / "home", ATOLL_DATA=tmp_path / "data")
+    try:
+        run(shell, "atoll up --detach --services storage --set storage.object_encryption=true")
+        run_on_cloud(tmp_path / "data", write)
+    finally:
+        shell.run("atoll down")
 
 
 def test_encryption_and_rotation(tmp_path):

@@ -178,10 +178,10 @@ async def test_a_command_that_died_holds_up_others_for_minutes_only(
 async def test_a_backup_may_be_slow_but_not_be_taken_for_dead(
     pause_s: int, kept: list[str], autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def put_slowly(name: str, data: bytes) -> None:
+    async def put_slowly(name, *content):
         if not name.startswith(("making/", "removing/")):
             await trio.sleep(pause_s if name == "volumes/b" else 40)
-        await put(name, data)
+        await put(name, *content)
 
     async with backing_up(monkeypatch) as (node, backups):
         await node.write(A, 0, 1, 9)

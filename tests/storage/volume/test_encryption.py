@@ -3,7 +3,6 @@
 import random
 from array import array
 from dataclasses import replace
-from itertools import count
 
 import pytest
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
@@ -15,7 +14,10 @@ from atoll.world.simulated import simulated_world
 from native.volume import BLOCK_BYTES, Place
 from native.volume_cipher import VolumeCipher
 from storage.model.features import VOLUME_ENCRYPTION
+from storage.model.master_keys import CONTENT_KEY
+from storage.s3.encryption.keyring import CLUSTER_KEY, Keyring
 from storage.simulation.volumes.machine import LAYOUT, SECRET
+from storage.volume.backups import CONTAINER
 from storage.volume.catalog.register import Encryption
 from storage.volume.errors import MissingKeyError, VolumeError
 from storage.volume.increments.encryption import BackupKey, content_hash
@@ -143,14 +145,13 @@ async def test_a_rewrapped_key_needs_no_older_master_key(autojump_clock):
             await node.volumes.create(C, SIZE_BYTES, is_encrypted=True)
 
 
-def rotate_after_wrapping(monkeypatch, node, secrets, calls=1):
+def rotate_after_wrapping(monkeypatch, node, secrets):
     """Change the master keys just after a key was wrapped, before it is stored."""
-    keys, counter = node.volumes.readers.keys, count(1)
+    keys = node.volumes.readers.keys
 
     def wrap(*arguments):
         wrapped = DataKeys.wrap(keys, *arguments)
-        if next(counter) == calls:
-            node.machine.secrets = secrets
+        node.machine.secrets = secrets
         return wrapped
 
     monkeypatch.setattr(keys, "wrap", wrap)
@@ -170,14 +171,17 @@ async def test_a_new_volume_never_keeps_a_master_key_that_a_count_missed(
         await node.volumes.create(C, SIZE_BYTES, is_encrypted=True)
 
 
-async def test_a_backup_outlives_a_rotation_during_its_commit(monkeypatch):
+async def test_a_backup_tells_the_devices_which_master_key_it_needs(monkeypatch):
     async with backing_up(monkeypatch) as (node, backups):
         backups._keys = node.volumes.readers.keys
-        rotate_after_wrapping(monkeypatch, node, [b"", bytes(32)], calls=2)
+        rotate_after_wrapping(monkeypatch, node, [b"", bytes(32)])
         async with client(node, await node.attach()) as export:
             await backups.make("b", export, SIZE_BYTES, volume="v", is_encrypted=True)
-        assert node.machine.secrets[0] == b""
         assert (await backups.get("b")).key.unwrap()
+        engine = await backups._account._engine()
+        stored = (await engine.look_up("AUTH_a", CONTAINER, "volumes/b")).record
+        fingerprints = Keyring(node.machine.secrets).fingerprints(CLUSTER_KEY, 2)
+        assert stored.system[CONTENT_KEY] in fingerprints
 
 
 async def test_backups_are_encrypted_and_incremental(monkeypatch):

@@ -5,26 +5,34 @@ import hashlib
 import pytest
 import trio
 
-from storage.model.errors import SealedError
+from storage.model.errors import SealedError, UnavailableError
 from storage.model.object import NULL_VERSION
 from storage.node.decisions import read_payload
 from storage.proxy.engine import Attributes, BytesBody, Versioning
+from storage.proxy.registers.recorder import Recorder
 from storage.proxy.system_containers import ensure_container
-from storage.s3.encryption.keyring import Keyring
+from storage.s3.encryption.keyring import CLUSTER_KEY, Keyring, MasterKey
 from storage.s3.encryption.node_keys import install_keys
-from storage.s3.encryption.payload import EncryptedBody
-from storage.s3.encryption.seal import seal_of
+from storage.s3.encryption.seal import Mode, Place, Seal, seal_of
 from storage.services.account import StoredAccount
+from storage.volume.keys import DataKeys, metadata_for
 from tests.storage.s3.s3_harness import memory_store
 
 NEW = bytes(range(32))
 
 
 class Rig:
-    def __init__(self, store, container):
+    def __init__(self, memory, container):
+        store, self.revoked = memory.store, set()
+        for device in memory.devices.values():
+            device.writer.revoked_keys = lambda: self.revoked
         self.store, self.container, self.secrets = store, container, [bytes(32)]
         install_keys(store, Keyring(self.secrets))
         store.encryption.is_default = True
+
+    def rotate(self):
+        self.revoked |= self.store.keys.fingerprints(CLUSTER_KEY, len(self.secrets))
+        self.secrets.append(NEW)
 
     async def put(self, name, data, system=None, **options):
         attributes = Attributes("", {}, system or {})
@@ -44,7 +52,7 @@ class Rig:
 async def rig(request, autojump_clock):
     async with memory_store(devices=request.param, replicas=request.param) as memory:
         await trio.testing.wait_all_tasks_blocked()
-        yield Rig(memory.store, await ensure_container(memory.store, "AUTH_test", "c"))
+        yield Rig(memory, await ensure_container(memory.store, "AUTH_test", "c"))
 
 
 async def test_an_expired_version_that_is_still_readable_is_rewrapped(rig):
@@ -95,14 +103,44 @@ async def test_a_services_upload_outlives_the_version_that_it_began_with(rig):
 
 
 @pytest.mark.parametrize("versioned", [Versioning.OFF, Versioning.ENABLED])
-async def test_a_commit_that_a_count_has_missed_is_rewrapped(rig, monkeypatch, versioned):
-    def trailer(body):
-        """Retire the key after the seal is final."""
-        result = final(body)
-        rig.secrets[:] = b"", NEW
-        return result
+@pytest.mark.parametrize("size_bytes", [4, 4000])
+async def test_a_writer_that_stalls_through_a_retirement_stores_nothing(
+    rig, monkeypatch, versioned, size_bytes
+):
+    async def stall(recorder, *arguments, **options):
+        monkeypatch.undo()
+        rig.rotate()
+        await rig.put("a", b"acknowledged", versioned=versioned)
+        rig.secrets[0] = b""
+        return await recorder.store(*arguments, **options)
 
-    final = EncryptedBody.trailer
-    monkeypatch.setattr(EncryptedBody, "trailer", trailer)
-    await rig.put("a", b"data", versioned=versioned)
-    assert await rig.read("a") == b"data"
+    monkeypatch.setattr(Recorder, "store", stall)
+    with pytest.raises(UnavailableError, match="master key was replaced"):
+        await rig.put("a", bytes(size_bytes), versioned=versioned)
+    assert await rig.read("a") == b"acknowledged"
+
+
+async def test_objects_under_a_revoked_key_are_rewrapped_and_deleted(rig):
+    await rig.put("a", b"data")
+    await rig.put("b", b"data")
+    rig.rotate()
+    await rig.rewrap("a")
+    await rig.store.delete_object(rig.container, "b")
+    rig.secrets[0] = b""
+    assert (await rig.read("a"), await rig.read("b")) == (b"data", None)
+
+
+async def test_a_revoked_key_inside_an_object_is_refused(rig):
+    wrapped = DataKeys(rig.store.world.random, lambda: rig.secrets).wrap(NEW, "backup")
+    rig.rotate()
+    attributes = Attributes("", {}, metadata_for(wrapped))
+    with pytest.raises(UnavailableError, match="master key was replaced"):
+        await rig.store.put_object(rig.container, "list", attributes, BytesBody(wrapped.encode()))
+
+
+@pytest.mark.parametrize("key", ["aws/s3", "alias/own"])
+def test_kms_keys_can_be_revoked(key):
+    keyring = Keyring([bytes(32), NEW], {"own": MasterKey({1: NEW, 2: NEW})})
+    seal = seal_of(keyring.wrap(Seal(Mode.KMS, b"id", key), Place("", "", ""), NEW).to_system())
+    old, new = (keyring.fingerprints(keyring.name_of(seal), version) for version in (1, 2))
+    assert seal.fingerprint in new - old
