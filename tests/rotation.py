@@ -25,6 +25,12 @@ SWITCHED = advance(STAGED)
 RETIRED = advance(SWITCHED)
 
 
+def rotate_secret(data, monkeypatch):
+    """Replace the secret of services that run in this process."""
+    monkeypatch.setattr("atoll.cluster_secret.REREAD_S", 0)
+    update_cluster(WORLD.disk, data, lambda cluster: advance(cluster, 3))
+
+
 class KeyFolder:
     """Its `secret` notices each change at once."""
 

@@ -40,6 +40,9 @@ MOVES: Final = "moves"
 IAM_KEYS: Final = "iam-keys"
 """Its container of IAM access keys: one object for each, which names the directory it is in."""
 
+INSTANCE_SESSIONS: Final = "instance-sessions"
+"""Its container of the unexpired sessions of instance profiles: one object for each."""
+
 IMPORTS: Final = "imports"
 """Its container of imports from other stores: one object for each."""
 

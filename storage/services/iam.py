@@ -14,8 +14,9 @@ from atoll.aws.principal import via_keys
 from atoll.aws.regions import Region
 from atoll.aws.signer import Credentials
 from atoll.cluster_secret import Secret
-from atoll.failures import ForbiddenError, UnauthenticatedError
+from atoll.failures import Failure, ForbiddenError, UnauthenticatedError
 from atoll.http import Scope
+from atoll.log import get_logger
 from atoll.world import World, wall_s
 from storage.auth.access_keys import AccessKeys
 from storage.auth.account_ids import account_id
@@ -27,6 +28,7 @@ from storage.proxy.engine import Engine
 from storage.s3.access.global_keys import Situation
 from storage.s3.access.service_access import KeyPrincipal, trusts_service
 from storage.s3.iam.authorization import caller_of_key
+from storage.s3.iam.instance_sessions import record_session
 from storage.s3.iam.model import Directory, Role
 from storage.s3.iam.names import INSTANCE_PROFILE, Arn, read_arn
 from storage.s3.iam.principals import Principals, parent_key, session_of_key
@@ -36,6 +38,8 @@ from storage.services.answers import answering
 
 GRANT_VERSION: Final = 2
 """A grant's first element has the version and the context, because 0.3.0 skips that element."""
+
+log = get_logger()
 
 
 class Signatory(NamedTuple):
@@ -152,6 +156,20 @@ class Iam:
         # The start stays, so that revoking the original session revokes this one, too.
         session = session._replace(expires_s=now_s + duration_s, issued_s=session.issued_s or now_s)
         return Credentials(*self._principals.tokens.current.issue(session))
+
+    async def instance_credentials(self, grant: str, duration_s: int) -> Credentials:
+        """Return a session for a guest, which no key rotation ends in its first two hours."""
+        credentials = self.credentials(grant, duration_s)
+        try:
+            with answering():
+                await record_session(
+                    self._directories.engine, credentials.token, wall_s(self._clock)
+                )
+        except Failure as error:  # guests need credentials to clean up a full store
+            log.warning(
+                "cannot record a guest's session; a key rotation would end it", reason=str(error)
+            )
+        return credentials
 
     def is_current(self, credentials: Credentials) -> bool:
         """Return whether credentials are from the cluster's current secret."""

@@ -17,7 +17,9 @@ from compute.service.servers import INTERFACES
 from orchestration.engine.client import ServiceClient
 from orchestration.resources.resource_type import RefusedError
 from orchestration.service.trusts import rights_of_role
+from storage.s3.iam.tokens import SessionTokens
 from tests.compute.aws_iam import allow, deny, document, open_site, session_of
+from tests.rotation import WORLD, rotate_secret
 
 pytestmark = pytest.mark.slow
 DENIED = "UnauthorizedOperation"
@@ -102,6 +104,24 @@ class Guest:
         _, token = await self.get("/latest/api/token", "PUT", token_ttl_seconds="60")
         status, text = await self.get(f"/latest/{path}", token=token)
         return text if status == 200 else status
+
+
+async def test_a_key_rotation_spares_only_the_sessions_of_guests(site, tmp_path, monkeypatch):
+    async def fetch():
+        fields = json.loads(await Guest(site).read("meta-data/iam/security-credentials/web"))
+        return fields["AccessKeyId"], fields["SecretAccessKey"], fields["Token"]
+
+    await site.role("web", "ec2", allow("ec2:DescribeRegions"))
+    launch = {"ImageId": await site.ec2.image(), "MinCount": 1, "MaxCount": 1}
+    reply = await site.ec2.do("run_instances", IamInstanceProfile={"Name": "web"}, **launch)
+    await site.ec2.becomes(reply["Instances"][0]["InstanceId"], "running")
+    cached, old_tokens = await fetch(), SessionTokens(site.aws.cloud.secret, WORLD.random)
+    unrecorded = site.client("ec2", *old_tokens.issue(old_tokens.read(cached[0], cached[2])))
+    await unrecorded.do("describe_regions")
+    rotate_secret(tmp_path, monkeypatch)
+    await site.client("ec2", *cached).do("describe_regions")
+    await unrecorded.refused("AuthFailure", "describe_regions")
+    assert await fetch() != cached
 
 
 async def test_an_instance_gets_renewed_credentials_of_its_role(site):

@@ -117,7 +117,9 @@ class InstanceDocuments:
         else:
             cached = self._sessions.get(grant)
             if not cached or now_s >= cached[0] + RENEWAL_S or not iam.is_current(cached[1]):
-                self._sessions[grant] = now_s, iam.credentials(grant, SESSION_S)
+                credentials = await iam.instance_credentials(grant, SESSION_S)
+                if self._sessions.get(grant) in (cached, None):  # or another request was faster
+                    self._sessions[grant] = now_s, credentials
             self._sessions.move_to_end(grant)
             document = _credentials(*self._sessions[grant])
             if len(self._sessions) > SESSIONS_KNOWN_MAX:

@@ -21,6 +21,7 @@ from storage.auth.suspensions import NO_SUSPENSIONS, Suspensions
 from storage.auth.users_file import User as FixedUser
 from storage.s3.access.owner import display_name
 from storage.s3.iam.fixed_users import split_name
+from storage.s3.iam.instance_sessions import is_recorded
 from storage.s3.iam.model import Key, Role, User
 from storage.s3.iam.names import KEY_ID_FORM, USER_ID, Arn, fixed_id
 from storage.s3.iam.rights import policies_of_role, policies_of_user, texts_of
@@ -105,9 +106,11 @@ class Principals:
         return key._replace(identity=identity, session_policies=(limits.policy,))
 
     def issuer_of(self, access_key: str, token: str) -> SessionTokens:
-        """Return what can read a token, if it is valid. During a rotation there are two."""
-        accepted = self.tokens.accepted
-        return accepted[0] if accepted[0].read(access_key, token) else accepted[-1]
+        """Return what can read a token, if anything. Only `open` knows whether it is valid."""
+        for tokens in self.tokens.known:
+            if tokens.read(access_key, token):
+                return tokens
+        return self.tokens.current
 
     async def open(self, access_key: str, token: str) -> AccessKey | None:
         """Return the key of a session, or None if key and token are not a valid pair.
@@ -121,6 +124,11 @@ class Principals:
             return None
         if session.expires_s <= int(wall_s(self._clock)):
             raise TokenExpiredError
+        is_retired = tokens not in self.tokens.accepted
+        if is_retired and not await is_recorded(
+            self._directories.engine, token, wall_s(self._clock)
+        ):
+            return None
         if SIGNER in session.context:
             signer_id, fingerprint = session.context[SIGNER]
             signer = await self.find(signer_id)
