@@ -21,6 +21,7 @@ from storage.simulation.disasters import Disasters
 from storage.simulation.doors.exchange import ACCOUNT
 from storage.simulation.faults import FaultInjector
 from storage.simulation.fragment_watch import FragmentWatch
+from storage.simulation.key_rotations import rotate_keys
 from storage.simulation.operators import Operators
 from storage.simulation.pack_faults import PackFaults
 from storage.simulation.quiet import Quiet
@@ -39,6 +40,8 @@ UPGRADES_EVERY = 4
 """One of so many seeds starts without packs."""
 INDEX_DISKS_EVERY = 7
 """One of so many seeds has its indexes on other disks."""
+ROTATIONS_EVERY = 11
+"""One of so many seeds replaces the cluster's secret."""
 RUN_S_MAX = 3600.0
 STEP_S_MAX = 30.0
 REPAIR_DAY_S = 40.0
@@ -167,6 +170,8 @@ class _Run:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._cluster.run)
                 await self._prepare()
+                if self._report.seed % ROTATIONS_EVERY == ROTATIONS_EVERY - 1:
+                    nursery.start_soon(rotate_keys, self._cluster, self._random)
                 for day in range(DAYS):
                     if day == DAYS - 1:
                         self._cluster.finish_upgrade()
